@@ -14,7 +14,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::http::query::{Kind, Param};
 use millrace_gateway::http::route::Route;
-use millrace_gateway::http::shape::{CloudEvent, Gives, Shape, Takes};
+use millrace_gateway::http::shape::{BodyKind, CloudEvent, ResponseKind, Shape};
 use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_gateway::response::Response;
 use utoipa::openapi::path::{HttpMethod, PathItem};
@@ -138,12 +138,12 @@ fn require_one_version(schema: &mut RefOr<Schema>) {
 }
 
 fn shapes(route: &Route) -> Vec<Shape> {
-    let given = route.gives.iter().filter_map(|gives| match gives {
-        Gives::Json(_, shape) => Some(*shape),
+    let given = route.responses.iter().filter_map(|kind| match kind {
+        ResponseKind::Json(_, shape) => Some(*shape),
         _ => None,
     });
-    let taken = match route.takes {
-        Takes::Json(shape, _) => Some(shape),
+    let taken = match route.body_kind {
+        BodyKind::Json { shape, .. } => Some(shape),
         _ => None,
     };
     given.chain(taken).collect()

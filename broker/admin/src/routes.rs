@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use millrace_gateway::http::metrics::FORMATS;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{COUNTED_PAGE, PAGE};
-use millrace_gateway::http::route::{ASK, Route, VERB, delete, get, post, put};
+use millrace_gateway::http::route::{READ_ERRORS, Route, WRITE_ERRORS, delete, get, post, put};
 use millrace_gateway::http::router::Router;
 use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::catalog::{Named, Queue, Topic};
@@ -76,40 +76,40 @@ const READY: &[u16] = &[400, 500, 503];
 #[rustfmt::skip]
 fn table() -> Vec<Route> {
     vec![
-        get("/v1/topics/{topic}/events", "list_events", events::list).query(events::LIST).gives::<Page<EventView<'_>>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/search", "search_topic", search::topic).takes::<TopicSearch>(false).gives::<FoundEvents<'_>>(200).refuses(VERB),
-        get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).gives::<EventView<'_>>(200).refuses(ASK),
+        get("/v1/topics/{topic}/events", "list_events", events::list).query(events::LIST).returns::<Page<EventView<'_>>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/search", "search_topic", search::topic).takes::<TopicSearch>(false).returns::<FoundEvents<'_>>(200).errors(WRITE_ERRORS),
+        get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).returns::<EventView<'_>>(200).errors(READ_ERRORS),
 
-        get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
-        get("/v1/subscriptions", "list_all_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
-        get("/v1/topics/{topic}/subscriptions/{subscription}", "get_subscription", subscription::show).versioned().gives::<SubscriptionView<'_>>(200).refuses(READ),
-        put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).gives::<SubscriptionView<'_>>(200).gives::<SubscriptionView<'_>>(201).refuses(CHANGE),
-        delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().gives_nothing(204).refuses(DELETE),
+        get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
+        get("/v1/subscriptions", "list_all_subscriptions", subscription::list).query(COUNTED_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
+        get("/v1/topics/{topic}/subscriptions/{subscription}", "get_subscription", subscription::show).versioned().returns::<SubscriptionView<'_>>(200).errors(READ),
+        put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).returns::<SubscriptionView<'_>>(200).returns::<SubscriptionView<'_>>(201).errors(CHANGE),
+        delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().returns_nothing(204).errors(DELETE),
 
-        get("/v1/queues/{queue}/redrives", "list_redrives", redrives::list).gives::<Page<RedriveView>>(200).refuses(ASK),
-        get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).gives::<RedriveView>(200).refuses(ASK),
-        post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).gives::<RedriveView>(202).refuses(VERB),
-        delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).gives::<RedriveView>(200).refuses(ASK),
-        post("/v1/queues/{queue}/search", "search_queue", search::queue).takes::<QueueSearch>(false).gives::<FoundMessages<'_>>(200).refuses(VERB),
-        post("/v1/queues/{queue}/dead-letters/count", "count_dead_letters", dead_letters::count).takes::<LetterSearch>(false).gives::<LetterCounts>(200).refuses(VERB),
-        post("/v1/queues/{queue}/dead-letters/redrive", "redrive_dead_letters", dead_letters::redrive).takes::<LetterRedrive>(false).gives::<LettersProcessed>(200).refuses(VERB),
-        post("/v1/queues/{queue}/dead-letters/purge", "purge_dead_letters", dead_letters::purge).takes::<LetterSearch>(false).gives::<LettersProcessed>(200).refuses(VERB),
-        get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).gives::<PushAttempts>(200).refuses(ASK),
-        get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
+        get("/v1/queues/{queue}/redrives", "list_redrives", redrives::list).returns::<Page<RedriveView>>(200).errors(READ_ERRORS),
+        get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).returns::<RedriveView>(200).errors(READ_ERRORS),
+        post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).returns::<RedriveView>(202).errors(WRITE_ERRORS),
+        delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).returns::<RedriveView>(200).errors(READ_ERRORS),
+        post("/v1/queues/{queue}/search", "search_queue", search::queue).takes::<QueueSearch>(false).returns::<FoundMessages<'_>>(200).errors(WRITE_ERRORS),
+        post("/v1/queues/{queue}/dead-letters/count", "count_dead_letters", dead_letters::count).takes::<LetterSearch>(false).returns::<LetterCounts>(200).errors(WRITE_ERRORS),
+        post("/v1/queues/{queue}/dead-letters/redrive", "redrive_dead_letters", dead_letters::redrive).takes::<LetterRedrive>(false).returns::<LettersProcessed>(200).errors(WRITE_ERRORS),
+        post("/v1/queues/{queue}/dead-letters/purge", "purge_dead_letters", dead_letters::purge).takes::<LetterSearch>(false).returns::<LettersProcessed>(200).errors(WRITE_ERRORS),
+        get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).returns::<PushAttempts>(200).errors(READ_ERRORS),
+        get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).returns::<Diagnosis>(200).errors(READ_ERRORS),
 
-        get("/v1/diagnosis", "diagnose_all", history::diagnose_all).gives::<millrace_model::observe::finding::Diagnosis>(200).refuses(ASK),
-        get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),
-        get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
-        get("/v1/live", "get_live", live::show).query(live::LIVE).gives::<LiveView>(200).or_gives_stream().refuses(READ),
+        get("/v1/diagnosis", "diagnose_all", history::diagnose_all).returns::<millrace_model::observe::finding::Diagnosis>(200).errors(READ_ERRORS),
+        get("/v1/series", "list_series", history::series).returns::<SeriesList>(200).errors(LOOK),
+        get("/v1/history", "get_history", history::show).query(history::HISTORY).returns::<HistoryView>(200).errors(PAST),
+        get("/v1/live", "get_live", live::show).query(live::LIVE).returns::<LiveView>(200).or_returns_stream().errors(READ),
 
-        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).gives::<plugin::ListView<'_>>(200).refuses(READ),
-        get("/v1/plugins/{plugin}", "get_plugin", plugin::show).gives::<PluginView<'_>>(200).refuses(READ),
-        get("/v1/plugins/{plugin}/versions/{version}", "get_plugin_version", plugin::show_version).query(plugin::SHOW).gives::<VersionView<'_>>(200).or_gives_component().refuses(ASK),
-        get("/v1/plugins/{plugin}/versions/{version}/logs", "get_plugin_logs", plugin_log::read).never_held_back().query(plugin_log::READ).gives::<LogAnswer<'_>>(200).refuses(READ),
-        post("/v1/plugins/{plugin}/versions/{version}/try", "try_plugin", trial::run).takes::<Trial>(true).gives::<TrialAnswer<'_>>(200).refuses(VERB),
-        put("/v1/plugins/{plugin}/versions/{version}", "put_plugin_version", plugin::put_version).takes_component().gives::<StoredView<'_>>(200).gives::<StoredView<'_>>(201).refuses(CHANGE),
-        delete("/v1/plugins/{plugin}/versions/{version}", "delete_plugin_version", plugin::delete).gives_nothing(204).refuses(DELETE),
-        post("/v1/plugins/check", "check_plugin", plugin::check).takes_component().gives::<CheckView<'_>>(200).refuses(CHECK),
+        get("/v1/plugins", "list_plugins", plugin::list).query(PAGE).returns::<plugin::ListView<'_>>(200).errors(READ),
+        get("/v1/plugins/{plugin}", "get_plugin", plugin::show).returns::<PluginView<'_>>(200).errors(READ),
+        get("/v1/plugins/{plugin}/versions/{version}", "get_plugin_version", plugin::show_version).query(plugin::SHOW).returns::<VersionView<'_>>(200).or_returns_component().errors(READ_ERRORS),
+        get("/v1/plugins/{plugin}/versions/{version}/logs", "get_plugin_logs", plugin_log::read).always_admitted().query(plugin_log::READ).returns::<LogAnswer<'_>>(200).errors(READ),
+        post("/v1/plugins/{plugin}/versions/{version}/try", "try_plugin", trial::run).takes::<Trial>(true).returns::<TrialAnswer<'_>>(200).errors(WRITE_ERRORS),
+        put("/v1/plugins/{plugin}/versions/{version}", "put_plugin_version", plugin::put_version).takes_component().returns::<StoredView<'_>>(200).returns::<StoredView<'_>>(201).errors(CHANGE),
+        delete("/v1/plugins/{plugin}/versions/{version}", "delete_plugin_version", plugin::delete).returns_nothing(204).errors(DELETE),
+        post("/v1/plugins/check", "check_plugin", plugin::check).takes_component().returns::<CheckView<'_>>(200).errors(CHECK),
     ]
 }
 
@@ -117,30 +117,30 @@ fn table() -> Vec<Route> {
 #[rustfmt::skip]
 fn subscribing() -> Vec<Route> {
     vec![
-        get("/v1/topics/{topic}/subscriptions/{subscription}/parked", "list_parked", parked::list).query(parked::LIST).gives::<Page<ParkedView<'_>>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/redrive", "redrive_parked", parked::redrive).keyed().takes::<ParkedRedriveBody>(false).gives::<ParkedRedriveAnswer>(200).refuses(VERB),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/purge", "purge_parked", parked::purge).keyed().takes::<ParkedPurgeBody>(false).gives::<ParkedPurgeAnswer>(200).refuses(VERB),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "get_parked", parked::show_one).gives::<ParkedView<'_>>(200).refuses(ASK),
-        delete("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "delete_parked", parked::delete).gives_nothing(204).refuses(ASK),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/cursor", "get_cursor", cursor::show).gives::<CursorView<'_>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/replay", "replay", cursor::replay).keyed().takes::<ReplayBody>(true).gives::<CursorView<'_>>(200).refuses(VERB),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/state", "get_state", plugin_state::list).query(plugin_state::LIST).gives::<PluginStateView<'_>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/state", "set_state", plugin_state::set).takes::<PluginStateBody>(false).gives::<PluginStateSize>(200).refuses(VERB),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "list_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/versions", "list_versions", version::list).gives::<VersionsView<'_>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/permissions", "show_permissions", deployment::permissions).query(deployment::PERMISSIONS).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "deploy", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}", "get_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/promote", "promote", deployment::promote).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/rollback", "roll_back", deployment::roll_back).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/backtests", "list_backtests", backtest::list).gives::<Page<BacktestView<'_>>>(200).refuses(ASK),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/backtests/{sequence}", "get_backtest", backtest::show).gives::<BacktestView<'_>>(200).or_gives_stream().refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/backtests", "start_backtest", backtest::start).takes::<Backtest>(true).gives::<BacktestView<'_>>(202).refuses(VERB),
-        delete("/v1/topics/{topic}/subscriptions/{subscription}/backtests/{sequence}", "stop_backtest", backtest::stop).gives::<BacktestView<'_>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/redo", "redo", redo::start).keyed().takes::<RedoBody>(true).gives::<RedoView<'_>>(202).refuses(VERB),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/redo", "get_redo", redo::show).gives::<RedoView<'_>>(200).refuses(ASK),
-        get("/v1/topics/{topic}/subscriptions/{subscription}/redo/consumed", "list_redo_consumed", redo::consumed).query(redo::CONSUMED).gives::<Page<ConsumedView<'_>>>(200).refuses(ASK),
-        delete("/v1/topics/{topic}/subscriptions/{subscription}/redo", "stop_redo", redo::stop).gives::<RedoView<'_>>(200).refuses(ASK),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/parked", "list_parked", parked::list).query(parked::LIST).returns::<Page<ParkedView<'_>>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/redrive", "redrive_parked", parked::redrive).keyed().takes::<ParkedRedriveBody>(false).returns::<ParkedRedriveAnswer>(200).errors(WRITE_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/parked/purge", "purge_parked", parked::purge).keyed().takes::<ParkedPurgeBody>(false).returns::<ParkedPurgeAnswer>(200).errors(WRITE_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "get_parked", parked::show_one).returns::<ParkedView<'_>>(200).errors(READ_ERRORS),
+        delete("/v1/topics/{topic}/subscriptions/{subscription}/parked/{sequence}", "delete_parked", parked::delete).returns_nothing(204).errors(READ_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/cursor", "get_cursor", cursor::show).returns::<CursorView<'_>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/replay", "replay", cursor::replay).keyed().takes::<ReplayBody>(true).returns::<CursorView<'_>>(200).errors(WRITE_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/state", "get_state", plugin_state::list).query(plugin_state::LIST).returns::<PluginStateView<'_>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/state", "set_state", plugin_state::set).takes::<PluginStateBody>(false).returns::<PluginStateSize>(200).errors(WRITE_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "list_deployments", deployment::list).returns::<Page<DeploymentView<'_>>>(200).errors(READ),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/versions", "list_versions", version::list).returns::<VersionsView<'_>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/permissions", "show_permissions", deployment::permissions).query(deployment::PERMISSIONS).takes::<Candidate>(true).returns::<Permissions>(200).errors(WRITE_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "deploy", deployment::deploy).versioned().takes::<Deploy>(true).returns::<DeploymentView<'_>>(201).errors(CHANGE),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}", "get_deployment", deployment::show).returns::<DeploymentView<'_>>(200).or_returns_stream().errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/promote", "promote", deployment::promote).versioned().takes::<ReasonBody>(false).returns::<DeploymentView<'_>>(200).errors(CHANGE),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/rollback", "roll_back", deployment::roll_back).versioned().takes::<ReasonBody>(false).returns::<DeploymentView<'_>>(200).errors(CHANGE),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/backtests", "list_backtests", backtest::list).returns::<Page<BacktestView<'_>>>(200).errors(READ_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/backtests/{sequence}", "get_backtest", backtest::show).returns::<BacktestView<'_>>(200).or_returns_stream().errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/backtests", "start_backtest", backtest::start).takes::<Backtest>(true).returns::<BacktestView<'_>>(202).errors(WRITE_ERRORS),
+        delete("/v1/topics/{topic}/subscriptions/{subscription}/backtests/{sequence}", "stop_backtest", backtest::stop).returns::<BacktestView<'_>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/redo", "redo", redo::start).keyed().takes::<RedoBody>(true).returns::<RedoView<'_>>(202).errors(WRITE_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/redo", "get_redo", redo::show).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/redo/consumed", "list_redo_consumed", redo::consumed).query(redo::CONSUMED).returns::<Page<ConsumedView<'_>>>(200).errors(READ_ERRORS),
+        delete("/v1/topics/{topic}/subscriptions/{subscription}/redo", "stop_redo", redo::stop).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
     ]
 }
 
@@ -148,17 +148,17 @@ fn subscribing() -> Vec<Route> {
 #[rustfmt::skip]
 fn admission() -> Vec<Route> {
     vec![
-        get("/v1/topics/{topic}/admission/deployments", "list_admission_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
-        get("/v1/topics/{topic}/admission/versions", "list_admission_versions", version::list).gives::<VersionsView<'_>>(200).refuses(ASK),
-        post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
-        post("/v1/topics/{topic}/admission/deployments", "deploy_admission", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
-        get("/v1/topics/{topic}/admission/deployments/{deployment}", "get_admission_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
-        post("/v1/topics/{topic}/admission/deployments/{deployment}/promote", "promote_admission", deployment::promote).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
-        post("/v1/topics/{topic}/admission/deployments/{deployment}/rollback", "roll_back_admission", deployment::roll_back).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
-        get("/v1/topics/{topic}/admission/backtests", "list_admission_backtests", backtest::list).gives::<Page<BacktestView<'_>>>(200).refuses(ASK),
-        get("/v1/topics/{topic}/admission/backtests/{sequence}", "get_admission_backtest", backtest::show).gives::<BacktestView<'_>>(200).or_gives_stream().refuses(ASK),
-        post("/v1/topics/{topic}/admission/backtests", "start_admission_backtest", backtest::start).takes::<Backtest>(true).gives::<BacktestView<'_>>(202).refuses(VERB),
-        delete("/v1/topics/{topic}/admission/backtests/{sequence}", "stop_admission_backtest", backtest::stop).gives::<BacktestView<'_>>(200).refuses(ASK),
+        get("/v1/topics/{topic}/admission/deployments", "list_admission_deployments", deployment::list).returns::<Page<DeploymentView<'_>>>(200).errors(READ),
+        get("/v1/topics/{topic}/admission/versions", "list_admission_versions", version::list).returns::<VersionsView<'_>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<Candidate>(true).returns::<Permissions>(200).errors(WRITE_ERRORS),
+        post("/v1/topics/{topic}/admission/deployments", "deploy_admission", deployment::deploy).versioned().takes::<Deploy>(true).returns::<DeploymentView<'_>>(201).errors(CHANGE),
+        get("/v1/topics/{topic}/admission/deployments/{deployment}", "get_admission_deployment", deployment::show).returns::<DeploymentView<'_>>(200).or_returns_stream().errors(READ_ERRORS),
+        post("/v1/topics/{topic}/admission/deployments/{deployment}/promote", "promote_admission", deployment::promote).versioned().takes::<ReasonBody>(false).returns::<DeploymentView<'_>>(200).errors(CHANGE),
+        post("/v1/topics/{topic}/admission/deployments/{deployment}/rollback", "roll_back_admission", deployment::roll_back).versioned().takes::<ReasonBody>(false).returns::<DeploymentView<'_>>(200).errors(CHANGE),
+        get("/v1/topics/{topic}/admission/backtests", "list_admission_backtests", backtest::list).returns::<Page<BacktestView<'_>>>(200).errors(READ_ERRORS),
+        get("/v1/topics/{topic}/admission/backtests/{sequence}", "get_admission_backtest", backtest::show).returns::<BacktestView<'_>>(200).or_returns_stream().errors(READ_ERRORS),
+        post("/v1/topics/{topic}/admission/backtests", "start_admission_backtest", backtest::start).takes::<Backtest>(true).returns::<BacktestView<'_>>(202).errors(WRITE_ERRORS),
+        delete("/v1/topics/{topic}/admission/backtests/{sequence}", "stop_admission_backtest", backtest::stop).returns::<BacktestView<'_>>(200).errors(READ_ERRORS),
     ]
 }
 
@@ -166,11 +166,11 @@ fn admission() -> Vec<Route> {
 #[rustfmt::skip]
 fn watching() -> Vec<Route> {
     vec![
-        post("/v1/alarms/check", "check_alarm", alarm::check).query(alarm::CHECK).takes::<AlarmConfig>(true).gives::<AlarmCheck>(200).refuses(CHECK),
-        get("/v1/alarm-states", "list_alarm_states", state::list).query(state::STATES_OF).gives::<StatesPage<'_>>(200).refuses(READ),
-        get("/v1/alarm-log", "list_alarm_log", state::log).query(state::LOG).gives::<Page<AlarmRecordView<'_>>>(200).refuses(READ),
+        post("/v1/alarms/check", "check_alarm", alarm::check).query(alarm::CHECK).takes::<AlarmConfig>(true).returns::<AlarmCheck>(200).errors(CHECK),
+        get("/v1/alarm-states", "list_alarm_states", state::list).query(state::STATES_OF).returns::<StatesPage<'_>>(200).errors(READ),
+        get("/v1/alarm-log", "list_alarm_log", state::log).query(state::LOG).returns::<Page<AlarmRecordView<'_>>>(200).errors(READ),
 
-        post("/v1/notifiers/{notifier}/test", "test_notifier", notifier::test).gives::<NotifierTest>(200).refuses(VERB),
+        post("/v1/notifiers/{notifier}/test", "test_notifier", notifier::test).returns::<NotifierTest>(200).errors(WRITE_ERRORS),
     ]
 }
 
@@ -178,35 +178,35 @@ fn watching() -> Vec<Route> {
 #[rustfmt::skip]
 fn operating() -> Vec<Route> {
     vec![
-        get("/v1/cluster", "get_cluster", members::show).gives::<Cluster>(200).refuses(LOOK),
-        post("/v1/cluster/members", "add_member", members::add).never_held_back().takes::<AddBody>(true).gives_nothing(202).refuses(MEMBERS),
-        delete("/v1/cluster/members/{node}", "remove_member", members::remove).never_held_back().gives_nothing(204).refuses(REMOVE),
-        post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
-        get("/v1/cluster/plan", "get_cluster_plan", placement::show).gives::<ClusterPlan>(200).refuses(REMOVE),
-        post("/v1/cluster/balancing", "set_balancing", placement::balance).never_held_back().takes::<BalancingBody>(true).gives::<ClusterPlan>(200).refuses(MEMBERS),
-        post("/v1/cluster/balancing/cancel", "cancel_replica_move", placement::cancel_move).never_held_back().takes::<placement::CancelMoveBody>(true).gives::<ClusterPlan>(200).refuses(MEMBERS),
-        post("/v1/cluster/members/{node}/drain", "drain_member", placement::drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
-        delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
-        post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
-        delete("/v1/cluster/hold", "end_hold", members::end_hold).never_held_back().gives_nothing(204).refuses(REMOVE),
-        post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(READ),
-        post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
-        get("/", "get_front_page", front::show).gives_text(front::FORMS).gives_nothing(307).refuses(LOOK),
-        get("/console", "find_console", console::lead).gives_nothing(307).refuses(FIND),
-        get("/console/", "get_console", console::show).gives_text(console::PAGE).gives_nothing(304).refuses(FIND),
-        get("/console/{file}", "get_console_file", console::file).gives_text(console::FILES).gives_nothing(304).refuses(FIND),
-        get("/docs", "find_docs", docs::lead).gives_nothing(307).refuses(FIND),
-        get("/docs/", "get_docs", docs::show).gives_text(docs::PAGE).gives_nothing(304).refuses(FIND),
-        get("/docs/{file}", "get_docs_file", docs::file).gives_text(docs::FILES).gives_nothing(304).refuses(FIND),
-        get("/livez", "live", health::live).gives::<Health>(200).refuses(LOOK),
-        get("/readyz", "ready", health::ready).gives::<Health>(200).refuses(READY),
-        get("/metrics", "get_metrics", health::metrics).gives_text(FORMATS).refuses(LOOK),
-        get("/metrics/objects", "get_object_metrics", object_metrics::show).query(object_metrics::OBJECTS_OF).gives_text(FORMATS).refuses(LOOK),
-        get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).query(openapi::VARIANT).gives_object(200).refuses(LOOK),
-        get("/v1/audit", "list_changes", audit::list).query(audit::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
-        get("/v1/me", "get_me", user::me).gives::<MeView<'_>>(200).refuses(LOOK),
-        post("/v1/session", "begin_session", session::begin).never_held_back().gives::<SessionView>(201).refuses(READ),
-        delete("/v1/session", "end_session", session::end).never_held_back().gives_nothing(204).refuses(LOOK),
+        get("/v1/cluster", "get_cluster", members::show).returns::<Cluster>(200).errors(LOOK),
+        post("/v1/cluster/members", "add_member", members::add).always_admitted().takes::<AddBody>(true).returns_nothing(202).errors(MEMBERS),
+        delete("/v1/cluster/members/{node}", "remove_member", members::remove).always_admitted().returns_nothing(204).errors(REMOVE),
+        post("/v1/cluster/transfer", "transfer_leadership", members::transfer).always_admitted().takes::<TransferBody>(true).returns_nothing(204).errors(MEMBERS),
+        get("/v1/cluster/plan", "get_cluster_plan", placement::show).returns::<ClusterPlan>(200).errors(REMOVE),
+        post("/v1/cluster/balancing", "set_balancing", placement::balance).always_admitted().takes::<BalancingBody>(true).returns::<ClusterPlan>(200).errors(MEMBERS),
+        post("/v1/cluster/balancing/cancel", "cancel_replica_move", placement::cancel_move).always_admitted().takes::<placement::CancelMoveBody>(true).returns::<ClusterPlan>(200).errors(MEMBERS),
+        post("/v1/cluster/members/{node}/drain", "drain_member", placement::drain).always_admitted().returns::<ClusterPlan>(200).errors(REMOVE),
+        delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).always_admitted().returns::<ClusterPlan>(200).errors(REMOVE),
+        post("/v1/cluster/move", "move_queue", moving::start).always_admitted().takes::<MoveBody>(true).returns::<MoveAnswer<'_>>(200).returns::<MoveAnswer<'_>>(202).errors(WRITE_ERRORS),
+        delete("/v1/cluster/hold", "end_hold", members::end_hold).always_admitted().returns_nothing(204).errors(REMOVE),
+        post("/v1/cluster/backup", "take_backup", backup::take).always_admitted().returns_bytes().errors(READ),
+        post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).returns::<DryRunResponse>(200).errors(DRY_RUN),
+        get("/", "get_front_page", front::show).returns_text(front::FORMS).returns_nothing(307).errors(LOOK),
+        get("/console", "find_console", console::lead).returns_nothing(307).errors(FIND),
+        get("/console/", "get_console", console::show).returns_text(console::PAGE).returns_nothing(304).errors(FIND),
+        get("/console/{file}", "get_console_file", console::file).returns_text(console::FILES).returns_nothing(304).errors(FIND),
+        get("/docs", "find_docs", docs::lead).returns_nothing(307).errors(FIND),
+        get("/docs/", "get_docs", docs::show).returns_text(docs::PAGE).returns_nothing(304).errors(FIND),
+        get("/docs/{file}", "get_docs_file", docs::file).returns_text(docs::FILES).returns_nothing(304).errors(FIND),
+        get("/livez", "live", health::live).returns::<Health>(200).errors(LOOK),
+        get("/readyz", "ready", health::ready).returns::<Health>(200).errors(READY),
+        get("/metrics", "get_metrics", health::metrics).returns_text(FORMATS).errors(LOOK),
+        get("/metrics/objects", "get_object_metrics", object_metrics::show).query(object_metrics::OBJECTS_OF).returns_text(FORMATS).errors(LOOK),
+        get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).query(openapi::VARIANT).returns_object(200).errors(LOOK),
+        get("/v1/audit", "list_changes", audit::list).query(audit::LIST).returns::<Page<RecordView<'_>>>(200).errors(READ_ERRORS),
+        get("/v1/me", "get_me", user::me).returns::<MeView<'_>>(200).errors(LOOK),
+        post("/v1/session", "begin_session", session::begin).always_admitted().returns::<SessionView>(201).errors(READ),
+        delete("/v1/session", "end_session", session::end).always_admitted().returns_nothing(204).errors(LOOK),
     ]
 }
 
@@ -214,17 +214,17 @@ fn operating() -> Vec<Route> {
 #[rustfmt::skip]
 fn rights() -> Vec<Route> {
     vec![
-        get("/v1/users/{user}/access", "get_access", user::access).query(user::ACCESS).gives::<AccessAnswer>(200).refuses(READ),
-        get("/v1/users/{user}/keys", "list_keys", user::keys).gives::<Page<KeyView<'_>>>(200).refuses(READ),
-        post("/v1/users/{user}/keys", "create_key", user::add_key).takes::<KeyBody>(false).gives::<NewKeyView<'_>>(201).refuses(VERB),
-        delete("/v1/users/{user}/keys/{key}", "delete_key", user::delete_key).gives_nothing(204).refuses(ASK),
-        post("/v1/policies/convert", "convert_policy", policy::convert).takes::<ConvertBody>(true).gives::<PolicyConfig>(200).refuses(CHECK),
-        get("/v1/queues/{queue}/policy", "get_queue_policy", resource_policy::show).versioned().gives::<ResourcePolicyView<'_>>(200).refuses(READ),
-        put("/v1/queues/{queue}/policy", "put_queue_policy", resource_policy::put).versioned().takes::<ResourcePolicyConfig>(true).gives::<ResourcePolicyView<'_>>(200).gives::<ResourcePolicyView<'_>>(201).refuses(CHANGE),
-        delete("/v1/queues/{queue}/policy", "delete_queue_policy", resource_policy::delete).versioned().gives_nothing(204).refuses(DELETE),
-        get("/v1/topics/{topic}/policy", "get_topic_policy", resource_policy::show).versioned().gives::<ResourcePolicyView<'_>>(200).refuses(READ),
-        put("/v1/topics/{topic}/policy", "put_topic_policy", resource_policy::put).versioned().takes::<ResourcePolicyConfig>(true).gives::<ResourcePolicyView<'_>>(200).gives::<ResourcePolicyView<'_>>(201).refuses(CHANGE),
-        delete("/v1/topics/{topic}/policy", "delete_topic_policy", resource_policy::delete).versioned().gives_nothing(204).refuses(DELETE),
+        get("/v1/users/{user}/access", "get_access", user::access).query(user::ACCESS).returns::<AccessAnswer>(200).errors(READ),
+        get("/v1/users/{user}/keys", "list_keys", user::keys).returns::<Page<KeyView<'_>>>(200).errors(READ),
+        post("/v1/users/{user}/keys", "create_key", user::add_key).takes::<KeyBody>(false).returns::<NewKeyView<'_>>(201).errors(WRITE_ERRORS),
+        delete("/v1/users/{user}/keys/{key}", "delete_key", user::delete_key).returns_nothing(204).errors(READ_ERRORS),
+        post("/v1/policies/convert", "convert_policy", policy::convert).takes::<ConvertBody>(true).returns::<PolicyConfig>(200).errors(CHECK),
+        get("/v1/queues/{queue}/policy", "get_queue_policy", resource_policy::show).versioned().returns::<ResourcePolicyView<'_>>(200).errors(READ),
+        put("/v1/queues/{queue}/policy", "put_queue_policy", resource_policy::put).versioned().takes::<ResourcePolicyConfig>(true).returns::<ResourcePolicyView<'_>>(200).returns::<ResourcePolicyView<'_>>(201).errors(CHANGE),
+        delete("/v1/queues/{queue}/policy", "delete_queue_policy", resource_policy::delete).versioned().returns_nothing(204).errors(DELETE),
+        get("/v1/topics/{topic}/policy", "get_topic_policy", resource_policy::show).versioned().returns::<ResourcePolicyView<'_>>(200).errors(READ),
+        put("/v1/topics/{topic}/policy", "put_topic_policy", resource_policy::put).versioned().takes::<ResourcePolicyConfig>(true).returns::<ResourcePolicyView<'_>>(200).returns::<ResourcePolicyView<'_>>(201).errors(CHANGE),
+        delete("/v1/topics/{topic}/policy", "delete_topic_policy", resource_policy::delete).versioned().returns_nothing(204).errors(DELETE),
     ]
 }
 

@@ -1,9 +1,9 @@
 //! The HTTP server, and the handlers on the path of an event.
 //!
-//! A request passes [`server`] (connections, request id, admission), [`auth`] (who is calling) and
-//! the route table, and reaches a handler. The handler reads it with the tools of [`mod@http`],
-//! calls one operation of `millrace-service` and writes the result. Every error is a
-//! [`problem::Failure`], whose status follows from its code (`problem/codes.rs`).
+//! A request passes [`server`] (connections, request id, admission), [`auth`] (authentication) and
+//! the route table, and reaches a handler. The handler decodes it with [`mod@http`], calls one
+//! operation of `millrace-service`, and encodes the result. Every error is a [`problem::Failure`],
+//! whose status follows from its code (`problem/codes.rs`).
 //!
 //! This crate is optimized for speed, so it has only the handlers of `api/messaging`. The others
 //! and the full route table are in `millrace-admin`, for which these modules are public.
@@ -20,7 +20,7 @@ pub mod response;
 mod secrets;
 pub mod server;
 
-pub use crate::api::messaging::dead_letter::LetterView;
+pub use crate::api::messaging::dead_letter::DeadLetterView;
 pub use crate::api::messaging::peek::{PeekedMessage, peeked_message};
 pub use crate::api::messaging::routes::messaging_routes;
 pub use crate::http::config::{Docs, DocsFile, GatewayConfig, HeaderEncoding};

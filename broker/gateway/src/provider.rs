@@ -1,8 +1,8 @@
-//! Identity providers: others who know who somebody is, and sign tokens that say so.
+//! Identity providers: external issuers of JSON Web Tokens that the broker accepts.
 //!
-//! The providers are in a file of each node, and not in the catalog. Whoever configures a provider
-//! can impersonate anybody and make the broker send requests to any URL, so only the operator of
-//! the machine may do that. The catalog has the policies that the tokens give.
+//! Providers are configured in a file on each node, not in the catalog. Configuring a provider
+//! allows impersonating any user and making the broker request any URL, so only the machine's
+//! operator may do it. The policies that the tokens grant are in the catalog.
 
 mod claims;
 mod config;
@@ -26,18 +26,18 @@ use config::ProviderConfig;
 use keys::Keys;
 use logins::Logins;
 
-/// What every token of a provider begins with: `{"` in base64.
-const BEGIN: &[u8] = b"eyJ";
+/// The prefix of every JSON Web Token: `{"` in base64.
+const JWT_PREFIX: &[u8] = b"eyJ";
 
 /// The identity providers of a node.
 pub struct Providers {
     file: PathBuf,
     proxy: Proxy,
-    used: RwLock<Arc<Used>>,
+    loaded: RwLock<Arc<Loaded>>,
 }
 
 /// The providers as last read from the file, and the logins that they have verified.
-struct Used {
+struct Loaded {
     providers: Vec<Provider>,
     logins: Logins,
 }
@@ -51,86 +51,86 @@ impl Providers {
     /// Reads the providers of a file. Their keys are fetched through `proxy`.
     ///
     /// # Errors
-    /// What is wrong with the file, in words.
+    /// A message that describes the problem with the file.
     pub fn load(file: &Path, proxy: Proxy) -> Result<Self, String> {
         Ok(Self {
-            used: RwLock::new(Arc::new(read(file, &proxy)?)),
+            loaded: RwLock::new(Arc::new(read(file, &proxy)?)),
             file: file.to_owned(),
             proxy,
         })
     }
 
-    /// Fetches the keys of the providers, and reads the file again whenever it changes. An invalid
-    /// file changes nothing. `told` gets the result of each reload. Never ends.
-    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
+    /// Keeps the providers' keys fresh, and reloads the file whenever it changes. An invalid file
+    /// changes nothing. `on_reload` gets the result of each reload. Never returns.
+    pub async fn follow(self: Arc<Self>, on_reload: impl Fn(Result<(), String>)) {
         let changed = Notify::new();
         let files = [&*self.file];
-        let watching = millrace_trust::follow(&files, || changed.notify_one());
-        let fetching = async {
+        let watch_file = millrace_trust::follow(&files, || changed.notify_one());
+        let refresh = async {
             loop {
-                let used = self.used();
-                let all = used.providers.iter().map(|it| it.keys.follow());
-                let fetching = async {
-                    join_all(all).await;
-                    // There may be no provider.
+                let loaded = self.loaded();
+                let refresh_keys = async {
+                    join_all(loaded.providers.iter().map(|it| it.keys.run_refresh())).await;
+                    // Reached only if there are no providers.
                     pending::<()>().await;
                 };
-                let until_changed = async {
+                let until_reloaded = async {
                     loop {
                         changed.notified().await;
-                        let read = self.read_again();
-                        let is_read = read.is_ok();
-                        told(read);
-                        if is_read {
+                        let result = self.reload();
+                        let is_reloaded = result.is_ok();
+                        on_reload(result);
+                        if is_reloaded {
                             return;
                         }
                     }
                 };
-                select(pin!(fetching), pin!(until_changed)).await;
+                select(pin!(refresh_keys), pin!(until_reloaded)).await;
             }
         };
-        tokio::join!(watching, fetching);
+        tokio::join!(watch_file, refresh);
     }
 
-    fn read_again(&self) -> Result<(), String> {
-        let used = Arc::new(read(&self.file, &self.proxy)?);
-        *self.used.write().unwrap_or_else(PoisonError::into_inner) = used;
+    fn reload(&self) -> Result<(), String> {
+        let loaded = Arc::new(read(&self.file, &self.proxy)?);
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
 
-    fn used(&self) -> Arc<Used> {
-        // One pointer, which is whole after a panic elsewhere.
-        Arc::clone(&self.used.read().unwrap_or_else(PoisonError::into_inner))
+    fn loaded(&self) -> Arc<Loaded> {
+        // The lock guards one pointer, so poisoning is harmless.
+        Arc::clone(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Who has logged in with this token before.
-    pub(crate) fn known(&self, token: &[u8]) -> Option<LoginId> {
-        let is_possible = token.starts_with(BEGIN);
-        is_possible.then(|| self.used().logins.get(digest::of(token)))?
+    /// Returns the login of a token that was verified earlier.
+    pub(crate) fn cached_login(&self, token: &[u8]) -> Option<LoginId> {
+        let is_possible = token.starts_with(JWT_PREFIX);
+        is_possible.then(|| self.loaded().logins.get(digest::of(token)))?
     }
 
-    /// Whether a token says that one of the providers has signed it.
-    pub(crate) fn issued(&self, token: &[u8]) -> bool {
-        token.starts_with(BEGIN) && self.used().of(token).is_some()
+    /// Whether the token's unverified issuer is one of the providers.
+    pub(crate) fn is_issuer_of(&self, token: &[u8]) -> bool {
+        token.starts_with(JWT_PREFIX) && self.loaded().find_issuer(token).is_some()
     }
 
-    /// Checks a token, and notes who has it.
+    /// Verifies a token, and caches its login.
     ///
     /// # Errors
-    /// 401 `invalid_credentials`, 403 `forbidden` when no rule fits, or 503 `provider_unavailable`.
+    /// 401 `invalid_credentials`, 403 `forbidden` if no rule matches, or 503
+    /// `provider_unavailable`.
     pub(crate) async fn log_in(&self, service: &Service, token: &[u8]) -> Result<LoginId, Failure> {
-        let used = self.used();
-        let provider = used
-            .of(token)
-            .ok_or_else(|| refused("its issuer is not a configured identity provider"))?;
+        let loaded = self.loaded();
+        let provider = loaded
+            .find_issuer(token)
+            .ok_or_else(|| invalid_token("its issuer is not a configured identity provider"))?;
         let claims = provider.claims(token).await?;
         let subject = Subject {
             name: format!("{}/{}", provider.config.name, claims.subject),
-            policies: claims::policies_of(&provider.config.rules, &claims.all),
+            policies: claims::matching_policies(&provider.config.rules, &claims.all),
         };
         if subject.policies.is_empty() {
-            // Some providers have tokens for everybody in the world, who stay unauthenticated
-            // clients.
+            // Some providers issue tokens to anyone, so a token without policies must not lift the
+            // limits for unauthenticated clients.
             let detail = format!("no rule of the identity provider matches {}", subject.name);
             return Err(Failure::new("forbidden", detail));
         }
@@ -139,15 +139,18 @@ impl Providers {
             ends_at: Timestamp(claims.expires.saturating_mul(1_000)),
             certificate: None,
         };
-        let token = (digest::of(token), login.ends_at);
+        let (digest, ends_at) = (digest::of(token), login.ends_at);
         let now = service.context().clock().now();
-        Ok(used.logins.add(token, service.auth().log_in(login), now))
+        Ok(loaded
+            .logins
+            .add(digest, ends_at, service.auth().log_in(login), now))
     }
 
-    /// When the keys of each provider were fetched last, in seconds since 1970.
+    /// Returns each provider's name, and the Unix time in seconds at which its keys were last
+    /// fetched.
     pub(crate) fn fetched_at(&self) -> Vec<(String, u64)> {
-        let used = self.used();
-        let all = used.providers.iter();
+        let loaded = self.loaded();
+        let all = loaded.providers.iter();
         let all = all.map(|it| (it.config.name.to_string(), it.keys.fetched_at()));
         all.collect()
     }
@@ -159,9 +162,9 @@ impl fmt::Debug for Providers {
     }
 }
 
-impl Used {
-    /// The provider that is said to have signed a token.
-    fn of(&self, token: &[u8]) -> Option<&Provider> {
+impl Loaded {
+    /// Returns the provider that the token names as its issuer, without verifying the token.
+    fn find_issuer(&self, token: &[u8]) -> Option<&Provider> {
         let issuer = alleged_issuer(token)?;
         let mut providers = self.providers.iter();
         providers.find(|provider| provider.config.issuer == issuer)
@@ -169,7 +172,8 @@ impl Used {
 }
 
 impl Provider {
-    /// What a good token says. If a key is not known, the provider may have a new one.
+    /// Verifies a token, and returns its claims. An unknown signing key triggers a refresh, because
+    /// the provider may have rotated its keys.
     async fn claims(&self, token: &[u8]) -> Result<Claims, Failure> {
         let ProviderConfig {
             name,
@@ -183,7 +187,7 @@ impl Provider {
             .as_ref()
             .is_none_or(|keys| verify(keys) == Err(BadToken::UnknownKey))
         {
-            self.keys.renew().await;
+            self.keys.refresh().await;
             keys = self.keys.get();
         }
         let keys = keys.ok_or_else(|| {
@@ -191,26 +195,26 @@ impl Provider {
             Failure::new("provider_unavailable", detail)
         })?;
         verify(&keys).map_err(|bad| match bad {
-            BadToken::UnknownKey => refused(&format!("its signing key is unknown to {name}")),
-            BadToken::Wrong(why) => refused(&format!(
+            BadToken::UnknownKey => invalid_token(&format!("its signing key is unknown to {name}")),
+            BadToken::Wrong(why) => invalid_token(&format!(
                 "it is not a valid token of {name} for this broker: {why}"
             )),
         })
     }
 }
 
-fn read(file: &Path, proxy: &Proxy) -> Result<Used, String> {
+fn read(file: &Path, proxy: &Proxy) -> Result<Loaded, String> {
     let providers = config::read(file)?.into_iter().map(|config| Provider {
         keys: Keys::new(&config, proxy),
         config,
     });
-    Ok(Used {
+    Ok(Loaded {
         providers: providers.collect(),
         logins: Logins::default(),
     })
 }
 
-fn refused(why: &str) -> Failure {
+fn invalid_token(why: &str) -> Failure {
     let detail = format!("the token was rejected: {why}");
     Failure::new("invalid_credentials", detail).at("authorization")
 }

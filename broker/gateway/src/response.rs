@@ -1,4 +1,4 @@
-//! Answers, and the media types that they share.
+//! The response type of all handlers, and common media types.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -8,15 +8,15 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use hyper::body::{Frame, SizeHint};
 
-/// An answer. Its body is complete before its head is sent, so no error can follow the status. Only
-/// a stream goes on after its head.
+/// An HTTP response. Except for streams, the body is complete before the head is sent, so no error
+/// can occur after the status.
 pub type Response = http::Response<Body>;
 
-/// The body of an answer.
+/// The body of a response.
 pub enum Body {
-    /// All of it.
+    /// A complete body in memory.
     Whole(Bytes),
-    /// One piece after the other, as they come.
+    /// Chunks that are sent as they are produced.
     Stream(BoxStream<'static, Bytes>),
 }
 
@@ -29,7 +29,7 @@ impl Body {
         }
     }
 
-    /// How many bytes are there already.
+    /// Returns the length of a complete body, and 0 for a stream.
     pub(crate) fn len(&self) -> usize {
         self.whole().map_or(0, Bytes::len)
     }
@@ -55,12 +55,12 @@ impl hyper::body::Body for Body {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let piece = match self.get_mut() {
+        let chunk = match self.get_mut() {
             Self::Whole(bytes) if bytes.is_empty() => None,
             Self::Whole(bytes) => Some(std::mem::take(bytes)),
             Self::Stream(stream) => ready!(stream.as_mut().poll_next(cx)),
         };
-        Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
+        Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -75,11 +75,11 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// Marks an answer whose handler has charged it to the memory budget already.
+/// Marks a response whose handler has charged it to the memory budget already.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Charged;
 
-/// The media type of most answers.
+/// The media type of most responses.
 pub const JSON: &str = "application/json";
 
 /// The media type of streams.

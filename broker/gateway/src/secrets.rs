@@ -9,14 +9,14 @@ use millrace_model::{Push, limit};
 use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, open, seal};
 
-/// Turns the header values that a client gave into their stored form. Call it after the URL is set,
-/// and before [`millrace_service::CatalogApi::put`], which reports invalid headers.
+/// Converts the header values that a client sent to their stored form. Call it after the URL is
+/// set, and before [`millrace_service::CatalogApi::put`], which reports invalid headers.
 pub fn seal_push_headers(service: &Service, push: &mut Push) {
     let key = service.auth().sealing_keys().first().copied();
     push.seal_headers(|value| key.map(|key| seal(&key, value)));
 }
 
-/// Prepares a push as a client sent it: its secrets are encrypted, if the nodes share a key.
+/// Validates the credentials of a push, and encrypts them if the nodes share a key.
 ///
 /// # Errors
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
@@ -27,7 +27,7 @@ pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceErr
     check_ca(push.ca.as_deref(), "/push/ca")
 }
 
-/// Prepares the other end of a link as [`prepare_push`] does.
+/// Like [`prepare_push`], for the remote end of a link.
 ///
 /// # Errors
 /// As [`prepare_push`].
@@ -38,10 +38,10 @@ pub fn prepare_remote(service: &Service, remote: &mut Remote) -> Result<(), Serv
     check_ca(remote.ca.as_deref(), "/remote/ca")
 }
 
-/// Prepares a topic's webhook as [`prepare_push`] does.
+/// Like [`prepare_push`], for a topic's webhook. `present` is the stored topic, if it exists.
 ///
 /// # Errors
-/// The problems of the webhook, whose secrets cannot be checked once they are encrypted.
+/// The problems of the webhook. It is validated here because encrypted secrets cannot be checked.
 pub fn prepare_webhook(
     service: &Service,
     present: Option<&Topic>,
@@ -63,7 +63,7 @@ pub fn prepare_webhook(
     Ok(())
 }
 
-/// Refuses a secret that anyone can guess. One that the topic has already stays valid.
+/// Refuses a placeholder as a secret, unless the stored topic already has that secret.
 fn check_placeholders(
     service: &Service,
     present: Option<&Topic>,
@@ -85,7 +85,7 @@ fn check_placeholders(
     Err(ServiceError::problem(&pointer, "invalid_value", detail))
 }
 
-/// What templates, shells and `jq -r` leave where a value is missing.
+/// Whether `text` is what a template, a shell or `jq -r` leaves in place of a missing value.
 fn is_placeholder(text: &str) -> bool {
     let text = text.trim_matches(['"', '\'']);
     let is_variable = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
@@ -97,7 +97,7 @@ fn is_placeholder(text: &str) -> bool {
         || ["", "null", "undefined", "None"].contains(&text)
 }
 
-/// The keys of a webhook's secrets that this node can read.
+/// Returns the signing keys of a webhook, omitting those that this node cannot decrypt.
 pub(crate) fn webhook_keys(service: &Service, webhook: &IncomingWebhook) -> Vec<Vec<u8>> {
     let keys = service.auth().sealing_keys();
     webhook.keys(|sealed| keys.iter().find_map(|key| open(key, sealed)))
@@ -112,7 +112,7 @@ fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceErr
 }
 
 fn check_ca(ca: Option<&str>, pointer: &str) -> Result<(), ServiceError> {
-    // The service refuses a longer one.
+    // The service refuses a longer certificate, so it is not parsed here.
     if let Some(ca) = ca.filter(|it| it.len() <= limit::PUSH_CA_BYTES_MAX) {
         ClientTls::from_pem(ca)
             .map_err(|why| ServiceError::problem(pointer, "invalid_value", why))?;

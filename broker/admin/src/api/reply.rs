@@ -18,12 +18,12 @@ pub(crate) type Reply = Result<Response, Failure>;
 
 /// 200 with a JSON body.
 pub(crate) fn ok(body: &impl Serialize) -> Response {
-    json::answer(StatusCode::OK, body)
+    json::response(StatusCode::OK, body)
 }
 
 /// 202 with a job that has started.
 pub(crate) fn accepted(job: &impl Serialize) -> Response {
-    json::answer(StatusCode::ACCEPTED, job)
+    json::response(StatusCode::ACCEPTED, job)
 }
 
 /// 204.

@@ -3,7 +3,7 @@
 use http::Method;
 use millrace_gateway::http::query::{Kind, Param, SEQUENCE_MAX};
 use millrace_gateway::http::route::Route;
-use millrace_gateway::http::shape::{CloudEvent, Gives, Takes};
+use millrace_gateway::http::shape::{BodyKind, CloudEvent, ResponseKind};
 use millrace_gateway::problem::{PROBLEM_JSON, ProblemDocument, codes};
 use millrace_gateway::response::{BYTES, EVENTS, JSON, WASM};
 use millrace_model::limit;
@@ -41,7 +41,7 @@ pub(super) fn of(route: &Route) -> Operation {
     if route.path.starts_with("/v1") {
         operation = operation.parameter_ref(Ref::new("#/components/parameters/Account"));
     }
-    operation = operation.request_body(body(route.takes));
+    operation = operation.request_body(body(route.body_kind));
     for (status, response) in responses(route) {
         operation = operation.response(status.to_string(), response);
     }
@@ -70,7 +70,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         let about = "Runs the request once within the window.";
         parameters.push(header("Idempotency-Key", about, text()));
     }
-    if matches!(route.takes, Takes::Events) {
+    if matches!(route.body_kind, BodyKind::Events) {
         let key = text()
             .min_length(Some(1))
             .max_length(Some(255))
@@ -81,7 +81,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         parameters.push(header("Idempotency-Key", key_about, key));
         parameters.push(header("Millrace-Delay-Seconds", delay_about, delay));
     }
-    if matches!(route.takes, Takes::Component) && route.method == Method::PUT {
+    if matches!(route.body_kind, BodyKind::Component) && route.method == Method::PUT {
         let about = "Signature of the version in base64, for brokers that require signed plugins.";
         parameters.push(header("Plugin-Signature", about, text()));
     }
@@ -174,14 +174,14 @@ fn anything() -> ObjectBuilder {
     ObjectBuilder::new().schema_type(SchemaType::AnyValue)
 }
 
-fn body(takes: Takes) -> Option<RequestBody> {
+fn body(kind: BodyKind) -> Option<RequestBody> {
     let bytes = || content(anything());
     let event = || RefOr::from(Ref::from_schema_name(CloudEvent::name()));
     const CODINGS: &str = "It may be encoded with gzip or zstd (`Content-Encoding`).";
     let builder = RequestBodyBuilder::new().description(Some(CODINGS));
-    Some(match takes {
-        Takes::Nothing => return None,
-        Takes::Json(shape, required) => {
+    Some(match kind {
+        BodyKind::Nothing => return None,
+        BodyKind::Json { shape, required } => {
             let schema = Ref::from_schema_name((shape.name)());
             let required = if required {
                 Required::True
@@ -193,7 +193,7 @@ fn body(takes: Takes) -> Option<RequestBody> {
                 .required(Some(required))
                 .build()
         }
-        Takes::Events => {
+        BodyKind::Events => {
             let batch = ArrayBuilder::new()
                 .items(event())
                 .min_items(Some(1))
@@ -209,12 +209,12 @@ fn body(takes: Takes) -> Option<RequestBody> {
                 .content("application/octet-stream", bytes())
                 .build()
         }
-        Takes::Webhook => builder
+        BodyKind::Webhook => builder
             .description(Some("The bytes that the sender has signed."))
             .content(JSON, content(anything()))
             .content("application/octet-stream", bytes())
             .build(),
-        Takes::Component => builder
+        BodyKind::Component => builder
             .content(WASM, bytes())
             .content("application/octet-stream", bytes())
             .required(Some(Required::True))
@@ -223,43 +223,47 @@ fn body(takes: Takes) -> Option<RequestBody> {
 }
 
 fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
-    let given = route.gives.iter().filter_map(|gives| given(route, *gives));
+    let given = route
+        .responses
+        .iter()
+        .filter_map(|kind| given(route, *kind));
     let built = |(status, response): (u16, ResponseBuilder)| (status, response.build().into());
     let mut responses: Vec<_> = given.map(built).collect();
     if route.has_version && route.method == http::Method::GET {
         let response = described("Not modified: the client has this version.");
         responses.push((304, response.build().into()));
     }
-    let refuses = route.refuses.iter().chain(&COMMON);
+    let refuses = route.error_statuses.iter().chain(&COMMON);
     let shared = |status: &u16| (*status, Ref::from_response_name(status.to_string()).into());
     responses.extend(refuses.map(shared));
     responses
 }
 
-fn given(route: &Route, gives: Gives) -> Option<(u16, ResponseBuilder)> {
+fn given(route: &Route, kind: ResponseKind) -> Option<(u16, ResponseBuilder)> {
     let json = |about: &str, body: Content| described(about).content(JSON, body);
-    let (status, mut response) = match gives {
+    let (status, mut response) = match kind {
         // These are further media types of the route's JSON answer, and are added to it below.
-        Gives::Component | Gives::Stream => return None,
-        Gives::Nothing(status) => (status, described("Done.")),
-        Gives::Object(status) => (status, json("The document.", content(object()))),
-        Gives::Text(media_types) => (200, text_in(media_types)),
-        Gives::Bytes => {
+        ResponseKind::Component | ResponseKind::Stream => return None,
+        ResponseKind::Nothing(status) => (status, described("Done.")),
+        ResponseKind::Object(status) => (status, json("The document.", content(object()))),
+        ResponseKind::Text(media_types) => (200, text_in(media_types)),
+        ResponseKind::Bytes => {
             let bytes = described("The bytes, streamed.");
             (200, bytes.content(BYTES, content(anything())))
         }
-        Gives::Json(status, shape) => {
+        ResponseKind::Json(status, shape) => {
             let schema = Ref::from_schema_name((shape.name)());
             (status, json("Done.", content(schema)))
         }
     };
-    if route.gives.iter().any(|it| matches!(it, Gives::Component)) {
+    let kinds = || route.responses.iter();
+    if kinds().any(|it| matches!(it, ResponseKind::Component)) {
         response = response.content(WASM, content(anything()));
     }
-    if route.gives.iter().any(|it| matches!(it, Gives::Stream)) {
+    if kinds().any(|it| matches!(it, ResponseKind::Stream)) {
         response = response.content(EVENTS, content(of_stream()));
     }
-    if route.has_version && matches!(gives, Gives::Json(..)) {
+    if route.has_version && matches!(kind, ResponseKind::Json(..)) {
         response = response.header("ETag", told("The version."));
     }
     Some((status, response))

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request};
-use millrace_gateway::http::body::{Body, Unread};
+use millrace_gateway::http::body::{Body, PendingBody};
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::router::Found;
+use millrace_gateway::http::router::RouteMatch;
 use millrace_gateway::{GatewayConfig, listen};
 use millrace_service::{Limits, Permit, Principal, Who};
 use millrace_tests::eventually;
@@ -210,7 +210,7 @@ async fn a_storm_of_connections_waits_for_nobody() {
 async fn a_long_poll_that_waits_holds_little() {
     let node = Node::new().with_orders().await;
     let path = "/v1/queues/work/receive";
-    let Found::Route(route, params) = node.gateway.router.find(&Method::POST, path) else {
+    let RouteMatch::Route(route, params) = node.gateway.router.find(&Method::POST, path) else {
         panic!("a route");
     };
     let request = Request::post(path)
@@ -221,9 +221,9 @@ async fn a_long_poll_that_waits_holds_little() {
         gateway: node.gateway.state.clone(),
         service: node.service().clone(),
         principal: Principal::new(Who::Anybody, None),
-        known: &route.query,
+        query_params: &route.query,
         params,
-        unread: Unread::new(body, &head.headers),
+        pending_body: PendingBody::new(body, &head.headers),
         head,
         exchange: Arc::default(),
         permit: Permit::default(),

@@ -34,7 +34,7 @@ async fn a_stream_acks_a_message_only_after_it_was_handed_out() {
     let request = Request::get("/v1/queues/work/stream?auto_ack=true").header("host", "x");
     let request = request.body(Full::new(Bytes::new())).expect("a request");
     let answer =
-        millrace_gateway::server::request::answer(&node.gateway, Arc::default(), request).await;
+        millrace_gateway::server::request::respond(&node.gateway, Arc::default(), request).await;
     let mut body = answer.into_body();
     for begin in ["retry: ", "id: 1\ndata: "] {
         let piece = body.frame().await.expect("a piece").expect("no error");

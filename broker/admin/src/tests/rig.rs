@@ -11,7 +11,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body;
 use jsonschema::Validator;
-use millrace_gateway::http::body::Broken;
+use millrace_gateway::http::body::BodyError;
 use millrace_gateway::server::request;
 use millrace_gateway::{Gateway, GatewayConfig};
 use millrace_model::{Data, Event, Timestamp};
@@ -208,14 +208,14 @@ impl Node {
     pub(super) async fn send<B>(&self, request: Request<B>) -> Answer
     where
         B: Body<Data = Bytes> + Send + Sync + 'static,
-        B::Error: Into<Broken>,
+        B::Error: Into<BodyError>,
     {
         let (method, path) = (
             request.method().as_str().to_lowercase(),
             request.uri().path().to_owned(),
         );
         let exchange = Arc::default();
-        let response = request::answer(&self.gateway, exchange, request).await;
+        let response = request::respond(&self.gateway, exchange, request).await;
         let (head, body) = response.into_parts();
         let answer = Answer {
             request: format!("{method} {path}"),

@@ -2,24 +2,27 @@
 
 use http::Method;
 use millrace_gateway::http::params::PARAMS_MAX;
-use millrace_gateway::http::router::Found;
+use millrace_gateway::http::router::RouteMatch;
 
 use crate::routes;
 
 fn found(method: &Method, path: &str) -> String {
     match routes::router().find(method, path) {
-        Found::Route(route, params) => {
+        RouteMatch::Route(route, params) => {
             let params: Vec<_> = (params.iter(path))
                 .map(|(name, text)| format!(" {name}={text}"))
                 .collect();
             format!("{}{}", route.id, params.concat())
         }
-        Found::NoPath => "no path".to_owned(),
-        Found::Options(allow, takes_events) => {
+        RouteMatch::NoPath => "no path".to_owned(),
+        RouteMatch::Options {
+            allow,
+            takes_events,
+        } => {
             format!("{} {takes_events}", allow.to_str().expect("ASCII"))
         }
-        Found::NoMethod(allow) => allow.to_str().expect("ASCII").to_owned(),
-        Found::NotText => "not text".to_owned(),
+        RouteMatch::NoMethod(allow) => allow.to_str().expect("ASCII").to_owned(),
+        RouteMatch::InvalidUtf8 => "not text".to_owned(),
     }
 }
 

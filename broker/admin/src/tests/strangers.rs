@@ -46,9 +46,9 @@ async fn ask(node: &Node, from: &str, token: &str) -> u16 {
         address: from.parse().ok(),
         ..Client::default()
     };
-    let exchange = Arc::new(Exchange::with(client));
+    let exchange = Arc::new(Exchange::new(client));
     let request = request.body(Full::default()).expect("a request");
-    let answer = request::answer(&node.gateway, exchange, request).await;
+    let answer = request::respond(&node.gateway, exchange, request).await;
     answer.status().as_u16()
 }
 

@@ -82,19 +82,19 @@ impl DiagnosticBundle {
 
     async fn answer(&self, head: &Parts) -> Result<Response, Failure> {
         // Without this check, a foreign page could read the bundle by DNS rebinding.
-        if !is_own(host::asked(head)) {
+        if !is_own(host::requested(head)) {
             let detail = "the console of a bundle is served only to this machine";
             return Err(Failure::new("invalid_host", detail));
         }
         match head.uri.path() {
             "/" | "/console" => Ok(console::redirect()),
-            "/metrics" => Ok(accept::answer(self.metrics.clone(), FORMATS[0])),
+            "/metrics" => Ok(accept::response(self.metrics.clone(), FORMATS[0])),
             path => match path.strip_prefix(console::PATH) {
                 Some("") => console::give(&head.headers, millrace_console::INDEX).await,
                 Some(name) => console::give(&head.headers, name).await,
                 None => {
                     let told = self.tell(head, Timestamp(now()))?;
-                    Ok(answers::answer(StatusCode::OK, &told))
+                    Ok(answers::response(StatusCode::OK, &told))
                 }
             },
         }

@@ -73,7 +73,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         1 => html(&address, &links),
         _ => object(&address, &links),
     };
-    let mut response = accept::answer(text, FORMS[form]);
+    let mut response = accept::response(text, FORMS[form]);
     // The page names the version and the address, which may be other ones tomorrow.
     let no_cache = HeaderValue::from_static("no-cache");
     response.headers_mut().insert(CACHE_CONTROL, no_cache);

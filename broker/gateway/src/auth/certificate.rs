@@ -1,4 +1,4 @@
-//! Which user a client with a certificate is.
+//! Authenticates a connection by its TLS client certificate.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use millrace_trust::{Certificate, Secured};
 
 use crate::http::state::GatewayState;
 
-/// What the URI of a user begins with; the name follows.
-const USER: &str = "millrace:user/";
+/// The prefix of a URI that names a user.
+const USER_URI_PREFIX: &str = "millrace:user/";
 
-/// Notes who the client of a new connection is, if it has shown a certificate of a user.
+/// Logs in the client of a new connection, if its certificate names a user and is not revoked.
 pub fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>> {
     let certificate = stream.certificate()?;
     let Some(user) = user(&certificate) else {
@@ -35,13 +35,16 @@ pub fn log_in(gateway: &GatewayState, stream: &Secured) -> Option<Arc<LoggedIn>>
     (!is_revoked).then_some(login)
 }
 
-/// The user that a certificate names: by a URI, or else by its common name. A node is no user.
+/// Returns the user that a certificate names by a URI, or else by its common name. Node
+/// certificates and certificates with several user URIs name no user.
 fn user(certificate: &Certificate) -> Option<Name> {
     if certificate.is_of_node() {
         return None;
     }
     let mut uris = certificate.uris.iter();
-    let mut users = uris.by_ref().filter_map(|uri| uri.strip_prefix(USER));
+    let mut users = uris
+        .by_ref()
+        .filter_map(|uri| uri.strip_prefix(USER_URI_PREFIX));
     let name = match (users.next(), users.next()) {
         (None, _) => certificate.common_name.as_deref()?,
         (Some(name), None) => name,
@@ -73,7 +76,7 @@ mod tests {
         let ann = Some("ann".to_owned());
         assert_eq!(named(&["millrace:user/ann"], Some("bob"), &[]), ann);
         assert_eq!(named(&["spiffe://x/bob"], Some("ann"), &["x.example"]), ann);
-        for nobody in [
+        for user_name in [
             named(
                 &["millrace:user/ann", "millrace:user/bob"],
                 Some("ann"),
@@ -84,7 +87,7 @@ mod tests {
             named(&[], None, &["ann"]),
             named(&[], Some("ann"), &["node-1.millrace"]),
         ] {
-            assert_eq!(nobody, None);
+            assert_eq!(user_name, None);
         }
     }
 }

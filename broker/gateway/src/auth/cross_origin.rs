@@ -17,8 +17,8 @@ use crate::problem::Failure;
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The prefix of all paths that change something or show events.
-const GUARDED: &str = "/v1/";
+/// The prefix of all paths that change state or return events.
+const API_PREFIX: &str = "/v1/";
 
 /// Rejects requests from web pages, unless their origin is the broker's own or is allowed by the
 /// configuration.
@@ -27,9 +27,9 @@ const GUARDED: &str = "/v1/";
 /// 403 `foreign_page`.
 pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     match head.uri.path() {
-        path if path.starts_with(GUARDED) => check_adapter(config, head),
+        path if path.starts_with(API_PREFIX) => check_adapter(config, head),
         path if token::is_open(path) => Ok(()),
-        _ => check_name(config, head),
+        _ => check_host_name(config, head),
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), 
     let text = |name| head.headers.get(name)?.to_str().ok();
     let (origin, site) = (text(ORIGIN), text(SITE));
     if origin.is_none() && site.is_none() {
-        return check_name(config, head);
+        return check_host_name(config, head);
     }
     let allowed = &config.cors_origins;
     if allowed
@@ -50,13 +50,17 @@ pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), 
     {
         return Ok(());
     }
-    let host = host::asked(head);
+    let host = host::requested(head);
     // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
     let is_own_host = !config.is_local || is_local(host);
     let is_own = match origin {
-        Some(origin) => origin.split_once("://").is_some_and(|origin| {
-            Some(origin) == host::public(config) || (origin.1 == host && is_own_host)
-        }),
+        Some(origin) => origin
+            .split_once("://")
+            .is_some_and(|(scheme, origin_host)| {
+                let is_public_url = host::public_origin(config)
+                    .is_some_and(|public| public.scheme == scheme && public.host == origin_host);
+                is_public_url || (origin_host == host && is_own_host)
+            }),
         None => {
             site.is_none_or(|site| ["same-origin", "none"].contains(&site))
                 && (is_own_host || is_public(config, host))
@@ -73,9 +77,9 @@ pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), 
 /// Guards against DNS rebinding: refuses reads under a foreign host name that resolves to this
 /// machine. The browser treats such reads as same-origin and sends neither header. The page has no
 /// token, so this matters only on nodes that require none.
-fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
+fn check_host_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let is_read = [Method::GET, Method::HEAD].contains(&head.method);
-    let host = host::asked(head);
+    let host = host::requested(head);
     let is_guarded = is_read && config.is_local && config.tokens.is_none();
     if !is_guarded || is_local(host) || is_public(config, host) {
         return Ok(());
@@ -94,7 +98,8 @@ fn check_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
 /// Whether a `Host` has the name in the public URL. Proxies often drop the port.
 fn is_public(config: &GatewayConfig, host: &str) -> bool {
     let name = host::without_port(host);
-    host::public(config).is_some_and(|(_, own)| host::without_port(own).eq_ignore_ascii_case(name))
+    host::public_origin(config)
+        .is_some_and(|it| host::without_port(it.host).eq_ignore_ascii_case(name))
 }
 
 /// Whether a `Host` names this machine. An empty one counts: only HTTP/1.0 clients omit it, and

@@ -16,18 +16,18 @@ use crate::http::state::GatewayState;
 use crate::problem::Failure;
 
 /// The routes that need no authentication: health checks and descriptions of the API.
-const OPEN: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
+const PUBLIC_PATHS: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
 
-/// The caller, as far as this node can verify it.
+/// The result of authenticating a request from the node's cache.
 pub(crate) enum Caller {
-    /// The caller is known.
     Known(Who),
-    /// The proof must still be checked: the key may just have been created on another node.
-    Unsure(Proof),
+    /// The credential must still be verified. For example, another node may just have created the
+    /// key.
+    Unverified(Credential),
 }
 
 /// The credential of a request.
-pub(crate) enum Proof {
+pub(crate) enum Credential {
     Token(Box<[u8]>),
     /// The certificate of the connection.
     Certificate(LoginId),
@@ -35,7 +35,7 @@ pub(crate) enum Proof {
     Signature,
 }
 
-/// Refuses a request with two `Authorization` headers: a proxy may have looked at the other one.
+/// Refuses a request with two `Authorization` headers, because a proxy may have checked the other.
 ///
 /// # Errors
 /// 400 `invalid_header`.
@@ -56,7 +56,7 @@ pub(crate) fn is_signed(head: &Parts) -> bool {
 /// Whether the native route of this path is public. Other protocols have requests at the same
 /// paths, which are not open.
 pub(crate) fn is_open(path: &str) -> bool {
-    path.starts_with("/console") || path.starts_with("/docs") || OPEN.contains(&path)
+    path.starts_with("/console") || path.starts_with("/docs") || PUBLIC_PATHS.contains(&path)
 }
 
 /// Identifies the caller. A request that `is_open` needs no credential.
@@ -71,19 +71,19 @@ pub(crate) fn caller(
 ) -> Result<Caller, Failure> {
     let tokens = &gateway.config().tokens;
     if !is_open && is_signed(head) {
-        return Ok(Caller::Unsure(Proof::Signature));
+        return Ok(Caller::Unverified(Credential::Signature));
     }
-    let sent = sent_by(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
+    let sent = from_headers(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
     if let (None, false, Some(login)) = (&sent, is_open, &client.login) {
         let who = gateway.service().auth().known_login(login.id());
-        let unsure = || Caller::Unsure(Proof::Certificate(login.id()));
-        return Ok(who.map_or_else(unsure, Caller::Known));
+        let unverified = || Caller::Unverified(Credential::Certificate(login.id()));
+        return Ok(who.map_or_else(unverified, Caller::Known));
     }
     let Some(token) = sent.filter(|_| !is_open) else {
         match tokens {
             _ if is_open => {}
             Some(_) => return Err(unauthenticated()),
-            None => gateway.metrics().anonymous(),
+            None => gateway.metrics().count_anonymous(),
         }
         return Ok(Caller::Known(Who::Anybody));
     };
@@ -91,21 +91,21 @@ pub(crate) fn caller(
         return Ok(Caller::Known(Who::Operator(number)));
     }
     if let Some(providers) = &gateway.config().providers {
-        let known = providers.known(&token);
+        let known = providers.cached_login(&token);
         if let Some(who) = known.and_then(|login| gateway.service().auth().known_login(login)) {
             return Ok(Caller::Known(who));
         }
-        if providers.issued(&token) {
-            return Ok(Caller::Unsure(Proof::Token(token.into())));
+        if providers.is_issuer_of(&token) {
+            return Ok(Caller::Unverified(Credential::Token(token.into())));
         }
     }
     if tokens.is_none() && !millrace_service::Auth::is_token(&token) {
-        // Everybody may do everything here. Other nodes may know the token of an operator.
+        // Authentication is off here. The token may be an operator's token for other nodes.
         return Ok(Caller::Known(Who::Anybody));
     }
     Ok(match gateway.service().auth().known(&token) {
         Some(who) => Caller::Known(who),
-        None => Caller::Unsure(Proof::Token(token.into())),
+        None => Caller::Unverified(Credential::Token(token.into())),
     })
 }
 
@@ -115,19 +115,21 @@ fn unauthenticated() -> Failure {
     challenged(Failure::new("unauthenticated", detail).at(AUTHORIZATION.as_str()))
 }
 
-/// The 401 response. It lists the supported schemes, so that clients prompt for a password.
+/// Adds `WWW-Authenticate` to a 401 failure, so that clients prompt for a password.
 pub fn challenged(failure: Failure) -> Failure {
     failure.with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer, Basic"))
 }
 
-/// The token in a request's own headers.
-pub fn sent_by(head: &Parts) -> Option<Cow<'_, [u8]>> {
-    head.headers.get(AUTHORIZATION).and_then(sent)
+/// Returns the token in the request's `Authorization` header.
+pub fn from_headers(head: &Parts) -> Option<Cow<'_, [u8]>> {
+    head.headers
+        .get(AUTHORIZATION)
+        .and_then(parse_authorization)
 }
 
-/// The token of `Bearer TOKEN`, or the password of `Basic`, whatever the user is called. SDKs of
-/// Azure send `SharedAccessKey TOKEN`.
-fn sent(value: &HeaderValue) -> Option<Cow<'_, [u8]>> {
+/// Extracts the token of `Bearer TOKEN`, or the password of `Basic` with any user name. Azure SDKs
+/// send `SharedAccessKey TOKEN`.
+fn parse_authorization(value: &HeaderValue) -> Option<Cow<'_, [u8]>> {
     let (scheme, rest) = value.to_str().ok()?.split_once(' ')?;
     let rest = rest.trim();
     let schemes = ["bearer", "sharedaccesskey"];

@@ -5,145 +5,160 @@ use std::time::Duration;
 use millrace_service::{ServiceError, Who};
 use tokio::time::timeout;
 
-use crate::auth::token::{self, Proof};
-use crate::http::body::{DISCARDING_MAX, Unread};
+use crate::auth::token::{self, Credential};
+use crate::http::body::{DISCARD_TIMEOUT, PendingBody};
 use crate::http::call::Call;
 use crate::http::exchange::Client;
 use crate::http::preauth::BODY_PAUSE;
-use crate::http::shape::Takes;
+use crate::http::shape::BodyKind;
 use crate::http::state::GatewayState;
 use crate::problem::Failure;
 
-/// How long whoever guesses too much waits for each refusal.
+/// The delay of each attempt from a network that has sent too many invalid credentials.
 const PENALTY: Duration = Duration::from_secs(1);
 
-/// Notes that a client has shown who it is, if it has.
-pub(crate) fn recognize(client: &Client, who: Who) {
+/// Lifts the limits for unauthenticated clients from the connection, unless `who` is anonymous.
+pub(crate) fn mark_authenticated(client: &Client, who: Who) {
     if let Some(preauth) = client.preauth().filter(|_| who != Who::Anybody) {
-        preauth.recognize();
+        preauth.mark_authenticated();
     }
 }
 
-/// Authenticates a proof that the node could not verify from its own cache.
+/// Verifies a credential that is not in the node's cache.
 ///
 /// # Errors
-/// 401 `invalid_credentials`, 429 `too_many_wrong_tokens` or `overloaded`, or what keeps the node
-/// from telling.
+/// 401 `invalid_credentials`, 429 `too_many_wrong_tokens` or `overloaded`, or an availability
+/// error.
 pub(crate) async fn authenticate(
     call: &mut Call,
-    takes: Takes,
-    proof: &Proof,
+    body_kind: BodyKind,
+    credential: &Credential,
 ) -> Result<Who, Failure> {
-    let asked = match proof {
-        Proof::Token(token) => guess(call, token).await,
-        Proof::Certificate(login) => answered(call.service().auth().confirm_login(*login).await),
-        Proof::Signature => signer(call, takes).await,
+    let result = match credential {
+        Credential::Token(token) => verify_token(call, token).await,
+        Credential::Certificate(login) => {
+            with_challenge(call.service().auth().confirm_login(*login).await)
+        }
+        Credential::Signature => verify_signature(call, body_kind).await,
     };
-    if let Ok(who) = &asked {
-        recognize(call.exchange.client(), *who);
+    if let Ok(who) = &result {
+        mark_authenticated(call.exchange.client(), *who);
     }
-    asked
+    result
 }
 
-/// Finds out whose token this is, and counts a wrong one.
-async fn guess(call: &Call, token: &[u8]) -> Result<Who, Failure> {
+/// Verifies a token, and counts a failure against the client's network.
+async fn verify_token(call: &Call, token: &[u8]) -> Result<Who, Failure> {
     let gateway = call.gateway.clone();
     let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from) else {
-        return ask(&gateway, token).await;
+        return token_owner(&gateway, token).await;
     };
-    // Whoever has a good token is let in, whatever others do at the same address.
-    let guesses =
-        preauth_limits.have_guessed_enough(address) && call.service().auth().owner(token).is_none();
-    if guesses {
-        // Each of those who wait holds the head of a request.
-        let _place = preauth_limits.penalty().ok_or_else(too_many)?;
-        pay(call.exchange.client()).await;
+    // A valid token is never delayed, even if others at the same address send invalid ones.
+    let is_throttled =
+        preauth_limits.is_throttled(address) && call.service().auth().owner(token).is_none();
+    if is_throttled {
+        // Each delayed request holds its head in memory, so their number is limited.
+        let _slot = preauth_limits
+            .try_penalty_slot()
+            .ok_or_else(too_many_wrong_tokens)?;
+        wait_penalty(call.exchange.client()).await;
     }
-    let _question = preauth_limits.question().ok_or_else(busy)?;
-    let asked = ask(&gateway, token).await;
-    match asked {
+    let _verification = preauth_limits
+        .try_verification_slot()
+        .ok_or_else(overloaded)?;
+    let result = token_owner(&gateway, token).await;
+    match result {
         Err(failure) if failure.code() == "invalid_credentials" => {
-            preauth_limits.guessed(address);
-            Err(if guesses { too_many() } else { failure })
+            preauth_limits.count_failure(address);
+            Err(if is_throttled {
+                too_many_wrong_tokens()
+            } else {
+                failure
+            })
         }
-        asked => asked,
+        result => result,
     }
 }
 
-/// Waits out the penalty for too many wrong guesses. Concurrent requests of one unauthenticated
-/// client's connection wait one after the other.
-async fn pay(client: &Client) {
+/// Sleeps for [`PENALTY`]. Concurrent requests on one unauthenticated connection sleep in turn.
+async fn wait_penalty(client: &Client) {
     match client.preauth() {
         Some(preauth) => preauth.pause(PENALTY).await,
         None => tokio::time::sleep(PENALTY).await,
     }
 }
 
-/// Finds out who has signed a request, and counts a wrong signature as a wrong token.
-async fn signer(call: &mut Call, takes: Takes) -> Result<Who, Failure> {
-    let asked = answered(call.signer(takes).await);
+/// Verifies a signature, and counts a failure against the client's network.
+async fn verify_signature(call: &mut Call, body_kind: BodyKind) -> Result<Who, Failure> {
+    let result = with_challenge(call.verify_signature(body_kind).await);
     let gateway = call.gateway.clone();
     if let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from)
-        && let Err(failure) = &asked
+        && let Err(failure) = &result
         && failure.code() == "invalid_credentials"
     {
-        if preauth_limits.have_guessed_enough(address) {
-            let _place = preauth_limits.penalty().ok_or_else(too_many)?;
-            pay(call.exchange.client()).await;
+        if preauth_limits.is_throttled(address) {
+            let _slot = preauth_limits
+                .try_penalty_slot()
+                .ok_or_else(too_many_wrong_tokens)?;
+            wait_penalty(call.exchange.client()).await;
         }
-        preauth_limits.guessed(address);
+        preauth_limits.count_failure(address);
     }
-    asked
+    result
 }
 
 /// Discards the unread body of a request. Returns whether the connection can be reused. The bodies
 /// of unauthenticated clients are throttled, so that they cannot slow down other clients.
-pub(crate) async fn discard(gateway: &GatewayState, client: &Client, unread: &Unread) -> bool {
+pub(crate) async fn discard(
+    gateway: &GatewayState,
+    client: &Client,
+    pending_body: &PendingBody,
+) -> bool {
     let preauth_limits = gateway
         .preauth_limits()
         .filter(|_| client.preauth().is_some());
-    let Some(preauth_limits) = preauth_limits.filter(|_| !unread.is_read()) else {
-        return unread.discard(Duration::ZERO).await;
+    let Some(preauth_limits) = preauth_limits.filter(|_| !pending_body.is_read()) else {
+        return pending_body.discard(Duration::ZERO).await;
     };
     let read = async {
-        let _turn = preauth_limits.body().await;
-        unread.discard(BODY_PAUSE).await
+        let _turn = preauth_limits.drain_slot().await;
+        pending_body.discard(BODY_PAUSE).await
     };
-    Box::pin(timeout(DISCARDING_MAX, read))
+    Box::pin(timeout(DISCARD_TIMEOUT, read))
         .await
         .unwrap_or(false)
 }
 
-/// Counts wrong credentials of another protocol as a wrong token. If there were too many, the
-/// refusal waits.
-pub(crate) async fn note_guess(gateway: &GatewayState, client: &Client) {
+/// Counts invalid credentials of a webhook or another protocol against the client's network. If the
+/// network is throttled, delays the response.
+pub(crate) async fn record_failure(gateway: &GatewayState, client: &Client) {
     let Some((preauth_limits, address)) = gateway.preauth_limits().zip(client.address) else {
         return;
     };
-    if preauth_limits.have_guessed_enough(address)
-        && let Some(_place) = preauth_limits.penalty()
+    if preauth_limits.is_throttled(address)
+        && let Some(_slot) = preauth_limits.try_penalty_slot()
     {
-        pay(client).await;
+        wait_penalty(client).await;
     }
-    preauth_limits.guessed(address);
+    preauth_limits.count_failure(address);
 }
 
-/// Finds out whose token this is: that of a user, or one that an identity provider has signed.
+/// Returns the owner of a user's token, or of a token that an identity provider has signed.
 ///
 /// # Errors
-/// 401 `invalid_credentials`, 503 `provider_unavailable`, or what keeps the node from telling.
-pub(crate) async fn ask(gateway: &GatewayState, token: &[u8]) -> Result<Who, Failure> {
+/// 401 `invalid_credentials`, 503 `provider_unavailable`, or an availability error.
+pub(crate) async fn token_owner(gateway: &GatewayState, token: &[u8]) -> Result<Who, Failure> {
     let (service, providers) = (gateway.service(), gateway.config().providers.as_ref());
-    if let Some(providers) = providers.filter(|it| it.issued(token)) {
+    if let Some(providers) = providers.filter(|it| it.is_issuer_of(token)) {
         let login = providers.log_in(service, token).await;
         let login = login.map_err(challenged)?;
-        return answered(service.auth().confirm_login(login).await);
+        return with_challenge(service.auth().confirm_login(login).await);
     }
-    answered(service.auth().authenticate(token).await)
+    with_challenge(service.auth().authenticate(token).await)
 }
 
-fn answered(who: Result<Who, ServiceError>) -> Result<Who, Failure> {
-    who.map_err(|denied| challenged(denied.into()))
+fn with_challenge(who: Result<Who, ServiceError>) -> Result<Who, Failure> {
+    who.map_err(|error| challenged(error.into()))
 }
 
 fn challenged(failure: Failure) -> Failure {
@@ -153,12 +168,12 @@ fn challenged(failure: Failure) -> Failure {
     }
 }
 
-fn busy() -> Failure {
+fn overloaded() -> Failure {
     let detail = "too many new tokens are being verified on this node: retry shortly";
     Failure::new("overloaded", detail)
 }
 
-fn too_many() -> Failure {
+fn too_many_wrong_tokens() -> Failure {
     let detail = "unknown token, and too many invalid tokens came from this address: retry in a \
                   minute";
     Failure::new("too_many_wrong_tokens", detail)

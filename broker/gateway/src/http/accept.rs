@@ -1,4 +1,4 @@
-//! `Accept` (RFC 9110, 12.5.1): which form of an answer a client likes best.
+//! Content negotiation by the `Accept` header (RFC 9110, 12.5.1).
 
 use http::header::{ACCEPT, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -6,35 +6,35 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use crate::http::json;
 use crate::response::Response;
 
-/// The place in `offers`, a list of media types, of the one that the client likes best; of several
-/// that it likes equally the first. A client that takes none of them gets the first: an answer in
-/// another form helps more than a refusal.
+/// Returns the index of the media type in `offers` that the client prefers. The earlier offer wins
+/// a tie. If the client accepts none, returns 0, because a response in another format is more
+/// useful than an error.
 pub fn choose(headers: &HeaderMap, offers: &[&str]) -> usize {
-    let ranges: Vec<Range<'_>> = headers
+    let ranges: Vec<MediaRange<'_>> = headers
         .get_all(ACCEPT)
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|text| text.split(','))
-        .map(Range::read)
+        .map(MediaRange::read)
         .collect();
-    let mut best = (0, 0.0);
-    for (at, offer) in offers.iter().enumerate() {
+    let (mut best_index, mut best_quality) = (0, 0.0);
+    for (index, offer) in offers.iter().enumerate() {
         let quality = quality(&ranges, offer);
-        if quality > best.1 {
-            best = (at, quality);
+        if quality > best_quality {
+            (best_index, best_quality) = (index, quality);
         }
     }
-    best.0
+    best_index
 }
 
-/// One media range of the header. Parameters do not count: Prometheus asks for versions and
-/// escapings that an exact comparison would never find.
-struct Range<'a> {
+/// One media range of the header. Parameters other than `q` are ignored, because Prometheus sends
+/// version and escaping parameters that no offer has.
+struct MediaRange<'a> {
     media_type: &'a str,
     quality: f32,
 }
 
-impl<'a> Range<'a> {
+impl<'a> MediaRange<'a> {
     fn read(text: &'a str) -> Self {
         let mut parts = text.split(';').map(str::trim);
         let media_type = parts.next().unwrap_or("");
@@ -46,34 +46,32 @@ impl<'a> Range<'a> {
         }
     }
 
-    /// How closely the range names a media type: 3 for the type itself, 0 when it does not.
-    fn closeness(&self, offer: &str) -> u8 {
+    /// Returns 3 for an exact match of `offer`, 2 for `type/*`, 1 for `*/*`, and 0 for no match.
+    fn specificity(&self, offer: &str) -> u8 {
         let kind = offer.split('/').next().unwrap_or("");
         match self.media_type.split_once('/') {
             Some(("*", "*")) => 1,
-            Some((own, "*")) if own.eq_ignore_ascii_case(kind) => 2,
+            Some((range_kind, "*")) if range_kind.eq_ignore_ascii_case(kind) => 2,
             _ if self.media_type.eq_ignore_ascii_case(offer) => 3,
             _ => 0,
         }
     }
 }
 
-/// The quality that the closest ranges give a media type; 0 when no range names it.
-fn quality(ranges: &[Range<'_>], offer: &str) -> f32 {
+/// Returns the quality of the most specific range that matches `offer`, or 0 if none does.
+fn quality(ranges: &[MediaRange<'_>], offer: &str) -> f32 {
     let offer = offer.split(';').next().unwrap_or("");
-    let named = ranges
+    let matching = ranges
         .iter()
-        .map(|range| (range.closeness(offer), range.quality));
-    let named = named.filter(|(closeness, _)| *closeness > 0);
-    let best = named.reduce(|best, other| {
-        let is_better = other.0 > best.0 || other.0 == best.0 && other.1 > best.1;
-        if is_better { other } else { best }
-    });
+        .map(|range| (range.specificity(offer), range.quality));
+    let matching = matching.filter(|(specificity, _)| *specificity > 0);
+    // Pairs compare by specificity first, and then by quality.
+    let best = matching.reduce(|best, other| if other > best { other } else { best });
     best.map_or(0.0, |(_, quality)| quality)
 }
 
-/// An answer that was chosen by `Accept`.
-pub fn answer(text: String, content_type: &'static str) -> Response {
+/// Builds a 200 response in the negotiated `content_type`, with `Vary: Accept`.
+pub fn response(text: String, content_type: &'static str) -> Response {
     let mut response = json::raw(StatusCode::OK, text);
     let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(CONTENT_TYPE, content_type);
@@ -87,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_gets_the_form_that_it_likes_best() {
+    fn the_preferred_media_type_is_chosen() {
         let offers = ["text/plain; charset=utf-8", "text/html", "application/json"];
         let browser = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
         let prometheus = "application/json;version=1.0.0;escaping=allow-utf-8;q=0.6,\

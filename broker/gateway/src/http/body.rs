@@ -16,18 +16,18 @@ use millrace_service::Permit;
 use crate::http::encoding::{self, too_large};
 use crate::problem::Failure;
 
-/// The body of a request: hyper's, or a test's.
-pub type Body = BoxBody<Bytes, Broken>;
+/// A request body, boxed so that tests can supply their own.
+pub type Body = BoxBody<Bytes, BodyError>;
 
-/// Why a body ended early.
-pub type Broken = Box<dyn std::error::Error + Send + Sync>;
+/// The error with which a body ends early.
+pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum bytes of an unwanted body to read and discard, so that a client that is still writing
 /// can read the response. Beyond this, the connection is closed.
 const DISCARDED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Time limit for discarding an unwanted body.
-pub(crate) const DISCARDING_MAX: Duration = Duration::from_secs(10);
+pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes that are discarded between two pauses, when discarding is throttled.
 const STEP_BYTES: u64 = 256 * 1024;
@@ -40,74 +40,74 @@ const SMALL_BYTES_MAX: u64 = 16 * 1024;
 /// read the response only after writing the whole request, and closing a connection with unread
 /// input resets it.
 #[derive(Clone)]
-pub struct Unread {
-    held: Arc<Mutex<Held>>,
+pub struct PendingBody {
+    state: Arc<Mutex<BodyState>>,
     /// Whether the client waits for "100 Continue". It has sent no body yet, and a read would
     /// prompt it to.
-    is_asked_for: bool,
+    expects_continue: bool,
 }
 
-enum Held {
+enum BodyState {
     /// Not yet read to the end.
     Body(Body),
-    /// It was read before its handler asked for it.
+    /// Read completely for a signature check, and kept for the handler.
     Whole(Bytes),
-    /// It is being read, or has been.
-    Nothing,
-    /// The rest of it cannot be read, or not in time.
+    /// Empty, being read, or already consumed.
+    Consumed,
+    /// The rest cannot be read, because the connection broke or timed out.
     Lost,
 }
 
-impl Unread {
-    /// The body of a request with these headers.
+impl PendingBody {
+    /// Wraps the body of a request with these headers.
     pub fn new(body: Body, headers: &HeaderMap) -> Self {
         let is_empty = body.is_end_stream();
-        let held = if is_empty {
-            Held::Nothing
+        let state = if is_empty {
+            BodyState::Consumed
         } else {
-            Held::Body(body)
+            BodyState::Body(body)
         };
         Self {
-            held: Arc::new(Mutex::new(held)),
-            is_asked_for: !is_empty && headers.contains_key(EXPECT),
+            state: Arc::new(Mutex::new(state)),
+            expects_continue: !is_empty && headers.contains_key(EXPECT),
         }
     }
 
-    /// Puts a body back that was read before its handler asked for it.
+    /// Puts back a body that was read before the handler ran.
     pub(crate) fn refill(&self, bytes: Bytes) {
-        self.put_back(Held::Whole(bytes));
+        self.set_state(BodyState::Whole(bytes));
     }
 
-    fn take(&self) -> Held {
-        std::mem::replace(&mut *self.lock(), Held::Nothing)
+    fn take(&self) -> BodyState {
+        std::mem::replace(&mut *self.lock(), BodyState::Consumed)
     }
 
-    fn put_back(&self, held: Held) {
-        *self.lock() = held;
+    fn set_state(&self, state: BodyState) {
+        *self.lock() = state;
     }
 
     /// Whether nothing is left to be read.
     pub(crate) fn is_read(&self) -> bool {
-        matches!(*self.lock(), Held::Nothing | Held::Whole(_))
+        matches!(*self.lock(), BodyState::Consumed | BodyState::Whole(_))
     }
 
     /// Discards the rest of the body, within limits. Returns whether the connection can be reused.
     /// There is a `pause` after each [`STEP_BYTES`].
     pub(crate) async fn discard(&self, pause: Duration) -> bool {
         match self.take() {
-            Held::Nothing | Held::Whole(_) => true,
-            Held::Lost => false,
-            Held::Body(body) => {
+            BodyState::Consumed | BodyState::Whole(_) => true,
+            BodyState::Lost => false,
+            BodyState::Body(body) => {
                 let announced = body.size_hint().lower();
-                let may_be_read = !self.is_asked_for && announced <= DISCARDED_BYTES_MAX;
+                let may_be_read = !self.expects_continue && announced <= DISCARDED_BYTES_MAX;
                 may_be_read && Box::pin(discard(body, pause)).await
             }
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Held> {
+    fn lock(&self) -> MutexGuard<'_, BodyState> {
         // The value is valid after every statement under the lock, so poisoning is harmless.
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -118,14 +118,13 @@ pub(crate) fn is_small(headers: &HeaderMap) -> bool {
     length.is_some_and(|it| it <= SMALL_BYTES_MAX)
 }
 
-/// How a body is read.
-pub(crate) struct Reading<'a> {
-    /// The headers of the request.
+/// The limits and the memory permit for reading one body.
+pub(crate) struct ReadOptions<'a> {
     pub(crate) headers: &'a HeaderMap,
     /// The request's share of the node's memory budget.
     pub(crate) permit: &'a mut Permit,
     /// How long the body may take to arrive.
-    pub(crate) time: Duration,
+    pub(crate) timeout: Duration,
     /// Maximum body size in bytes. A larger body fails with the error code `code`.
     pub(crate) limit: usize,
     pub(crate) code: &'static str,
@@ -136,14 +135,17 @@ pub(crate) struct Reading<'a> {
 /// # Errors
 /// 408 `request_timeout`, 413 with `code`, 415 `unsupported_encoding`, 429 `overloaded`, 400
 /// `malformed_encoding`, or 400 `incomplete_body` when the connection broke.
-pub(crate) async fn read(unread: &Unread, mut reading: Reading<'_>) -> Result<Bytes, Failure> {
-    let coding = encoding::of(reading.headers)?;
-    let bytes = read_encoded(unread, &mut reading).await?;
+pub(crate) async fn read(
+    pending_body: &PendingBody,
+    mut read_options: ReadOptions<'_>,
+) -> Result<Bytes, Failure> {
+    let coding = encoding::request_coding(read_options.headers)?;
+    let bytes = read_encoded(pending_body, &mut read_options).await?;
     match coding {
         None => Ok(bytes),
         Some(coding) => {
-            let (limit, code) = (reading.limit, reading.code);
-            let decoded = encoding::decode(coding, bytes, reading.permit, limit, code);
+            let (limit, code) = (read_options.limit, read_options.code);
+            let decoded = encoding::decode(coding, bytes, read_options.permit, limit, code);
             Box::pin(decoded).await
         }
     }
@@ -154,46 +156,50 @@ pub(crate) async fn read(unread: &Unread, mut reading: Reading<'_>) -> Result<By
 /// # Errors
 /// As [`read`], except the errors about encodings.
 pub(crate) async fn read_encoded(
-    unread: &Unread,
-    reading: &mut Reading<'_>,
+    pending_body: &PendingBody,
+    read_options: &mut ReadOptions<'_>,
 ) -> Result<Bytes, Failure> {
-    let (time, limit, code) = (reading.time, reading.limit, reading.code);
-    let mut body = match unread.take() {
-        Held::Body(body) => body,
-        Held::Whole(bytes) if bytes.len() > limit => return Err(too_large(limit, code)),
-        Held::Whole(bytes) => {
-            reading.permit.grow_to(bytes.len())?;
+    let (timeout, limit, code) = (read_options.timeout, read_options.limit, read_options.code);
+    let mut body = match pending_body.take() {
+        BodyState::Body(body) => body,
+        BodyState::Whole(bytes) if bytes.len() > limit => return Err(too_large(limit, code)),
+        BodyState::Whole(bytes) => {
+            read_options.permit.grow_to(bytes.len())?;
             return Ok(bytes);
         }
-        Held::Nothing | Held::Lost => return Ok(Bytes::new()),
+        BodyState::Consumed | BodyState::Lost => return Ok(Bytes::new()),
     };
-    let whole = within(time, collect(reading.permit, &mut body, limit, code)).await;
+    let whole = with_timeout(
+        timeout,
+        collect(read_options.permit, &mut body, limit, code),
+    )
+    .await;
     match whole {
         Some(Ok(bytes)) => Ok(bytes),
         Some(Err(failure)) => {
             let is_lost = failure.status() == StatusCode::BAD_REQUEST;
             let rest = if is_lost {
-                Held::Lost
+                BodyState::Lost
             } else {
-                Held::Body(body)
+                BodyState::Body(body)
             };
-            unread.put_back(rest);
+            pending_body.set_state(rest);
             Err(failure)
         }
         None => {
-            unread.put_back(Held::Lost);
-            Err(too_slow(time))
+            pending_body.set_state(BodyState::Lost);
+            Err(too_slow(timeout))
         }
     }
 }
 
 /// Awaits `whole`, or returns `None` after `time`. Most bodies arrive with the request head, so the
 /// first poll runs without a timer.
-async fn within<T>(time: Duration, whole: impl Future<Output = T>) -> Option<T> {
+async fn with_timeout<T>(timeout: Duration, whole: impl Future<Output = T>) -> Option<T> {
     let mut whole = pin!(whole);
     match futures::poll!(&mut whole) {
         Poll::Ready(whole) => Some(whole),
-        Poll::Pending => tokio::time::timeout(time, whole).await.ok(),
+        Poll::Pending => tokio::time::timeout(timeout, whole).await.ok(),
     }
 }
 
@@ -208,7 +214,7 @@ async fn collect(
         return Err(too_large(limit, code));
     }
     permit.grow_to(announced)?;
-    let Some(first) = next(body).await? else {
+    let Some(first) = next_chunk(body).await? else {
         return Ok(Bytes::new());
     };
     if first.len() == announced && body.is_end_stream() {
@@ -223,13 +229,13 @@ async fn collect(
         }
         permit.grow_to(whole.len() + bytes.len())?;
         whole.extend_from_slice(&bytes);
-        frame = next(body).await?;
+        frame = next_chunk(body).await?;
     }
     Ok(whole.freeze())
 }
 
-/// The next bytes; trailers are left unread.
-async fn next(body: &mut Body) -> Result<Option<Bytes>, Failure> {
+/// Returns the next chunk of data, or `None` at the end of the body or at its trailers.
+async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Failure> {
     match body.frame().await {
         None => Ok(None),
         Some(Ok(frame)) => Ok(frame.into_data().ok()),
@@ -257,15 +263,15 @@ async fn discard(mut body: Body, pause: Duration) -> bool {
         }
         true
     };
-    tokio::time::timeout(DISCARDING_MAX, drained)
+    tokio::time::timeout(DISCARD_TIMEOUT, drained)
         .await
         .unwrap_or(false)
 }
 
-fn too_slow(time: Duration) -> Failure {
+fn too_slow(timeout: Duration) -> Failure {
     let detail = format!(
         "the body did not arrive within {} seconds: send it faster, or in parts",
-        time.as_secs()
+        timeout.as_secs()
     );
     Failure::new("request_timeout", detail)
 }

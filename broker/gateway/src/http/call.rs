@@ -1,4 +1,4 @@
-//! One request on its way to its handler.
+//! [`Call`]: a routed and authenticated request, as its handler receives it.
 
 use std::sync::Arc;
 
@@ -8,35 +8,34 @@ use http::{HeaderMap, HeaderName, Uri};
 use millrace_model::{Account, Name};
 use millrace_service::{Permit, Principal, Service, ServiceError};
 
-use crate::http::body::{self, Reading, Unread};
+use crate::http::body::{self, PendingBody, ReadOptions};
 use crate::http::exchange::Exchange;
 use crate::http::params::Params;
 use crate::http::query::{Param, Query, SEQUENCE_MAX};
 use crate::http::state::GatewayState;
 use crate::problem::Failure;
 
-/// The header that names the account.
 const ACCOUNT: HeaderName = HeaderName::from_static("millrace-account");
 
-/// A request with what the handlers need of it.
+/// The input of a handler.
 pub struct Call {
     /// The state that all requests share.
     pub gateway: GatewayState,
-    /// The broker, as the account of the request sees it.
+    /// The service, scoped to the account of the request.
     pub service: Service,
-    /// Who asks.
+    /// The authenticated caller.
     pub principal: Principal,
     /// The query parameters of the route. The double reference is half the size of a slice.
-    pub known: &'static &'static [Param],
+    pub query_params: &'static &'static [Param],
     /// The method, URI and headers.
     pub head: Parts,
     /// The parameters of the path.
     pub params: Params,
     /// The body; the first read takes it.
-    pub unread: Unread,
-    /// What the connection tells of its client.
+    pub pending_body: PendingBody,
+    /// The client, and the state of its connection.
     pub exchange: Arc<Exchange>,
-    /// The request's share of the node's memory budget, given back when it is answered.
+    /// The request's share of the node's memory budget. It is released when the call is dropped.
     pub permit: Permit,
 }
 
@@ -48,20 +47,22 @@ impl Call {
     /// # Errors
     /// `invalid_name`, `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub(crate) fn enter(&mut self) -> Result<(), Failure> {
-        let asked = account_header(&self.head.headers)?;
-        let named = self.params.take_account(self.head.uri.path());
-        if let Some(param) = named.and_then(|_| self.params.with_account(self.head.uri.path())) {
+        let from_header = account_header(&self.head.headers)?;
+        let from_path = self.params.take_account(self.head.uri.path());
+        if let Some(param) =
+            from_path.and_then(|_| self.params.prefixed_param(self.head.uri.path()))
+        {
             return Err(bad_name(
                 param,
                 "a name may have at most one account prefix",
             ));
         }
-        if named.is_some() && asked.is_some() && named != asked {
+        if from_path.is_some() && from_header.is_some() && from_path != from_header {
             let detail = "the path and the header name different accounts: omit one of them";
             return Err(invalid_account(detail).into());
         }
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
-        self.service = service.enter(self.principal, named.or(asked), connection)?;
+        self.service = service.enter(self.principal, from_path.or(from_header), connection)?;
         Ok(())
     }
 
@@ -70,17 +71,17 @@ impl Call {
         &self.service
     }
 
-    /// The part of the path that the route names `name`, decoded.
+    /// Returns the decoded path parameter `name`, or an empty string if the route has none.
     pub fn param(&self, name: &str) -> &str {
         self.optional_param(name).unwrap_or("")
     }
 
-    /// The same; `None` if the route has no such parameter.
+    /// Returns the decoded path parameter `name`, if the route has it.
     pub fn optional_param(&self, name: &str) -> Option<&str> {
         self.params.get(self.head.uri.path(), name)
     }
 
-    /// The same, as a [`Name`].
+    /// Parses the path parameter `name` as a [`Name`].
     ///
     /// # Errors
     /// 400 `invalid_name`.
@@ -88,8 +89,8 @@ impl Call {
         Name::new(self.param(name)).map_err(|error| bad_name(name, &error.to_string()))
     }
 
-    /// As [`Call::name`], for a thing that is put. A route has the path of a thing called
-    /// `reserved`, so such a thing could not be shown.
+    /// Like [`Call::name`], but refuses the name `reserved`. Another route has that path, so a
+    /// resource of that name could be created but not read.
     ///
     /// # Errors
     /// 400 `invalid_name`.
@@ -101,12 +102,12 @@ impl Call {
         self.name(name)
     }
 
-    /// The topic and subscription that the path names.
+    /// Returns the path parameters `topic` and `subscription`, in this order.
     pub fn subscription(&self) -> (&str, &str) {
         (self.param("topic"), self.param("subscription"))
     }
 
-    /// The `sequence` of the path.
+    /// Parses the path parameter `sequence`.
     ///
     /// # Errors
     /// 400 `invalid_sequence`.
@@ -120,16 +121,16 @@ impl Call {
             })
     }
 
-    /// The query; parameters that the route does not have are refused.
+    /// Parses the query, and refuses parameters that the route does not declare.
     ///
     /// # Errors
     /// 400 `unknown_parameter` or `invalid_parameter`.
     pub fn query(&self) -> Result<Query, Failure> {
-        Query::parse(self.head.uri.query().unwrap_or(""), self.known)
+        Query::parse(self.head.uri.query().unwrap_or(""), self.query_params)
     }
 
-    /// Lets go of all of the head but the path: while a request waits, a few bytes of its head
-    /// would keep hyper's whole buffer in memory.
+    /// Drops the headers and the query. They share hyper's read buffer, and would keep all of it in
+    /// memory while the request waits.
     pub fn keep_path_only(&mut self) {
         self.head.headers = HeaderMap::new();
         if let Ok(uri) = Uri::try_from(self.head.uri.path()) {
@@ -137,23 +138,23 @@ impl Call {
         }
     }
 
-    /// The whole body.
+    /// Reads and decompresses the body, which may have at most `limit` bytes.
     ///
     /// # Errors
     /// 408, 413 with `code`, 415, 429, or 400 when the connection broke.
     pub async fn read_body(&mut self, limit: usize, code: &'static str) -> Result<Bytes, Failure> {
-        let reading = Reading {
+        let read_options = ReadOptions {
             headers: &self.head.headers,
             permit: &mut self.permit,
-            time: self.gateway.config().body_read_max,
+            timeout: self.gateway.config().body_read_max,
             limit,
             code,
         };
-        body::read(&self.unread, reading).await
+        body::read(&self.pending_body, read_options).await
     }
 }
 
-/// The account that a header names.
+/// Parses the `Millrace-Account` header.
 ///
 /// # Errors
 /// `invalid_account`.
@@ -171,7 +172,7 @@ fn invalid_account(detail: impl Into<String>) -> ServiceError {
     ServiceError::problem(ACCOUNT.as_str(), "invalid_account", detail)
 }
 
-/// 400: a part of the path is not a name.
+/// Returns the 400 error for a path parameter that is not a valid name.
 pub fn bad_name(param: &str, detail: &str) -> Failure {
     Failure::new("invalid_name", detail).at(param)
 }

@@ -1,4 +1,4 @@
-//! What HTTP allows.
+//! The settings of the HTTP server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,27 +8,27 @@ use millrace_trust::{PluginKeys, ServerTls, Tokens};
 
 use crate::provider::Providers;
 
-/// The limits of HTTP. The defaults serve; each can be lowered.
+/// The limits, credentials and optional features of the HTTP server.
 #[derive(Clone, Debug)]
 pub struct GatewayConfig {
-    /// Largest body of a publish or send, in bytes.
+    /// Maximum body size of a publish or send, in bytes.
     pub request_bytes_max: usize,
-    /// Most events of one publish or send.
+    /// Maximum number of events in one publish or send.
     pub request_events_max: usize,
-    /// How long a body may take to arrive; past it the request gets 408.
+    /// How long a body may take to arrive before the request fails with 408.
     pub body_read_max: Duration,
-    /// How long a request's head may take to arrive, from its first byte on.
+    /// How long a request's head may take to arrive, counted from its first byte.
     pub head_read_max: Duration,
-    /// How long a connection may stay open between two requests. Load balancers commonly close idle
-    /// connections after 60 seconds; the broker should not do so first, since a request may be on
-    /// its way.
+    /// How long a connection may be idle between requests. Load balancers commonly close idle
+    /// connections after 60 seconds. The broker should wait longer, so that it never closes a
+    /// connection on which a request is in transit.
     pub idle_max: Duration,
-    /// How long a client may leave an answer unread before its connection is cut.
+    /// How long a client may leave a response unread before its connection is closed.
     pub unread_max: Duration,
-    /// Largest head of a request, in bytes; past it the request gets 431, and its connection is
+    /// Maximum size of a request's head, in bytes. A larger head gets 431, and its connection is
     /// closed.
     pub head_bytes_max: usize,
-    /// Most connections; more wait in the operating system's queue.
+    /// Maximum number of connections. Further clients wait in the listen backlog.
     pub connections_max: usize,
     /// The origins of web pages that may use the broker, such as `https://example.com`, or `*` for
     /// all; none when empty.
@@ -36,51 +36,49 @@ pub struct GatewayConfig {
     /// The origin at which clients reach the broker through a proxy, such as
     /// `https://queues.example.com`.
     pub public_url: Option<String>,
-    /// How long requests in flight may go on after the order to stop.
+    /// How long requests in flight may continue after shutdown begins.
     pub stop_max: Duration,
-    /// How the values of `ce-` headers are written.
+    /// The encoding of `ce-` header values.
     pub ce_headers: HeaderEncoding,
     /// Whether the web console is served.
     pub has_console: bool,
-    /// The documentation that browsers can read; without it, `/docs/` answers 404.
+    /// The files of `/docs/`. Without them, that path returns 404.
     pub docs: Option<Docs>,
-    /// Whether only clients of this machine reach the broker.
+    /// Whether the broker listens only on a loopback address.
     pub is_local: bool,
-    /// The tokens that clients need; without any, everybody may do everything.
+    /// The operators' tokens. Without them, authentication is off.
     pub tokens: Option<Arc<Tokens>>,
-    /// The identity providers whose tokens are taken.
+    /// The identity providers whose tokens are accepted.
     pub providers: Option<Arc<Providers>>,
-    /// The keys of trusted authors of plugins. Without any, everybody who may store plugins is
-    /// trusted.
+    /// The public keys of trusted plugin authors. Without them, plugins need no signature.
     pub plugin_keys: Option<Arc<PluginKeys>>,
-    /// The certificate that clients are served with; without one, nothing is encrypted.
+    /// The server certificate. Without it, the server uses plain HTTP.
     pub tls: Option<Arc<ServerTls>>,
 }
 
-/// Finds a file of the documentation by its name. The program gives it to the gateway, so that a
-/// new word in the documentation does not compile the gateway again.
+/// Finds a documentation file by name. The binary supplies this function, so that editing the
+/// documentation does not recompile the gateway.
 pub type Docs = fn(&str) -> Option<DocsFile>;
 
 /// A file of the documentation.
 #[derive(Clone, Copy, Debug)]
 pub struct DocsFile {
-    /// The name, with an ending: `html`, `js`, `css`, `svg` or `json`.
+    /// The file name, with the extension `html`, `js`, `css`, `svg` or `json`.
     pub name: &'static str,
-    /// The content.
+    /// The uncompressed content.
     pub bytes: &'static [u8],
-    /// Another text has another digest, of letters and digits.
+    /// An alphanumeric digest of the content, for the `ETag`.
     pub digest: &'static str,
 }
 
-/// How senders write the values of `ce-` headers.
+/// The encoding of `ce-` header values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HeaderEncoding {
-    /// As the CloudEvents HTTP binding has it: percent-encoded. A `%` without two hex digits is
+    /// Percent-encoded, as the CloudEvents HTTP binding specifies. A `%` without two hex digits is
     /// refused.
     #[default]
     Percent,
-    /// As they are, in UTF-8: senders that do not know of percent-encoding mean each `%` and each
-    /// quote.
+    /// Plain UTF-8, for senders that do not percent-encode. `%` and quotes have no special meaning.
     Literal,
 }
 

@@ -23,11 +23,11 @@ use tokio::sync::Semaphore;
 use crate::problem::Failure;
 use crate::response::{Response, WASM};
 use budget::Budget;
-use input::{Input, RATION_BYTES};
+use input::{CHUNK_BYTES, Input};
 use zstd::ZstdReader;
 
 /// The encodings accepted for request bodies.
-const TAKEN: HeaderValue = HeaderValue::from_static("gzip, zstd");
+const SUPPORTED: HeaderValue = HeaderValue::from_static("gzip, zstd");
 
 /// Maximum output of one decoding step. Other requests run between steps.
 const STEP_BYTES: usize = 64 * 1024;
@@ -45,11 +45,11 @@ static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 const ENCODED_BYTES_MIN: usize = 16 * 1024;
 
 /// Responses up to this size are compressed on the request thread, in under half a millisecond.
-const ENCODED_HERE_BYTES_MAX: usize = 32 * 1024;
+const INLINE_ENCODING_BYTES_MAX: usize = 32 * 1024;
 
 /// Limits how many responses are compressed on blocking threads at once. Further responses are sent
 /// uncompressed instead of waiting.
-static ELSEWHERE: Semaphore = Semaphore::const_new(2);
+static BLOCKING_SLOTS: Semaphore = Semaphore::const_new(2);
 
 /// Limits the CPU time for compressing responses. Further responses are sent uncompressed.
 static BUDGET: LazyLock<Budget> = LazyLock::new(Budget::for_this_machine);
@@ -65,7 +65,7 @@ pub(crate) enum Coding {
 ///
 /// # Errors
 /// 415 `unsupported_encoding`.
-pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Coding>, Failure> {
+pub(crate) fn request_coding(headers: &HeaderMap) -> Result<Option<Coding>, Failure> {
     let mut found = None;
     for name in tokens(headers, &CONTENT_ENCODING) {
         let coding = match name {
@@ -95,7 +95,7 @@ fn tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item =
 
 fn unsupported() -> Failure {
     let detail = "a body may have one Content-Encoding: gzip or zstd";
-    Failure::new("unsupported_encoding", detail).with(ACCEPT_ENCODING, TAKEN)
+    Failure::new("unsupported_encoding", detail).with(ACCEPT_ENCODING, SUPPORTED)
 }
 
 /// Decompresses `encoded`. The memory is charged to `permit` as the output grows, and never passes
@@ -113,16 +113,15 @@ pub(crate) async fn decode(
     if encoded.is_empty() {
         return Ok(encoded);
     }
-    let own = encoded.len()
-        + if coding == Coding::Zstd {
-            zstd::WINDOW_BYTES_MAX
-        } else {
-            0
-        };
+    let window_bytes = match coding {
+        Coding::Gzip => 0,
+        Coding::Zstd => zstd::WINDOW_BYTES_MAX,
+    };
+    let fixed_bytes = encoded.len() + window_bytes;
     let mut decoding = Box::new(Decoding::new(coding, encoded));
     let mut inline_time = Duration::ZERO;
     loop {
-        permit.grow_to(own + decoding.text.len() + STEP_BYTES)?;
+        permit.grow_to(fixed_bytes + decoding.text.len() + STEP_BYTES)?;
         let is_done;
         if inline_time < INLINE_TIME_MAX {
             let began = Instant::now();
@@ -148,7 +147,7 @@ pub(crate) async fn decode(
 struct Decoding {
     decoder: Decoder,
     text: Vec<u8>,
-    /// Bytes of input that gave next to no output.
+    /// The bytes of input that produced almost no output.
     idle_bytes: usize,
 }
 
@@ -171,16 +170,16 @@ impl Decoding {
         }
     }
 
-    /// Decodes up to [`RATION_BYTES`] of input or [`STEP_BYTES`] of output. Returns whether the
+    /// Decodes up to [`CHUNK_BYTES`] of input or [`STEP_BYTES`] of output. Returns whether the
     /// body ended.
     fn step(&mut self) -> io::Result<bool> {
         let reader: &mut dyn io::Read = match &mut self.decoder {
             Decoder::Gzip(reader) => {
-                reader.get_mut().renew();
+                reader.get_mut().next_chunk();
                 reader
             }
             Decoder::Zstd(reader) => {
-                reader.frames.renew();
+                reader.frames.next_chunk();
                 reader
             }
         };
@@ -192,8 +191,8 @@ impl Decoding {
         }
         // zstd holds back a whole window, so its output says nothing about its progress.
         let is_gzip = matches!(self.decoder, Decoder::Gzip(_));
-        if is_gzip && self.text.len() - before < RATION_BYTES / 64 {
-            self.idle_bytes += RATION_BYTES;
+        if is_gzip && self.text.len() - before < CHUNK_BYTES / 64 {
+            self.idle_bytes += CHUNK_BYTES;
         }
         if self.idle_bytes > IDLE_BYTES_MAX {
             let cause = format!("more than {IDLE_BYTES_MAX} bytes of it decode to nothing");
@@ -203,7 +202,7 @@ impl Decoding {
     }
 }
 
-/// 413: a body of more than `limit` bytes.
+/// Returns the 413 error for a body of more than `limit` bytes.
 pub(crate) fn too_large(limit: usize, code: &'static str) -> Failure {
     let detail =
         format!("the body is larger than {limit} bytes, which is the limit: send less at once");
@@ -216,22 +215,22 @@ fn malformed(error: &io::Error) -> Failure {
 }
 
 /// Whether `Accept-Encoding` allows gzip.
-pub(crate) fn takes_gzip(headers: &HeaderMap) -> bool {
-    let mut takes_any = false;
+pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let mut accepts_any = false;
     for word in tokens(headers, &ACCEPT_ENCODING) {
         let (name, weight) = word.split_once(';').unwrap_or((word, ""));
-        let is_wanted = weight
+        let is_accepted = weight
             .trim()
             .strip_prefix("q=")
             .and_then(|q| q.parse().ok())
             != Some(0.0);
         match name.trim() {
-            "*" => takes_any = is_wanted,
-            name if name.eq_ignore_ascii_case("gzip") => return is_wanted,
+            "*" => accepts_any = is_accepted,
+            name if name.eq_ignore_ascii_case("gzip") => return is_accepted,
             _ => {}
         }
     }
-    takes_any
+    accepts_any
 }
 
 /// Whether a response is worth compressing.
@@ -247,14 +246,15 @@ pub(crate) fn is_large(response: &Response) -> bool {
 }
 
 /// Compresses a large response with gzip if the client accepts it and resources allow.
-pub(crate) async fn encoded(
-    (service, holder): (&Service, millrace_service::Holder),
+pub(crate) async fn compress_response(
+    service: &Service,
+    holder: millrace_service::Holder,
     mut response: Response,
-    takes_gzip: bool,
+    accepts_gzip: bool,
 ) -> Response {
     let vary = HeaderValue::from_static("accept-encoding");
     response.headers_mut().append(VARY, vary);
-    if !takes_gzip {
+    if !accepts_gzip {
         return response;
     }
     let Some(text) = response.body().whole() else {
@@ -268,23 +268,23 @@ pub(crate) async fn encoded(
     };
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    weaken(headers);
+    weaken_etag(headers);
     response.map(|_| charge.hold(text).into())
 }
 
-/// The text in gzip, or `None` if the budget is spent or all slots for compression are busy.
+/// Compresses `text`. Returns `None` if the CPU budget is spent or all compression slots are busy.
 async fn gzip(text: &Bytes) -> Option<Vec<u8>> {
     if BUDGET.is_spent(Instant::now()) {
         return None;
     }
-    if text.len() <= ENCODED_HERE_BYTES_MAX {
+    if text.len() <= INLINE_ENCODING_BYTES_MAX {
         return Some(gzip_fast(text));
     }
-    let place = ELSEWHERE.try_acquire().ok()?;
+    let slot = BLOCKING_SLOTS.try_acquire().ok()?;
     let text = text.clone();
     let encode = move || {
         let encoded = gzip_fast(&text);
-        drop(place);
+        drop(slot);
         encoded
     };
     tokio::task::spawn_blocking(encode).await.ok()
@@ -292,29 +292,29 @@ async fn gzip(text: &Bytes) -> Option<Vec<u8>> {
 
 fn gzip_fast(text: &[u8]) -> Vec<u8> {
     let began = Instant::now();
-    let encoded = gzip_now(text, Compression::fast());
+    let encoded = gzip_at_level(text, Compression::fast());
     BUDGET.spend(began, began.elapsed());
     encoded
 }
 
 /// Compresses at the highest gzip level, for content that is compressed once and sent often.
-pub(crate) async fn smallest(text: Bytes) -> Option<Bytes> {
-    let encode = move || gzip_now(&text, Compression::best()).into();
+pub(crate) async fn gzip_best(text: Bytes) -> Option<Bytes> {
+    let encode = move || gzip_at_level(&text, Compression::best()).into();
     tokio::task::spawn_blocking(encode).await.ok()
 }
 
-fn gzip_now(text: &[u8], compression: Compression) -> Vec<u8> {
+fn gzip_at_level(text: &[u8], compression: Compression) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::with_capacity(text.len() / 4), compression);
     let encoded = encoder.write_all(text).and_then(|()| encoder.finish());
-    encoded.expect("memory takes every write")
+    encoded.expect("writing to a Vec cannot fail")
 }
 
 /// Makes the `ETag` weak: a strong tag names exact bytes, and compression has changed them.
-fn weaken(headers: &mut HeaderMap) {
+fn weaken_etag(headers: &mut HeaderMap) {
     let tag = headers.get(ETAG).and_then(|tag| tag.to_str().ok());
     if let Some(tag) = tag.filter(|tag| tag.starts_with('"')) {
         let weak = HeaderValue::try_from(format!("W/{tag}"));
-        headers.insert(ETAG, weak.expect("a tag with two letters before it"));
+        headers.insert(ETAG, weak.expect("the tag was a valid header value"));
     }
 }
 
@@ -323,8 +323,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_gzip() {
-        for (accepts, takes) in [
+    fn accept_encoding_is_parsed() {
+        for (accepts, expected) in [
             ("gzip", true),
             ("br, GZIP;q=0.5", true),
             ("*", true),
@@ -336,8 +336,8 @@ mod tests {
         ] {
             let mut headers = HeaderMap::new();
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(accepts));
-            assert_eq!(takes_gzip(&headers), takes, "{accepts}");
+            assert_eq!(accepts_gzip(&headers), expected, "{accepts}");
         }
-        assert!(!takes_gzip(&HeaderMap::new()));
+        assert!(!accepts_gzip(&HeaderMap::new()));
     }
 }

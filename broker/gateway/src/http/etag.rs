@@ -1,4 +1,4 @@
-//! Preconditions: `If-Match` and `If-None-Match` against the version of a thing.
+//! Parses `If-Match` and `If-None-Match`, whose entity tags are resource versions.
 
 use http::HeaderMap;
 use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
@@ -7,7 +7,7 @@ use millrace_service::{Precondition, Tag};
 
 use crate::problem::Failure;
 
-/// The preconditions in the headers of a request.
+/// Parses the preconditions of a request.
 ///
 /// # Errors
 /// 400 `invalid_header`.
@@ -18,11 +18,11 @@ pub fn precondition(headers: &HeaderMap) -> Result<Precondition, Failure> {
     })
 }
 
-/// Whether `If-None-Match` names the present version: a read answers 304 then.
+/// Whether `If-None-Match` names the `present` version, in which case a read returns 304.
 ///
 /// # Errors
 /// 400 `invalid_header`.
-pub fn is_known(headers: &HeaderMap, present: Revision) -> Result<bool, Failure> {
+pub fn is_not_modified(headers: &HeaderMap, present: Revision) -> Result<bool, Failure> {
     let precondition = Precondition {
         matches_none: tags(headers, &IF_NONE_MATCH)?,
         ..Precondition::default()

@@ -10,110 +10,115 @@ use tokio::sync::Notify;
 
 use crate::http::preauth::PreAuthClient;
 
-/// Longest time in which a receive may still lease ready messages although its client has left.
-pub(crate) const LOOK_MAX: Duration = Duration::from_millis(100);
+/// How long a receive may still lease ready messages after its client has stopped sending. A client
+/// that half-closes right after its request still reads the response.
+pub(crate) const HALF_CLOSE_GRACE: Duration = Duration::from_millis(100);
 
-/// Who is at the other end of a connection.
+/// The peer of a connection.
 #[derive(Clone, Debug, Default)]
 pub struct Client {
-    /// The address.
+    /// The peer's IP address.
     pub address: Option<IpAddr>,
-    /// The limits of a client that has not shown yet who it is; `None` for all others.
+    /// Set if the node requires authentication. The limits apply until the client authenticates.
     pub preauth: Option<Arc<PreAuthClient>>,
-    /// Who the client is by its certificate, if it has shown one of a user.
+    /// The login from the client's certificate, if that names a user.
     pub login: Option<Arc<LoggedIn>>,
-    /// The connection, as the limits of users count it.
+    /// Counts this connection against the quotas of users and accounts.
     pub connection: Arc<ClientConnection>,
 }
 
 impl Client {
     /// The limits for unauthenticated clients, as long as the client has not authenticated.
     pub(crate) fn preauth(&self) -> Option<&PreAuthClient> {
-        self.preauth.as_deref().filter(|it| !it.is_known())
+        self.preauth.as_deref().filter(|it| !it.is_authenticated())
     }
 }
 
-/// The state of the request that a connection serves; one for all requests of the connection.
+/// Signals between a connection and its current request. An HTTP/1 connection reuses one exchange
+/// for all of its requests, and HTTP/2 has one per request.
 #[derive(Debug, Default)]
 pub struct Exchange {
     client: Client,
-    /// Whether a request is being served: then no head is waited for.
+    /// Whether a request is being served, which suspends the timeout for the next request's head.
     is_serving: AtomicBool,
-    /// Whether the handler waits and wants to be told when the client leaves.
+    /// Whether the handler waits in [`Exchange::closed`], so that the connection must check for
+    /// EOF.
     is_watched: AtomicBool,
-    /// Whether the client was seen to send no more, or to be gone.
-    has_left: AtomicBool,
-    left: Notify,
-    /// Whether an answer went out before all of its request was read.
-    is_unread: AtomicBool,
+    /// Whether the client has closed at least its sending half.
+    is_closed: AtomicBool,
+    closed: Notify,
+    /// Whether a response was sent before its request was read completely.
+    is_request_unread: AtomicBool,
 }
 
 impl Exchange {
-    /// The exchange of a connection with this client.
-    pub fn with(client: Client) -> Self {
+    /// Creates the exchange of a connection with `client`.
+    pub fn new(client: Client) -> Self {
         Self {
             client,
             ..Self::default()
         }
     }
 
-    /// Who is at the other end.
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Whether a request is being served.
     pub(crate) fn is_serving(&self) -> bool {
         self.is_serving.load(Ordering::Relaxed)
     }
 
-    /// Whether [`Exchange::left`] is waited for.
     pub(crate) fn is_watched(&self) -> bool {
         self.is_watched.load(Ordering::Relaxed)
     }
 
-    /// Ends the watch: the client has sent its next request already.
+    /// Stops checking for EOF, for example because the client has sent its next request.
     pub(crate) fn unwatch(&self) {
         self.is_watched.store(false, Ordering::Relaxed);
     }
 
-    /// Notes that the client sends no more: it is gone, or only reads.
-    pub(crate) fn leave(&self) {
+    /// Records that the client has stopped sending, and wakes the handler.
+    pub(crate) fn mark_closed(&self) {
         self.unwatch();
-        self.has_left.store(true, Ordering::Relaxed);
-        self.left.notify_one();
+        self.is_closed.store(true, Ordering::Relaxed);
+        self.closed.notify_one();
     }
 
-    /// Whether the client was seen to send no more.
-    pub fn has_left(&self) -> bool {
-        self.has_left.load(Ordering::Relaxed)
+    /// Whether the client has closed at least its sending half.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Ready when the client sends no more. The two cases, a client that is gone and one that still
-    /// reads, look the same, so the handler should lease no more messages.
-    pub async fn left(&self) {
-        if !self.has_left() {
+    /// Resolves when the client has stopped sending. A half-close cannot be distinguished from a
+    /// disconnect, so the handler should lease no more messages.
+    pub async fn closed(&self) {
+        if !self.is_closed() {
             self.is_watched.store(true, Ordering::Relaxed);
-            self.left.notified().await;
+            self.closed.notified().await;
         }
     }
 
-    /// Notes that the answer goes out before all of the request was read.
-    pub(crate) fn leave_unread(&self) {
-        self.is_unread.store(true, Ordering::Relaxed);
+    /// Like [`Exchange::closed`], but resolves no sooner than [`HALF_CLOSE_GRACE`] after `begun`.
+    pub(crate) async fn closed_after_grace(&self, begun: tokio::time::Instant) {
+        self.closed().await;
+        tokio::time::sleep_until(begun + HALF_CLOSE_GRACE).await;
     }
 
-    /// Whether [`Exchange::leave_unread`] was called.
-    pub(crate) fn is_unread(&self) -> bool {
-        self.is_unread.load(Ordering::Relaxed)
+    /// Records that the response is sent before the request was read completely.
+    pub(crate) fn mark_request_unread(&self) {
+        self.is_request_unread.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_request_unread(&self) -> bool {
+        self.is_request_unread.load(Ordering::Relaxed)
     }
 }
 
-/// A request of a connection is being served, as long as this lives.
+/// A guard that marks the connection as serving a request until it is dropped.
 pub struct Serving(Arc<Exchange>);
 
 impl Serving {
-    /// From now on.
+    /// Marks the connection of `exchange` as serving.
     pub fn begin(exchange: &Arc<Exchange>) -> Self {
         exchange.is_serving.store(true, Ordering::Relaxed);
         Self(Arc::clone(exchange))

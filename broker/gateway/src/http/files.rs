@@ -1,4 +1,4 @@
-//! Files for browsers that are part of the program: those of the console and of the documentation.
+//! Serves the static files of the console and the documentation, which are embedded in the binary.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,20 +14,20 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use crate::http::{encoding, json};
 use crate::response::Response;
 
-/// A file, and what browsers must know of it.
+/// A static file and the values of its response headers.
 pub struct File {
     /// The uncompressed content.
     pub bytes: Cow<'static, [u8]>,
     /// The value of `Content-Type`.
     pub media_type: &'static str,
-    /// Another text has another digest. It has no quotes.
+    /// A digest of the content, for the `ETag`. It must not contain quotes.
     pub digest: String,
-    /// What the page may do (`Content-Security-Policy`).
+    /// The value of `Content-Security-Policy`.
     pub policy: &'static str,
 }
 
-/// What every file says of itself. Browsers ask each time whether a file has changed, since names
-/// stay the same from version to version.
+/// The headers of every file. File names stay the same across versions, so browsers must
+/// revalidate.
 const HEADERS: [(HeaderName, &str); 4] = [
     (CACHE_CONTROL, "no-cache"),
     (VARY, "accept-encoding"),
@@ -35,7 +35,7 @@ const HEADERS: [(HeaderName, &str); 4] = [
     (REFERRER_POLICY, "no-referrer"),
 ];
 
-/// The answer that leads to another path.
+/// Builds a temporary redirect to `path`.
 pub fn redirect(path: &'static str) -> Response {
     let mut response = json::empty(StatusCode::TEMPORARY_REDIRECT);
     let headers = response.headers_mut();
@@ -44,14 +44,15 @@ pub fn redirect(path: &'static str) -> Response {
     response
 }
 
-/// Gives a file to whoever sent these headers, unless the browser has it already.
+/// Responds with the file, or with 304 if the request's `If-None-Match` names its digest.
 pub async fn serve(headers: &HeaderMap, file: File) -> Response {
     let policy = HeaderValue::from_static(file.policy);
-    // Weak, since it names the file in both encodings.
+    // The tag is weak, because the compressed and the uncompressed file share it.
     let tag = format!("W/\"{}\"", file.digest);
-    let mut response = match is_known(headers, &tag) {
-        true => json::empty(StatusCode::NOT_MODIFIED),
-        false => whole(file, encoding::takes_gzip(headers)).await,
+    let mut response = if is_cached(headers, &tag) {
+        json::empty(StatusCode::NOT_MODIFIED)
+    } else {
+        full_response(file, encoding::accepts_gzip(headers)).await
     };
     let headers = response.headers_mut();
     let tag = HeaderValue::try_from(tag).expect("hex digits and quotes");
@@ -63,14 +64,15 @@ pub async fn serve(headers: &HeaderMap, file: File) -> Response {
     response
 }
 
-async fn whole(file: File, takes_gzip: bool) -> Response {
+async fn full_response(file: File, accepts_gzip: bool) -> Response {
     let media_type = HeaderValue::from_static(file.media_type);
-    let encoded = match takes_gzip {
-        true => gzipped(&file).await,
-        false => None,
+    let encoded = if accepts_gzip {
+        gzipped(&file).await
+    } else {
+        None
     };
     let is_encoded = encoded.is_some();
-    let body = encoded.unwrap_or_else(|| bytes(file.bytes));
+    let body = encoded.unwrap_or_else(|| into_bytes(file.bytes));
     let mut response = json::raw(StatusCode::OK, body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, media_type);
@@ -80,7 +82,7 @@ async fn whole(file: File, takes_gzip: bool) -> Response {
     response
 }
 
-/// The file in gzip. Each file is encoded when somebody asks for it first.
+/// Returns the compressed file. Each file is compressed at its first request, and then cached.
 async fn gzipped(file: &File) -> Option<Bytes> {
     static ENCODED: Mutex<BTreeMap<String, Bytes>> = Mutex::new(BTreeMap::new());
     let files = || ENCODED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -88,21 +90,21 @@ async fn gzipped(file: &File) -> Option<Bytes> {
     if known.is_some() {
         return known;
     }
-    let encoded = encoding::smallest(bytes(file.bytes.clone())).await?;
+    let encoded = encoding::gzip_best(into_bytes(file.bytes.clone())).await?;
     files().insert(file.digest.clone(), encoded.clone());
     Some(encoded)
 }
 
-/// Files that are part of the program are not copied.
-fn bytes(bytes: Cow<'static, [u8]>) -> Bytes {
+/// Converts without copying the embedded content.
+fn into_bytes(bytes: Cow<'static, [u8]>) -> Bytes {
     match bytes {
         Cow::Borrowed(bytes) => Bytes::from_static(bytes),
         Cow::Owned(bytes) => bytes.into(),
     }
 }
 
-/// Whether the browser has the file already.
-fn is_known(headers: &HeaderMap, tag: &str) -> bool {
+/// Whether `If-None-Match` contains `tag`, by weak comparison.
+fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
     let known = headers.get_all(IF_NONE_MATCH).into_iter();
     let mut known = known.flat_map(|value| value.to_str().unwrap_or("").split(','));
     let bare = tag.trim_start_matches("W/");

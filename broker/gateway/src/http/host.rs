@@ -1,4 +1,4 @@
-//! The `Host` of a request, which RFC 9112 (3.2) has checked.
+//! Validates the `Host` header (RFC 9112, 3.2), and relates it to the broker's public URL.
 
 use std::net::Ipv6Addr;
 
@@ -10,8 +10,8 @@ use http::{HeaderMap, Version};
 use crate::http::config::GatewayConfig;
 use crate::problem::Failure;
 
-/// Checks that a request names its host: once, and as `host` or `host:port`. One of HTTP/1.0 may
-/// leave it out.
+/// Checks that a request has exactly one `Host`, of the form `host` or `host:port`. Only HTTP/1.1
+/// requires the header.
 ///
 /// # Errors
 /// 400 `invalid_host`.
@@ -19,7 +19,7 @@ pub(crate) fn check(version: Version, headers: &HeaderMap) -> Result<(), Failure
     let mut hosts = headers.get_all(HOST).iter();
     let detail = match (hosts.next(), hosts.next()) {
         (Some(host), None) if is_host(host.as_bytes()) => return Ok(()),
-        // HTTP/2 has the host in its request line.
+        // HTTP/2 has `:authority` instead, and HTTP/1.0 needs neither.
         (None, _) if version != Version::HTTP_11 => return Ok(()),
         (None, _) => "an HTTP/1.1 request must have a Host header",
         (Some(_), None) => "the Host header must be a host, or host:port",
@@ -28,39 +28,48 @@ pub(crate) fn check(version: Version, headers: &HeaderMap) -> Result<(), Failure
     Err(Failure::new("invalid_host", detail).at(HOST.as_str()))
 }
 
-/// The host that a request asks, with its port if that is named. HTTP/2 has it in the target.
-pub fn asked(head: &Parts) -> &str {
+/// Returns the requested `host` or `host:port`, from `Host` or else from the URI's authority.
+pub fn requested(head: &Parts) -> &str {
     let header = head.headers.get(HOST).and_then(|it| it.to_str().ok());
     let target = || head.uri.authority().map(Authority::as_str);
     header.or_else(target).unwrap_or_default()
 }
 
-/// The scheme and host of the public URL as clients send them: without the scheme's default port.
-pub(crate) fn public(config: &GatewayConfig) -> Option<(&str, &str)> {
-    let (scheme, host) = config.public_url.as_ref()?.split_once("://")?;
-    let default_port = if scheme == "https" { ":443" } else { ":80" };
-    Some((scheme, host.strip_suffix(default_port).unwrap_or(host)))
+/// The scheme and host of the public URL, as clients send them.
+pub(crate) struct PublicOrigin<'a> {
+    pub(crate) scheme: &'a str,
+    /// Includes the port, unless it is the scheme's default.
+    pub(crate) host: &'a str,
 }
 
-/// Whether the client used TLS: to the broker, or to the proxy at an `https` public URL. A proxy
-/// that also takes plain HTTP marks those requests; the header can never add encryption.
+/// Parses the configured public URL, if there is one.
+pub(crate) fn public_origin(config: &GatewayConfig) -> Option<PublicOrigin<'_>> {
+    let (scheme, host) = config.public_url.as_ref()?.split_once("://")?;
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    let host = host.strip_suffix(default_port).unwrap_or(host);
+    Some(PublicOrigin { scheme, host })
+}
+
+/// Whether the client used TLS, either to the broker or to a proxy at an `https` public URL. A
+/// proxy that also accepts plain HTTP marks such requests with `X-Forwarded-Proto`. That header can
+/// only turn the result to false.
 pub(crate) fn is_tls(config: &GatewayConfig, headers: &HeaderMap) -> bool {
     let is_plain = || {
         let values = headers.get_all("x-forwarded-proto").iter();
         let mut hops = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
         hops.any(|hop| hop.trim_ascii().eq_ignore_ascii_case(b"http"))
     };
-    match public(config) {
+    match public_origin(config) {
         None => config.tls.is_some(),
-        Some((scheme, _)) => (scheme == "https" || config.tls.is_some()) && !is_plain(),
+        Some(public) => (public.scheme == "https" || config.tls.is_some()) && !is_plain(),
     }
 }
 
-/// The public host, if the request names another. A proxy may have replaced the `Host` header that
-/// the client signed.
+/// Returns the public host if the request names a different one. A proxy may have replaced the
+/// `Host` header that the client signed.
 pub(crate) fn replaced<'a>(config: &'a GatewayConfig, head: &Parts) -> Option<&'a str> {
-    let (_, host) = public(config)?;
-    (host != asked(head)).then_some(host)
+    let host = public_origin(config)?.host;
+    (host != requested(head)).then_some(host)
 }
 
 /// The name or address in a `Host` header.
@@ -71,7 +80,7 @@ pub(crate) fn without_port(host: &str) -> &str {
     }
 }
 
-/// `uri-host [ ":" port ]` of RFC 3986; the host is empty where the target has none.
+/// Whether `text` matches `uri-host [ ":" port ]` of RFC 3986. The host may be empty.
 fn is_host(text: &[u8]) -> bool {
     let (host, rest) = match text.iter().position(|byte| *byte == b']') {
         Some(end) => text.split_at(end + 1),
@@ -86,11 +95,11 @@ fn is_host(text: &[u8]) -> bool {
         [b':', port @ ..] => port.iter().all(u8::is_ascii_digit),
         _ => false,
     };
-    is_port && (is_name(host) || is_address(host))
+    is_port && (is_reg_name(host) || is_ipv6_literal(host))
 }
 
-/// A name or an IPv4 address: `reg-name`.
-fn is_name(host: &[u8]) -> bool {
+/// Whether `host` is a `reg-name` of RFC 3986, which includes IPv4 addresses.
+fn is_reg_name(host: &[u8]) -> bool {
     let mut rest = host;
     while let [byte, tail @ ..] = rest {
         rest = match (byte, tail) {
@@ -108,8 +117,8 @@ fn is_name(host: &[u8]) -> bool {
     true
 }
 
-/// An IPv6 address in brackets.
-fn is_address(host: &[u8]) -> bool {
+/// Whether `host` is an IPv6 address in brackets.
+fn is_ipv6_literal(host: &[u8]) -> bool {
     let inner = host
         .strip_prefix(b"[")
         .and_then(|rest| rest.strip_suffix(b"]"));
@@ -122,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts() {
+    fn host_syntax_follows_rfc_3986() {
         for host in [
             "",
             "x",

@@ -1,9 +1,9 @@
-//! JSON request bodies, and JSON answers.
+//! Reads JSON request bodies, and builds JSON responses.
 
 pub mod deprecated;
 mod read_only;
+mod serde_errors;
 mod utf16;
-mod words;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ETAG};
@@ -22,14 +22,14 @@ use crate::response::{Body, Charged, JSON, Response};
 
 pub(crate) use utf16::to_utf8;
 
-/// Configurations up to so many bytes are not charged for their parsed values.
+/// Bodies up to this size are not charged for the memory of their parsed values.
 const UNCHARGED_BYTES_MAX: usize = 16 * 1024;
 
-/// The most that parsed values are charged, so that any configuration fits into an idle node.
+/// The maximum charge for parsed values, so that an idle node accepts any configuration.
 const TREE_CHARGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Reads the body of a request: at most [`limit::CONFIG_BYTES_MAX`], and JSON if it has a
-/// `Content-Type`. An empty one counts as `{}`.
+/// Reads a JSON body of at most [`limit::CONFIG_BYTES_MAX`]. `Content-Type` may be absent, and an
+/// empty body counts as `{}`.
 ///
 /// # Errors
 /// Those of [`Call::read_body`], and 415 `unsupported_media_type`.
@@ -37,7 +37,7 @@ pub async fn read(call: &mut Call) -> Result<Bytes, Failure> {
     read_up_to(call, limit::CONFIG_BYTES_MAX).await
 }
 
-/// The same, with another limit in bytes.
+/// Like [`read`], with a limit of `limit` bytes.
 ///
 /// # Errors
 /// Those of [`read`].
@@ -59,7 +59,7 @@ pub async fn read_up_to(call: &mut Call, limit: usize) -> Result<Bytes, Failure>
     })
 }
 
-/// JSON text without the byte order mark that some Windows tools write before it.
+/// Strips the byte order mark that some Windows tools write.
 pub(crate) fn without_bom(text: Bytes) -> Bytes {
     match text.strip_prefix(b"\xef\xbb\xbf") {
         Some(rest) => text.slice_ref(rest),
@@ -67,7 +67,7 @@ pub(crate) fn without_bom(text: Bytes) -> Bytes {
     }
 }
 
-/// The body of a request as a `T`.
+/// Reads the body, and parses it as a `T`.
 ///
 /// # Errors
 /// Those of [`read`] and [`parse`].
@@ -76,12 +76,12 @@ pub async fn body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
     parse(&body)
 }
 
-/// The same, for the configuration of something called `name`: its numbers are stored as they were
-/// sent, and members of `read_only`, which a GET adds, are ignored.
+/// Reads the configuration of the resource `name`. Ignores the members in `read_only`, which a
+/// `GET` adds, and refuses numbers that could not be stored exactly.
 ///
 /// # Errors
-/// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds,
-/// and at a name that is not `name`.
+/// Those of [`body`]. 400 `invalid_value` for a number that fits neither a 64-bit integer nor a
+/// double, or for a member `name` that differs from `name`.
 pub async fn config<T: DeserializeOwned>(
     call: &mut Call,
     name: &Name,
@@ -99,22 +99,22 @@ pub fn parse_config<T: DeserializeOwned>(
     name: &Name,
     read_only: &[&str],
 ) -> Result<T, Failure> {
-    let rest = read_only::without(body, name, read_only)?;
+    let rest = read_only::strip(body, name, read_only)?;
     let text = rest.as_deref().unwrap_or(body);
-    if_exact(parse(text)?, text)
+    check_exact(parse(text)?, text)
 }
 
-/// The body of a request that may hold the configuration of a plugin, whose numbers are stored as
-/// they were sent.
+/// Like [`body`], but refuses numbers that could not be stored exactly. Use it for bodies that may
+/// hold a plugin's configuration.
 ///
 /// # Errors
-/// Those of [`body`], and 400 `invalid_value` at a number that no 64-bit integer or double holds.
+/// Those of [`body`], and 400 `invalid_value` for an inexact number.
 pub async fn exact_body<T: DeserializeOwned>(call: &mut Call) -> Result<T, Failure> {
     let body = read_document(call).await?;
-    if_exact(parse(&body)?, &body)
+    check_exact(parse(&body)?, &body)
 }
 
-/// The body of a request that runs once for an `Idempotency-Key`, and that key.
+/// Like [`body`], and also returns the request's `Idempotency-Key`.
 ///
 /// # Errors
 /// Those of [`body`].
@@ -133,18 +133,18 @@ pub async fn keyed_exact_body<T: DeserializeOwned>(
     call: &mut Call,
 ) -> Result<(T, Option<IdempotencyKey>), Failure> {
     let body = read_document(call).await?;
-    let parsed = if_exact(parse(&body)?, &body)?;
+    let parsed = check_exact(parse(&body)?, &body)?;
     Ok((parsed, idempotency_key(call, &body)))
 }
 
-/// The `Idempotency-Key` of a request with this JSON body. No value is refused, because release
-/// 0.1.0 took any on these routes; an empty one is no key.
+/// Returns the request's `Idempotency-Key`, unless it is empty. The value is not validated, because
+/// release 0.1.0 accepted any value on these routes.
 pub(crate) fn idempotency_key(call: &Call, body: &[u8]) -> Option<IdempotencyKey> {
     let key = call.head.headers.get("idempotency-key")?.as_bytes();
     (!key.is_empty()).then(|| IdempotencyKey::new(key, call.head.uri.path(), body))
 }
 
-/// Reads a body that may hold free JSON, and charges the request for its parsed values.
+/// Reads a body that may hold arbitrary JSON, and charges the request for its parsed values.
 async fn read_document(call: &mut Call) -> Result<Bytes, Failure> {
     read_document_up_to(call, limit::CONFIG_BYTES_MAX).await
 }
@@ -162,8 +162,8 @@ pub async fn read_document_up_to(call: &mut Call, limit: usize) -> Result<Bytes,
     Ok(body)
 }
 
-/// What was parsed from `text`, unless a number was rounded on the way.
-fn if_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
+/// Returns `parsed`, unless parsing `text` has rounded a number.
+fn check_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
     match exact::problem(text) {
         None => Ok(parsed),
         Some(problem) => Err(ServiceError::Problems(vec![problem]).into()),
@@ -173,46 +173,46 @@ fn if_exact<T>(parsed: T, text: &[u8]) -> Result<T, Failure> {
 /// Reads `text` as a `T`, which may borrow from it.
 ///
 /// # Errors
-/// 400: `malformed_json`, `unknown_field`, `missing_field`, `duplicate_field`, `unsupported_value`
-/// or `invalid_value`, with the JSON Pointer of the place.
+/// 400 `malformed_json`, `unknown_field`, `missing_field`, `duplicate_field`, `unsupported_value`
+/// or `invalid_value`, with a JSON Pointer to the value.
 pub fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Failure> {
-    // serde would read the fields of a type from an array too.
+    // serde would also accept a struct in the form of an array.
     let first = text.iter().find(|byte| !byte.is_ascii_whitespace());
     if first != Some(&b'{') {
-        return Err(no_object(text));
+        return Err(not_an_object(text));
     }
     // The plain parser is faster. Only after an error is the text parsed again, to find the path.
-    serde_json::from_slice(text).map_err(|error| match explain::<T>(text) {
+    serde_json::from_slice(text).map_err(|error| match locate_error::<T>(text) {
         Some(failure) => failure,
         None => malformed(&error),
     })
 }
 
-fn no_object(text: &[u8]) -> Failure {
+fn not_an_object(text: &[u8]) -> Failure {
     match serde_json::from_slice::<IgnoredAny>(text) {
         Ok(_) => Failure::new("invalid_value", "the body must be a JSON object"),
         Err(error) => malformed(&error),
     }
 }
 
-fn explain<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Option<Failure> {
+fn locate_error<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Option<Failure> {
     let mut reader = serde_json::Deserializer::from_slice(text);
     let error = serde_path_to_error::deserialize::<_, T>(&mut reader).err()?;
-    // Numbers past the range of a double, halves of surrogate pairs and nesting without end are
-    // JSON all the same.
+    // serde reports out-of-range numbers, unpaired surrogates and excessive nesting as syntax
+    // errors, although they are valid JSON.
     let is_json = || serde_json::from_slice::<IgnoredAny>(text).is_ok();
     if !error.inner().is_data() && !is_json() {
         return Some(malformed(error.inner()));
     }
     let pointer = pointer(error.path());
-    let sentence = error.inner().to_string();
-    // The pointer says where.
-    let sentence = sentence
+    let message = error.inner().to_string();
+    // The pointer replaces serde's line and column.
+    let message = message
         .split(" at line ")
         .next()
         .unwrap_or_default()
         .to_owned();
-    let problem = Problem::new(pointer, code(&sentence), words::plain(&sentence));
+    let problem = Problem::new(pointer, code(&message), serde_errors::rewrite(&message));
     Some(ServiceError::Problems(vec![problem]).into())
 }
 
@@ -220,15 +220,15 @@ fn malformed(error: &serde_json::Error) -> Failure {
     Failure::new("malformed_json", format!("the body is not JSON: {error}"))
 }
 
-/// serde tells its kinds of errors apart by their first words only.
-fn code(sentence: &str) -> &'static str {
+/// Maps a serde message to an error code. serde exposes the kind of error only in the message.
+fn code(message: &str) -> &'static str {
     let kinds = [
         ("unknown field", "unknown_field"),
         ("missing field", "missing_field"),
         ("duplicate field", "duplicate_field"),
         ("unknown variant", "unsupported_value"),
     ];
-    let found = kinds.iter().find(|(words, _)| sentence.starts_with(words));
+    let found = kinds.iter().find(|(prefix, _)| message.starts_with(prefix));
     found.map_or("invalid_value", |(_, code)| code)
 }
 
@@ -246,28 +246,28 @@ fn pointer(path: &Path) -> String {
     pointer
 }
 
-/// An answer with a JSON body.
-pub fn answer(status: StatusCode, body: &impl Serialize) -> Response {
-    /// Room for the answer to one event.
+/// Builds a response with `body` serialized as JSON.
+pub fn response(status: StatusCode, body: &impl Serialize) -> Response {
+    /// Enough for the response to a single event.
     const BYTES: usize = 256;
     raw(status, text(body, BYTES))
 }
 
-/// JSON text, which will have about so many bytes.
+/// Serializes `body` into a buffer with an initial capacity of `bytes`.
 pub fn text(body: &impl Serialize, bytes: usize) -> Vec<u8> {
     let mut text = Vec::with_capacity(bytes);
-    serde_json::to_writer(&mut text, body).expect("answers have string keys only");
+    serde_json::to_writer(&mut text, body).expect("responses have string keys only");
     text
 }
 
-/// An answer with JSON text, whose memory `charge` has reserved.
+/// Builds a 200 response from JSON text, which holds the memory `charge` until it is sent.
 pub fn charged(charge: Charge, text: impl AsRef<[u8]> + Send + 'static) -> Response {
     let mut response = raw(StatusCode::OK, charge.hold(text));
     response.extensions_mut().insert(Charged);
     response
 }
 
-/// An answer with JSON text.
+/// Builds a response from JSON text.
 pub fn raw(status: StatusCode, text: impl Into<Bytes>) -> Response {
     let mut response = Response::new(Body::Whole(text.into()));
     *response.status_mut() = status;
@@ -276,12 +276,12 @@ pub fn raw(status: StatusCode, text: impl Into<Bytes>) -> Response {
     response
 }
 
-/// An answer with a JSON body and the version of what it shows.
+/// Builds a JSON response with the resource's `version` as its `ETag`.
 pub fn versioned(status: StatusCode, version: Revision, body: &impl Serialize) -> Response {
-    with_version(answer(status, body), version)
+    with_version(response(status, body), version)
 }
 
-/// 201 for what was created, 200 for what was changed or confirmed.
+/// Returns 201 for a created resource, and 200 for an updated or unchanged one.
 pub fn put_status(is_new: bool) -> StatusCode {
     if is_new {
         StatusCode::CREATED
@@ -290,12 +290,12 @@ pub fn put_status(is_new: bool) -> StatusCode {
     }
 }
 
-/// 304: the client knows this version.
+/// Builds the 304 response for a client that already has `version`.
 pub fn not_modified(version: Revision) -> Response {
     with_version(empty(StatusCode::NOT_MODIFIED), version)
 }
 
-/// An answer without a body.
+/// Builds a response without a body.
 pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::default();
     *response.status_mut() = status;

@@ -1,6 +1,5 @@
-//! The metrics of the process, as text. Each room puts what it counts into one registry; the
-//! gateway adds its own and serves all of them. Counting is a few relaxed additions: no locks, no
-//! maps.
+//! The metrics that `/metrics` serves. Every crate registers its metrics in one registry, to which
+//! the gateway adds its own. Recording a routed request takes only relaxed atomic additions.
 
 pub mod classic;
 mod problems;
@@ -21,17 +20,16 @@ use crate::provider::Providers;
 
 pub(crate) use routes::RouteMetrics;
 
-/// The media types of the text: the format of Prometheus, which comes first and is the default, and
-/// OpenMetrics.
+/// The supported media types: the Prometheus text format, which is the default, and OpenMetrics.
 pub const FORMATS: &[&str] = &[
     "text/plain; version=0.0.4; charset=utf-8",
     "application/openmetrics-text; version=1.0.0; charset=utf-8",
 ];
 
-/// The place of OpenMetrics in [`FORMATS`].
+/// The index of OpenMetrics in [`FORMATS`].
 pub const OPENMETRICS: usize = 1;
 
-/// The registry of the process, and what the gateway counts itself.
+/// The registry of the process, and the gateway's own counters.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -42,8 +40,8 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// The counters of the gateway at zero, and what other rooms have put into `registry`.
-    /// `routes` are methods and paths; `actions` are the operations of protocol adapters.
+    /// Adds the gateway's metrics to `registry`. `routes` yields the method and path of each route,
+    /// and `actions` the operations of the protocol adapters.
     pub fn new(
         mut registry: Registry,
         routes: impl Iterator<Item = (&'static str, &'static str)>,
@@ -68,25 +66,24 @@ impl Metrics {
 
     /// The metrics of the route at this position in the route table.
     pub(crate) fn route(&self, index: usize) -> &RouteMetrics {
-        self.routes.of(index)
+        self.routes.route(index)
     }
 
-    /// The metrics of an action of another protocol.
+    /// The metrics of a protocol adapter's action.
     pub(crate) fn action(&self, action: &'static str) -> &RouteMetrics {
         self.routes.action(action)
     }
 
-    /// Counts a refusal.
-    pub(crate) fn refused(&self, code: &str) {
+    /// Counts an error response by its code.
+    pub(crate) fn count_error(&self, code: &str) {
         self.problems.count(code);
     }
 
-    /// Counts a request without a token.
-    pub(crate) fn anonymous(&self) {
+    pub(crate) fn count_anonymous(&self) {
         self.anonymous.inc();
     }
 
-    /// All metrics of the process, in one of [`FORMATS`].
+    /// Encodes all metrics in the format at index `format` of [`FORMATS`].
     ///
     /// # Errors
     /// 500 when a metric cannot be written as text.

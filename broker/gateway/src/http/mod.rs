@@ -1,5 +1,8 @@
 //! The building blocks of a handler: the request ([`call::Call`]), its body, query and headers,
-//! JSON, routing and shared state. Nothing here knows a particular route.
+//! JSON, routing and shared state.
+//!
+//! Nothing here depends on a particular route. Every body is read within limits on size and time,
+//! and is charged to the request's memory permit before it is buffered.
 
 pub mod accept;
 pub mod body;

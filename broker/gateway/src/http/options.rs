@@ -1,5 +1,5 @@
-//! `OPTIONS`: which methods a path has, whether a web page may use them (CORS), and whether a
-//! webhook may deliver there (CloudEvents HTTP 1.1 Web Hooks).
+//! Responds to `OPTIONS` with the methods of a path, to CORS preflights, and to the validation
+//! handshake of CloudEvents HTTP 1.1 Web Hooks.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -15,17 +15,17 @@ const WEBHOOK_REQUEST_ORIGIN: HeaderName = HeaderName::from_static("webhook-requ
 const WEBHOOK_ALLOWED_ORIGIN: HeaderName = HeaderName::from_static("webhook-allowed-origin");
 const WEBHOOK_ALLOWED_RATE: HeaderName = HeaderName::from_static("webhook-allowed-rate");
 
-/// Headers of answers that a web page may read beside the few that it always may.
+/// The response headers that a web page may read, in addition to the CORS safelist.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, Allow, Accept-Encoding, Millrace-Leader",
 );
 
-/// How long a browser may remember the answer to a preflight request, in seconds.
+/// How long a browser may cache a preflight response, in seconds.
 const PREFLIGHT_SECONDS: u32 = 600;
 
-/// The answer to `OPTIONS` at a path with these methods; `takes_events` where events are published
-/// or sent.
-pub(crate) fn answer(
+/// Builds the response for a path with the methods `allow`. `takes_events` is true for the paths of
+/// publish and send.
+pub(crate) fn response(
     headers: &HeaderMap,
     allow: &HeaderValue,
     takes_events: bool,
@@ -40,8 +40,8 @@ pub(crate) fn answer(
         preflight(headers, allow, response.headers_mut());
     }
     if let (true, Some(origin)) = (takes_events, headers.get(WEBHOOK_REQUEST_ORIGIN)) {
-        // Senders expect this status. Whoever may publish by hand may do so by a webhook, as fast
-        // as the broker takes it.
+        // Webhook senders expect 200. Every origin and rate is allowed, because deliveries are
+        // authorized and rate-limited like any other publish.
         *response.status_mut() = StatusCode::OK;
         let headers = response.headers_mut();
         headers.insert(WEBHOOK_ALLOWED_ORIGIN, origin.clone());
@@ -50,25 +50,25 @@ pub(crate) fn answer(
     response
 }
 
-fn preflight(asked: &HeaderMap, allow: &HeaderValue, headers: &mut HeaderMap) {
+fn preflight(request_headers: &HeaderMap, allow: &HeaderValue, headers: &mut HeaderMap) {
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, allow.clone());
     headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECONDS.into());
-    if let Some(names) = asked.get(ACCESS_CONTROL_REQUEST_HEADERS) {
+    if let Some(names) = request_headers.get(ACCESS_CONTROL_REQUEST_HEADERS) {
         headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
     }
 }
 
-/// The CORS headers for the web page that asked, if web pages may use the broker.
+/// The CORS headers for the response to one request.
 pub(crate) struct Cors {
-    /// The value of `Access-Control-Allow-Origin`; none for a page that is not allowed, or no page.
+    /// The value of `Access-Control-Allow-Origin`; `None` if the origin is absent or not allowed.
     allowed: Option<HeaderValue>,
-    /// Whether the answer depends on the page.
+    /// Whether the response needs `Vary: Origin`.
     varies: bool,
 }
 
 impl Cors {
-    /// For a request with these headers; none when the configuration allows no origins.
-    pub(crate) fn of(config: &GatewayConfig, headers: &HeaderMap) -> Option<Self> {
+    /// Evaluates the request's `Origin`. Returns `None` if the configuration allows no origins.
+    pub(crate) fn for_request(config: &GatewayConfig, headers: &HeaderMap) -> Option<Self> {
         let origins = &config.cors_origins;
         if origins.is_empty() {
             return None;
@@ -78,7 +78,7 @@ impl Cors {
         let is_named = |origin: &&HeaderValue| origins.iter().any(|it| *origin == it.as_str());
         let allowed = match origin {
             Some(_) if is_any => Some(HeaderValue::from_static("*")),
-            // Copied: a part of the head would keep all of it in memory.
+            // Copied, because a slice of the head would keep hyper's read buffer in memory.
             origin => origin
                 .filter(is_named)
                 .and_then(|origin| HeaderValue::from_bytes(origin.as_bytes()).ok()),
@@ -89,8 +89,8 @@ impl Cors {
         })
     }
 
-    /// Adds it to the headers of an answer.
-    pub(crate) fn tell(self, headers: &mut HeaderMap) {
+    /// Adds the CORS headers to a response.
+    pub(crate) fn add_to(self, headers: &mut HeaderMap) {
         if self.varies {
             headers.append(VARY, HeaderValue::from_static("origin"));
         }

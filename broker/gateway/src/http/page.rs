@@ -1,4 +1,4 @@
-//! Pages of lists.
+//! Paginated list responses, and their OpenAPI schemas.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use crate::problem::Failure;
 pub struct Page<T> {
     /// The items, in order.
     pub items: Vec<T>,
-    /// What to pass as `after` for the next page; absent on the last.
+    /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
@@ -50,26 +50,26 @@ impl<T: ToSchema> ToSchema for Page<T> {
 /// Makes a page of up to `limit` items. The service lists one extra item if more follow. The page
 /// ends early where it would pass [`limit::RECEIVE_BYTES_MAX`].
 pub fn by_name<'a, T, N: ToString, S: Serialize>(
-    things: &'a [T],
+    resources: &'a [T],
     limit: u32,
     name: impl Fn(&'a T) -> N,
-    show: impl Fn(&'a T) -> S,
+    to_view: impl Fn(&'a T) -> S,
 ) -> Page<Box<RawValue>> {
     let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
-    for thing in things {
-        let item = to_raw_value(&show(thing)).expect("answers have string keys only");
+    for resource in resources {
+        let item = to_raw_value(&to_view(resource)).expect("responses have string keys only");
         bytes += item.get().len() as u64;
         let is_full = items.len() == limit as usize;
         if is_full || (bytes > limit::RECEIVE_BYTES_MAX && !items.is_empty()) {
             return Page { items, next: last };
         }
         items.push(item);
-        last = Some(name(thing).to_string());
+        last = Some(name(resource).to_string());
     }
     Page { items, next: None }
 }
 
-/// A stored event as it goes into an answer.
+/// Borrows a stored event as raw JSON, so that a response embeds it unchanged.
 ///
 /// # Errors
 /// 500 if the stored event is not JSON, which is a bug.

@@ -1,83 +1,84 @@
-//! The parts of a path that its route names.
+//! The path parameters of a request.
 
 use std::ops::Range;
 
 use millrace_model::Account;
 use percent_encoding::percent_decode_str;
 
-/// Most parts of a path that a route names.
+/// Maximum number of parameters in a route's path.
 pub const PARAMS_MAX: usize = 3;
 
-/// The parts of a path that its route names, decoded.
+/// The decoded path parameters by name, in path order. Most are stored as ranges of the path, to
+/// avoid allocation, so the accessors must be given the same path again.
 #[derive(Debug, Default)]
-pub struct Params([Option<(&'static str, Text)>; PARAMS_MAX]);
+pub struct Params([Option<(&'static str, Value)>; PARAMS_MAX]);
 
-/// A part of a path.
+/// The value of a parameter.
 #[derive(Debug)]
-enum Text {
-    /// It is written as it is.
+enum Value {
+    /// A range of the path that needs no decoding.
     Plain(Range<usize>),
-    /// It was percent-encoded.
+    /// The decoded form of a percent-encoded segment.
     Decoded(String),
 }
 
 impl Params {
-    /// The parts that matchit found in `path`; none when one of them decodes to no text.
+    /// Decodes the parameters that matchit found in `path`. Returns `None` if one is not UTF-8.
     pub(crate) fn read(path: &str, matched: &matchit::Params<'static, '_>) -> Option<Self> {
         let mut params = Self::default();
-        for (place, (name, value)) in params.0.iter_mut().zip(matched.iter()) {
-            *place = Some((name, Text::read(path, value)?));
+        for (slot, (name, value)) in params.0.iter_mut().zip(matched.iter()) {
+            *slot = Some((name, Value::read(path, value)?));
         }
         Some(params)
     }
 
-    /// The part that the route names `name`, of the path that this was read from.
+    /// Returns the value of the parameter `name`.
     pub fn get<'a>(&'a self, path: &'a str, name: &str) -> Option<&'a str> {
         let mut named = self.iter(path).filter(|(key, _)| *key == name);
         named.next().map(|(_, text)| text)
     }
 
-    /// Takes the account off the first part, if that is the name of a thing of an account:
-    /// `123456789012:orders`. Collaborators are called by the account that they come from.
+    /// Removes and returns the account prefix of the first parameter, as in `123456789012:orders`.
+    /// A collaborator keeps its prefix, which is part of its name.
     pub(crate) fn take_account(&mut self, path: &str) -> Option<Account> {
         let (name, text) = self.0[0].as_mut()?;
         if *name == "collaborator" {
             return None;
         }
         match text {
-            Text::Plain(place) => {
-                let whole = path.get(place.clone())?;
-                let (account, own) = Account::split(whole);
-                place.start = place.end - own.len();
+            Value::Plain(range) => {
+                let whole = path.get(range.clone())?;
+                let (account, unprefixed) = Account::split(whole);
+                range.start = range.end - unprefixed.len();
                 account
             }
-            Text::Decoded(whole) => {
-                let (account, own) = Account::split(whole);
-                *whole = own.to_owned();
+            Value::Decoded(whole) => {
+                let (account, unprefixed) = Account::split(whole);
+                *whole = unprefixed.to_owned();
                 account
             }
         }
     }
 
-    /// The name of the first part, if its text begins with an account.
-    pub(crate) fn with_account(&self, path: &str) -> Option<&'static str> {
+    /// Returns the name of the first parameter if its value has an account prefix.
+    pub(crate) fn prefixed_param(&self, path: &str) -> Option<&'static str> {
         let (name, text) = self.iter(path).next()?;
         Account::split(text).0.map(|_| name)
     }
 
-    /// All parameters.
+    /// Returns the name and value of each parameter.
     pub fn iter<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
-        let text = move |text: &'a Text| match text {
-            Text::Plain(place) => path.get(place.clone()).unwrap_or(""),
-            Text::Decoded(text) => text,
+        let text = move |text: &'a Value| match text {
+            Value::Plain(range) => path.get(range.clone()).unwrap_or(""),
+            Value::Decoded(text) => text,
         };
         let params = self.0.iter().flatten();
         params.map(move |(name, part)| (*name, text(part)))
     }
 }
 
-impl Text {
-    /// The part `value` of `path`; none when it decodes to no text.
+impl Value {
+    /// Decodes `value`, which must be a slice of `path`. Returns `None` if it is not UTF-8.
     fn read(path: &str, value: &str) -> Option<Self> {
         if value.contains('%') {
             let decoded = percent_decode_str(value).decode_utf8().ok()?;

@@ -21,135 +21,133 @@ use network::Network;
 use register::Register;
 use tally::Tally;
 
-/// Largest head of an unauthenticated client's request, in bytes: what nginx allows everybody.
+/// Maximum size of an unauthenticated request's head, in bytes. This is nginx's default limit.
 pub(crate) const HEAD_BYTES_MAX: usize = 32 * 1024;
 
-/// How long the head of an unauthenticated client's request may take to arrive, from its first byte
-/// on.
+/// How long an unauthenticated request's head may take to arrive, counted from its first byte.
 pub(crate) const HEAD_READ_MAX: Duration = Duration::from_secs(10);
 
-/// How long an answer to an unauthenticated client waits when unauthenticated clients from the same
-/// network have had too many. Probes of load balancers and of Kubernetes, which show no token, wait
-/// for a second at least.
-const PAUSE: Duration = Duration::from_millis(750);
+/// The delay of a response to an unauthenticated client whose network has exceeded its rate. It is
+/// below one second, the shortest timeout of load balancer and Kubernetes probes, which send no
+/// token.
+const THROTTLE_DELAY: Duration = Duration::from_millis(750);
 
-/// Most unknown tokens that are checked at one time, and most requests that wait out a penalty.
-const QUESTIONS_MAX: usize = 256;
+/// Maximum number of concurrent token verifications, and also of concurrently delayed attempts.
+const VERIFICATIONS_MAX: usize = 256;
 
-/// Most bodies of unauthenticated clients that are read away at one time, and the pause after each
-/// 256 KiB of them: 100 MB a second in all.
-const BODIES_MAX: usize = 4;
+/// Maximum number of unauthenticated bodies that are drained concurrently.
+const DRAINS_MAX: usize = 4;
+/// The pause after each 256 KiB of a drained body, which limits draining to 100 MB/s in total.
 pub(crate) const BODY_PAUSE: Duration = Duration::from_millis(10);
 
-/// The unauthenticated clients of a node.
+/// The limits that all unauthenticated clients of a node share.
 #[derive(Debug)]
 pub(crate) struct PreAuthLimits {
     register: Arc<Register>,
     tally: Arc<Tally>,
-    questions: Semaphore,
+    verifications: Semaphore,
     penalties: Semaphore,
-    /// Bodies of unauthenticated clients that are read away.
-    bodies: Semaphore,
+    drains: Semaphore,
 }
 
 impl PreAuthLimits {
-    /// Nobody yet. Unauthenticated clients have half of so many connections, so that they leave
-    /// room for others.
+    /// Allows unauthenticated clients half of `connections_max`, which reserves the rest for
+    /// others.
     pub(crate) fn new(connections_max: usize) -> Self {
         Self {
             register: Arc::new(Register::new(connections_max.div_ceil(2))),
             tally: Arc::default(),
-            questions: Semaphore::new(QUESTIONS_MAX),
-            penalties: Semaphore::new(QUESTIONS_MAX),
-            bodies: Semaphore::new(BODIES_MAX),
+            verifications: Semaphore::new(VERIFICATIONS_MAX),
+            penalties: Semaphore::new(VERIFICATIONS_MAX),
+            drains: Semaphore::new(DRAINS_MAX),
         }
     }
 
-    /// Takes a new client in. If that is one too many, the one that came first goes.
-    pub(crate) fn enter(&self, address: IpAddr) -> Arc<PreAuthClient> {
-        let network = Network::of(address);
+    /// Registers a new connection. If that exceeds a limit, the oldest connection is closed.
+    pub(crate) fn add(&self, address: IpAddr) -> Arc<PreAuthClient> {
+        let network = Network::containing(address);
         Arc::new(PreAuthClient {
             network,
-            number: self.register.enter(network),
+            id: self.register.add(network),
             register: Arc::clone(&self.register),
             tally: Arc::clone(&self.tally),
-            is_known: AtomicBool::new(false),
+            is_authenticated: AtomicBool::new(false),
             turn: Mutex::new(()),
         })
     }
 
-    /// Whether so many wrong tokens came from there that each further one has to wait.
-    pub(crate) fn have_guessed_enough(&self, address: IpAddr) -> bool {
-        self.tally.has_guessed_enough(Network::of(address))
+    /// Whether the address's network has sent so many invalid credentials that attempts are
+    /// delayed.
+    pub(crate) fn is_throttled(&self, address: IpAddr) -> bool {
+        self.tally.is_throttled(Network::containing(address))
     }
 
-    /// Room for a question about a token, as long as there is some.
-    pub(crate) fn question(&self) -> Option<SemaphorePermit<'_>> {
-        self.questions.try_acquire().ok()
+    /// Returns a permit to verify an uncached token, if one is free.
+    pub(crate) fn try_verification_slot(&self) -> Option<SemaphorePermit<'_>> {
+        self.verifications.try_acquire().ok()
     }
 
-    /// A place among those who wait since they guess too much, as long as there is one.
-    pub(crate) fn penalty(&self) -> Option<SemaphorePermit<'_>> {
+    /// Returns a permit to delay a throttled attempt, if one is free.
+    pub(crate) fn try_penalty_slot(&self) -> Option<SemaphorePermit<'_>> {
         self.penalties.try_acquire().ok()
     }
 
     /// Waits for a permit to drain the body of an unauthenticated request.
-    pub(crate) async fn body(&self) -> Option<SemaphorePermit<'_>> {
-        self.bodies.acquire().await.ok()
+    pub(crate) async fn drain_slot(&self) -> Option<SemaphorePermit<'_>> {
+        self.drains.acquire().await.ok()
     }
 
-    /// Counts a wrong token.
-    pub(crate) fn guessed(&self, address: IpAddr) {
-        self.tally.guessed(Network::of(address));
+    /// Counts invalid credentials against the address's network.
+    pub(crate) fn count_failure(&self, address: IpAddr) {
+        self.tally.count_failure(Network::containing(address));
     }
 }
 
-/// A client of whom nobody knows yet who it is.
+/// The state of a connection that started unauthenticated.
 #[derive(Debug)]
 pub struct PreAuthClient {
     network: Network,
-    /// How many came before.
-    number: u64,
+    /// The connection's id in the register.
+    id: u64,
     register: Arc<Register>,
     tally: Arc<Tally>,
-    is_known: AtomicBool,
-    /// Held by the answer that waits: HTTP/2 has many at one time.
+    is_authenticated: AtomicBool,
+    /// Serializes the delays of concurrent HTTP/2 requests.
     turn: Mutex<()>,
 }
 
 impl PreAuthClient {
-    /// Notes which task serves the client: it is aborted when the client has to go.
-    pub(crate) fn served_by(&self, task: AbortHandle) {
-        self.register.served_by(self.number, task);
+    /// Records the task that serves the connection, which is aborted if the connection is evicted.
+    pub(crate) fn set_task(&self, task: AbortHandle) {
+        self.register.set_task(self.id, task);
     }
 
-    /// Whether it is known by now who the client is.
-    pub(crate) fn is_known(&self) -> bool {
-        self.is_known.load(Ordering::Relaxed)
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.is_authenticated.load(Ordering::Relaxed)
     }
 
-    /// Notes that the client has shown who it is. Its first answer is no unauthenticated client's
-    /// then.
-    pub(crate) fn recognize(&self) {
-        if self.leave() {
-            self.tally.forgive(self.network);
+    /// Lifts the limits. One earlier response, such as a 401 challenge, is no longer counted
+    /// against the network.
+    pub(crate) fn mark_authenticated(&self) {
+        if self.deregister() {
+            self.tally.uncount_response(self.network);
         }
     }
 
-    /// Makes room for other unauthenticated clients; whether the client was one until now.
-    fn leave(&self) -> bool {
-        let was_unauthenticated = !self.is_known() && !self.is_known.swap(true, Ordering::Relaxed);
+    /// Removes the connection from the register. Returns whether it was still unauthenticated.
+    fn deregister(&self) -> bool {
+        let was_unauthenticated =
+            !self.is_authenticated() && !self.is_authenticated.swap(true, Ordering::Relaxed);
         if was_unauthenticated {
-            self.register.leave(self.number);
+            self.register.remove(self.id);
         }
         was_unauthenticated
     }
 
-    /// Ready when the next answer to the client may go out, or its TLS handshake may begin, which
-    /// is more work than an answer.
-    pub(crate) async fn wait(&self) {
-        if !self.tally.answered(self.network) {
-            self.pause(PAUSE).await;
+    /// Counts a response or a TLS handshake, and delays it if the network has exceeded its rate.
+    pub(crate) async fn throttle(&self) {
+        if !self.tally.count_response(self.network) {
+            self.pause(THROTTLE_DELAY).await;
         }
     }
 
@@ -162,6 +160,6 @@ impl PreAuthClient {
 
 impl Drop for PreAuthClient {
     fn drop(&mut self) {
-        self.leave();
+        self.deregister();
     }
 }

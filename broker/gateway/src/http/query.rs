@@ -1,4 +1,4 @@
-//! Query parameters.
+//! Declares, parses and validates query parameters.
 
 use std::str::FromStr;
 
@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::problem::Failure;
 
-/// A parameter that a route knows; `routes.rs` lists them, and the served document shows them.
+/// A query parameter that a route accepts. It is used for validation and for the OpenAPI document.
 #[derive(Debug)]
 pub struct Param {
     /// The key in the query string.
@@ -19,58 +19,55 @@ pub struct Param {
     pub about: &'static str,
 }
 
-/// What a parameter holds.
+/// The type of a parameter's value.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// `true` or `false`.
     Flag,
     /// A whole number between two inclusive bounds.
     Number(u64, u64),
-    /// A whole number from 1 to this one. The handler refuses 0, with its own reason and code.
+    /// A whole number from 1 to this maximum. The handler refuses 0, with its own reason and code.
     Positive(u64),
     /// One of these words.
     Word(&'static [&'static str]),
-    /// Some of these words, with commas between them.
+    /// A comma-separated list of these words.
     Words(&'static [&'static str]),
-    /// Anything.
+    /// Any string.
     Text,
 }
 
-/// `?limit=`.
+/// The page size of a list.
 pub const LIMIT: Param = Param {
     name: "limit",
     kind: Kind::Number(1, limit::PAGE_ITEMS_MAX as u64),
     about: "Maximum number of items per page.",
 };
 
-/// `?prefix=` of a list by name.
 const PREFIX: Param = Param {
     name: "prefix",
     kind: Kind::Text,
     about: "Only names with this prefix.",
 };
 
-/// `?after=` of a list by name.
 const AFTER: Param = Param {
     name: "after",
     kind: Kind::Text,
     about: "Only names after this one; use `next` from the previous page.",
 };
 
-/// `?usage=`.
 const USAGE: Param = Param {
     name: "usage",
     kind: Kind::Flag,
     about: "Include counters, where they are currently available.",
 };
 
-/// The parameters of a list by name.
+/// The parameters of a list that is ordered by name.
 pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
 
-/// The parameters of a list by name that can have counters.
+/// Like [`PAGE`], for resources that have counters.
 pub const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
 
-/// The parameters of a counted list that can be searched, and sorted in one of `orders`.
+/// Returns [`COUNTED_PAGE`] with parameters to search the list and to sort it by one of `orders`.
 #[must_use]
 pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
     let contains = Param {
@@ -87,13 +84,13 @@ pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
     [PREFIX, LIMIT, AFTER, USAGE, contains, sort]
 }
 
-/// The parameters of one thing that can have counters.
+/// The parameters for reading one resource that has counters.
 pub const COUNTED: &[Param] = &[USAGE];
 
-/// Largest sequence that a request may name: every JSON parser reads it exactly.
+/// The largest sequence that a request may name. Every JSON parser reads it exactly.
 pub const SEQUENCE_MAX: u64 = (1 << 53) - 1;
 
-/// `?after=` of a list by sequence.
+/// The cursor of a list that is ordered by sequence.
 pub const AFTER_SEQUENCE: Param = Param {
     name: "after",
     kind: Kind::Number(0, SEQUENCE_MAX),
@@ -105,7 +102,7 @@ pub const AFTER_SEQUENCE: Param = Param {
 pub struct Query(Vec<(&'static str, String)>);
 
 impl Query {
-    /// Reads `text`, in which only `known` parameters may stand, each once.
+    /// Parses a query string. Only the `known` parameters are allowed, each at most once.
     ///
     /// # Errors
     /// 400 `unknown_parameter` or `invalid_parameter`.
@@ -142,12 +139,12 @@ impl Query {
         self.get(name) == Some("true")
     }
 
-    /// A number. What does not fit has been refused by [`Query::parse`].
+    /// Returns a numeric parameter, whose range [`Query::parse`] has checked.
     pub fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         self.get(name)?.parse().ok()
     }
 
-    /// Which part of a list by name is wanted.
+    /// Returns the requested part of a list that is ordered by name.
     pub fn span(&self) -> Span<'_> {
         Span {
             prefix: self.get("prefix").unwrap_or(""),
@@ -156,7 +153,7 @@ impl Query {
         }
     }
 
-    /// `?limit=`, or the usual page.
+    /// Returns `limit`, or the default page size.
     pub fn limit(&self) -> u32 {
         self.number("limit").unwrap_or(limit::PAGE_ITEMS_DEFAULT)
     }
@@ -169,13 +166,13 @@ impl Kind {
             Self::Text => Ok(()),
             Self::Flag if word(&["true", "false"], value) => Ok(()),
             Self::Flag => Err("must be true or false".to_owned()),
-            Self::Positive(most) => Self::Number(0, most).check(value),
-            Self::Number(least, most) => {
+            Self::Positive(max) => Self::Number(0, max).check(value),
+            Self::Number(min, max) => {
                 let digits = value.bytes().all(|byte| byte.is_ascii_digit());
                 let number = value.parse().ok().filter(|_| digits);
                 match number {
-                    Some(number) if (least..=most).contains(&number) => Ok(()),
-                    _ => Err(format!("must be a whole number, {least} to {most}")),
+                    Some(number) if (min..=max).contains(&number) => Ok(()),
+                    _ => Err(format!("must be a whole number, {min} to {max}")),
                 }
             }
             Self::Word(words) if word(words, value) => Ok(()),
@@ -213,7 +210,7 @@ fn unknown(name: &str, known: &[Param]) -> Failure {
     Failure::new("unknown_parameter", detail)
 }
 
-/// The failure of a parameter with a value that is not allowed.
+/// Returns the 400 error for a parameter with an invalid value.
 pub fn invalid(name: &str, detail: &str) -> Failure {
     Failure::new("invalid_parameter", format!("{name} {detail}")).at(name)
 }

@@ -1,46 +1,45 @@
-//! Writes times as RFC 3339, a tenth of the cost of a calendar library: a receive writes three a
-//! message.
+//! Formats times as RFC 3339, at a tenth of the cost of a calendar library. A receive formats three
+//! times per message.
 
 use millrace_model::Timestamp;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Appends `time` to `text`, in UTC with milliseconds. Past the year 9999 it is the end of that
-/// year.
+/// Appends `time` to `text`, in UTC with milliseconds. Times after the year 9999 are clamped.
 pub fn write(text: &mut Vec<u8>, time: Timestamp) {
     /// 9999-12-31T23:59:59.999Z.
     const LAST_MS: u64 = 253_402_300_799_999;
     let ms = time.0.min(LAST_MS);
-    let (year, month, day) = date(ms / DAY_MS);
+    let (year, month, day) = civil_date(ms / DAY_MS);
     let rest = ms % DAY_MS;
-    let mut form = *b"0000-00-00T00:00:00.000Z";
-    digits(&mut form[0..4], year);
-    digits(&mut form[5..7], month);
-    digits(&mut form[8..10], day);
-    digits(&mut form[11..13], rest / 3_600_000);
-    digits(&mut form[14..16], rest / 60_000 % 60);
-    digits(&mut form[17..19], rest / 1_000 % 60);
-    digits(&mut form[20..23], rest % 1_000);
-    text.extend_from_slice(&form);
+    let mut buffer = *b"0000-00-00T00:00:00.000Z";
+    write_digits(&mut buffer[0..4], year);
+    write_digits(&mut buffer[5..7], month);
+    write_digits(&mut buffer[8..10], day);
+    write_digits(&mut buffer[11..13], rest / 3_600_000);
+    write_digits(&mut buffer[14..16], rest / 60_000 % 60);
+    write_digits(&mut buffer[17..19], rest / 1_000 % 60);
+    write_digits(&mut buffer[20..23], rest % 1_000);
+    text.extend_from_slice(&buffer);
 }
 
-/// `time` as text.
+/// Formats `time` like [`write()`].
 pub fn text(time: Timestamp) -> String {
     let mut text = Vec::with_capacity(24);
     write(&mut text, time);
-    String::from_utf8(text).expect("digits and marks")
+    String::from_utf8(text).expect("the text is ASCII")
 }
 
-fn digits(place: &mut [u8], mut value: u64) {
-    for digit in place.iter_mut().rev() {
+fn write_digits(field: &mut [u8], mut value: u64) {
+    for digit in field.iter_mut().rev() {
         *digit = b'0' + u8::try_from(value % 10).unwrap_or_default();
         value /= 10;
     }
 }
 
-/// Year, month and day of a day since 1970: the civil calendar from days, counted from 0000-03-01
-/// so that leap days come last in their year.
-fn date(days: u64) -> (u64, u64, u64) {
+/// Converts days since 1970 to year, month and day, by Howard Hinnant's `civil_from_days`. It
+/// counts from 0000-03-01, so that a leap day is the last day of its year.
+fn civil_date(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let (era, day_of_era) = (days / 146_097, days % 146_097);
     let year_of_era =

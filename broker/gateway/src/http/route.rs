@@ -1,4 +1,4 @@
-//! One route: its path, its handler, and what the served document says of both.
+//! [`Route`]: a path, its handler, and the metadata from which the OpenAPI document is generated.
 
 use std::fmt;
 use std::future::{Future, ready};
@@ -8,22 +8,21 @@ use http::Method;
 
 use crate::http::call::Call;
 use crate::http::query::Param;
-use crate::http::shape::{Gives, Shape, Takes};
+use crate::http::shape::{BodyKind, ResponseKind, Shape};
 use crate::problem::Failure;
 use crate::response::Response;
 
 /// Error statuses of a request that a data group serves.
-pub const ASK: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
-/// The same, for a request with a body.
-pub const VERB: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
+pub const READ_ERRORS: &[u16] = &[400, 404, 429, 500, 503, 504, 507];
+/// Error statuses of such a request if it has a body.
+pub const WRITE_ERRORS: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503, 504, 507];
 
-/// A request that is being handled.
-pub type Handled = BoxFuture<'static, Result<Response, Failure>>;
+/// The future that a handler returns.
+pub type HandlerFuture = BoxFuture<'static, Result<Response, Failure>>;
 
-/// What handles a request.
-type Handler = Box<dyn Fn(Call) -> Handled + Send + Sync>;
+type Handler = Box<dyn Fn(Call) -> HandlerFuture + Send + Sync>;
 
-/// One route.
+/// An entry of the route table. Create it with [`get`], [`put`], [`post`] or [`delete`].
 pub struct Route {
     /// `GET` also serves `HEAD`.
     pub method: Method,
@@ -32,34 +31,34 @@ pub struct Route {
     /// Its `operationId`.
     pub id: &'static str,
     handler: Handler,
-    /// Its place in the table.
+    /// The position in the route table, which also indexes the route's metrics.
     pub index: usize,
     /// The query parameters that it accepts.
     pub query: &'static [Param],
-    /// Whether it counts against the bounds of admission: what brings data in does, what takes it
-    /// out does not.
-    pub(crate) is_held_back: bool,
+    /// Whether the route is refused under load. Routes that add data are, and routes that read or
+    /// remove data are not.
+    pub(crate) needs_admission: bool,
     /// Whether it honours `If-Match` and `If-None-Match`.
     pub has_version: bool,
     /// Whether it has a JSON body and honours `Idempotency-Key`.
     pub is_keyed: bool,
     /// The request body.
-    pub takes: Takes,
+    pub body_kind: BodyKind,
     /// The successful responses.
-    pub gives: Vec<Gives>,
-    /// The statuses of its refusals.
-    pub refuses: &'static [u16],
+    pub responses: Vec<ResponseKind>,
+    /// The error statuses.
+    pub error_statuses: &'static [u16],
 }
 
-/// A route of this method.
+/// Creates a `GET` route, which is exempt from admission control.
 pub fn get<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
 {
-    Route::new(Method::GET, path, id, handler).never_held_back()
+    Route::new(Method::GET, path, id, handler).always_admitted()
 }
 
-/// A route of this method.
+/// Creates a `PUT` route.
 pub fn put<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
@@ -67,7 +66,7 @@ where
     Route::new(Method::PUT, path, id, handler)
 }
 
-/// A route of this method.
+/// Creates a `POST` route.
 pub fn post<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
@@ -75,7 +74,7 @@ where
     Route::new(Method::POST, path, id, handler)
 }
 
-/// A route of this method.
+/// Creates a `DELETE` route.
 pub fn delete<F>(path: &'static str, id: &'static str, handler: fn(Call) -> F) -> Route
 where
     F: Future<Output = Result<Response, Failure>> + Send + 'static,
@@ -95,18 +94,18 @@ impl Route {
             handler: Box::new(move |call| Box::pin(handler(call))),
             index: 0,
             query: &[],
-            is_held_back: true,
+            needs_admission: true,
             has_version: false,
             is_keyed: false,
-            takes: Takes::Nothing,
-            gives: Vec::new(),
-            refuses: &[],
+            body_kind: BodyKind::Nothing,
+            responses: Vec::new(),
+            error_statuses: &[],
         }
     }
 
     /// Runs the handler. A route without query parameters refuses any here; the handlers of other
     /// routes parse the query themselves.
-    pub fn handle(&self, call: Call) -> Handled {
+    pub fn handle(&self, call: Call) -> HandlerFuture {
         if self.query.is_empty()
             && let Err(failure) = call.query()
         {
@@ -122,8 +121,8 @@ impl Route {
     }
 
     /// Exempts the route from admission control.
-    pub fn never_held_back(mut self) -> Self {
-        self.is_held_back = false;
+    pub fn always_admitted(mut self) -> Self {
+        self.needs_admission = false;
         self
     }
 
@@ -141,72 +140,77 @@ impl Route {
 
     /// Takes a JSON body.
     pub fn takes<T: utoipa::ToSchema>(mut self, required: bool) -> Self {
-        self.takes = Takes::Json(Shape::of::<T>(), required);
+        self.body_kind = BodyKind::Json {
+            shape: Shape::of::<T>(),
+            required,
+        };
         self
     }
 
     pub(crate) fn takes_events(mut self) -> Self {
-        self.takes = Takes::Events;
+        self.body_kind = BodyKind::Events;
         self
     }
 
-    /// Takes a signed body from an unauthenticated sender, which gets no share of the budgets yet.
+    /// Takes a signed body from an unauthenticated sender. The handler applies admission control
+    /// after it has verified the signature.
     pub(crate) fn takes_webhook(mut self) -> Self {
-        self.takes = Takes::Webhook;
-        self.never_held_back()
+        self.body_kind = BodyKind::Webhook;
+        self.always_admitted()
     }
 
     /// Takes a WebAssembly component.
     pub fn takes_component(mut self) -> Self {
-        self.takes = Takes::Component;
+        self.body_kind = BodyKind::Component;
         self
     }
 
     /// Adds a JSON response.
-    pub fn gives<T: utoipa::ToSchema>(mut self, status: u16) -> Self {
-        self.gives.push(Gives::Json(status, Shape::of::<T>()));
+    pub fn returns<T: utoipa::ToSchema>(mut self, status: u16) -> Self {
+        self.responses
+            .push(ResponseKind::Json(status, Shape::of::<T>()));
         self
     }
 
     /// Adds a response without a body.
-    pub fn gives_nothing(mut self, status: u16) -> Self {
-        self.gives.push(Gives::Nothing(status));
+    pub fn returns_nothing(mut self, status: u16) -> Self {
+        self.responses.push(ResponseKind::Nothing(status));
         self
     }
 
     /// Adds a JSON response without a schema.
-    pub fn gives_object(mut self, status: u16) -> Self {
-        self.gives.push(Gives::Object(status));
+    pub fn returns_object(mut self, status: u16) -> Self {
+        self.responses.push(ResponseKind::Object(status));
         self
     }
 
     /// Adds a text response in one of these media types.
-    pub fn gives_text(mut self, media_types: &'static [&'static str]) -> Self {
-        self.gives.push(Gives::Text(media_types));
+    pub fn returns_text(mut self, media_types: &'static [&'static str]) -> Self {
+        self.responses.push(ResponseKind::Text(media_types));
         self
     }
 
     /// Adds a binary response.
-    pub fn gives_bytes(mut self) -> Self {
-        self.gives.push(Gives::Bytes);
+    pub fn returns_bytes(mut self) -> Self {
+        self.responses.push(ResponseKind::Bytes);
         self
     }
 
     /// Offers a WebAssembly component as an alternative to JSON.
-    pub fn or_gives_component(mut self) -> Self {
-        self.gives.push(Gives::Component);
+    pub fn or_returns_component(mut self) -> Self {
+        self.responses.push(ResponseKind::Component);
         self
     }
 
     /// Offers an event stream as an alternative to JSON.
-    pub fn or_gives_stream(mut self) -> Self {
-        self.gives.push(Gives::Stream);
+    pub fn or_returns_stream(mut self) -> Self {
+        self.responses.push(ResponseKind::Stream);
         self
     }
 
     /// Declares the error statuses.
-    pub fn refuses(mut self, refuses: &'static [u16]) -> Self {
-        self.refuses = refuses;
+    pub fn errors(mut self, error_statuses: &'static [u16]) -> Self {
+        self.error_statuses = error_statuses;
         self
     }
 }

@@ -7,33 +7,38 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
 use millrace_service::{Permit, Principal};
 
-use crate::http::body::{Body, Unread};
+use crate::http::body::{Body, PendingBody};
 use crate::http::call::Call;
 use crate::http::params::Params;
 use crate::http::route::Route;
-use crate::http::shape::Takes;
+use crate::http::shape::BodyKind;
 use crate::http::state::GatewayState;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// The methods of all paths together.
-static ALL: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, DELETE, OPTIONS");
+/// The `Allow` header for `OPTIONS *`.
+static ALL_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, DELETE, OPTIONS");
 
-/// What a request asks for.
-pub enum Found {
-    /// A route, and the parts of the path that it names.
+/// The result of routing a request.
+pub enum RouteMatch {
+    /// The route, and its path parameters.
     Route(&'static Route, Params),
-    /// Nothing: no route has the path.
+    /// No route has the path.
     NoPath,
-    /// Nothing: routes of the path have these methods.
+    /// The path exists, but not with this method. Holds the `Allow` header.
     NoMethod(&'static HeaderValue),
-    /// An `OPTIONS` request: the methods of the path, and whether the path takes events.
-    Options(&'static HeaderValue, bool),
-    /// A part of the path is not UTF-8, percent-encoded.
-    NotText,
+    /// An `OPTIONS` request for an existing path.
+    Options {
+        /// The `Allow` header.
+        allow: &'static HeaderValue,
+        /// Whether the path publishes or sends events.
+        takes_events: bool,
+    },
+    /// A path parameter is not valid percent-encoded UTF-8.
+    InvalidUtf8,
 }
 
-/// What one path has.
+/// The routes of one path.
 struct Methods {
     routes: Vec<&'static Route>,
     allow: HeaderValue,
@@ -66,18 +71,25 @@ impl Router {
         self.routes.iter().map(|it| (it.method.as_str(), it.path))
     }
 
-    /// The route of a method and a path. `HEAD` is a `GET` whose answer hyper sends without its body.
-    pub fn find(&'static self, method: &Method, path: &str) -> Found {
+    /// Finds the route of a request. `HEAD` is routed as `GET`, and hyper omits the body.
+    pub fn find(&'static self, method: &Method, path: &str) -> RouteMatch {
         let Ok(matched) = self.paths.at(path) else {
             return match (method, path) {
-                (&Method::OPTIONS, "*") => Found::Options(&ALL, false),
-                _ => Found::NoPath,
+                (&Method::OPTIONS, "*") => RouteMatch::Options {
+                    allow: &ALL_METHODS,
+                    takes_events: false,
+                },
+                _ => RouteMatch::NoPath,
             };
         };
         if *method == Method::OPTIONS {
             let mut routes = matched.value.routes.iter();
-            let takes_events = routes.any(|route| matches!(route.takes, Takes::Events));
-            return Found::Options(&matched.value.allow, takes_events);
+            let takes_events = routes.any(|route| matches!(route.body_kind, BodyKind::Events));
+            let allow = &matched.value.allow;
+            return RouteMatch::Options {
+                allow,
+                takes_events,
+            };
         }
         let method = match *method {
             Method::HEAD => &Method::GET,
@@ -85,10 +97,10 @@ impl Router {
         };
         let routes = &matched.value.routes;
         match routes.iter().find(|route| route.method == *method) {
-            None => Found::NoMethod(&matched.value.allow),
+            None => RouteMatch::NoMethod(&matched.value.allow),
             Some(route) => match Params::read(path, &matched.params) {
-                Some(params) => Found::Route(route, params),
-                None => Found::NotText,
+                Some(params) => RouteMatch::Route(route, params),
+                None => RouteMatch::InvalidUtf8,
             },
         }
     }
@@ -107,22 +119,22 @@ impl Router {
     ) -> Result<Response, Failure> {
         let (head, body) = request.into_parts();
         let (route, params) = match self.find(&head.method, head.uri.path()) {
-            Found::Route(route, params) if is_allowed(route) => (route, params),
+            RouteMatch::Route(route, params) if is_allowed(route) => (route, params),
             _ => {
                 let detail = "no configuration route has this method and path: check the name";
                 return Err(Failure::new("not_found", detail));
             }
         };
-        let unread = Unread::new(Body::default(), &head.headers);
-        unread.refill(body);
+        let pending_body = PendingBody::new(Body::default(), &head.headers);
+        pending_body.refill(body);
         let mut call = Call {
             gateway: gateway.clone(),
             service: gateway.service().clone(),
             principal,
-            known: &route.query,
+            query_params: &route.query,
             head,
             params,
-            unread,
+            pending_body,
             exchange: Arc::default(),
             permit: Permit::default(),
         };

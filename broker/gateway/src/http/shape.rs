@@ -1,4 +1,4 @@
-//! The shapes of requests and answers, as the OpenAPI document shows them.
+//! Describes the request and response bodies of routes, for the OpenAPI document.
 
 mod event;
 
@@ -10,7 +10,7 @@ use utoipa::{PartialSchema, ToSchema};
 
 pub use event::CloudEvent;
 
-/// The schema of a type, by its name, with those that it refers to.
+/// The type-erased [`ToSchema`] implementation of a body.
 #[derive(Clone, Copy)]
 pub struct Shape {
     /// The name of the schema in the OpenAPI document.
@@ -29,7 +29,7 @@ impl Shape {
         }
     }
 
-    /// Adds the schema, and those that it refers to, to `schemas`.
+    /// Adds the schema, and all schemas that it refers to, to `schemas`.
     pub fn collect(self, schemas: &mut BTreeMap<String, RefOr<Schema>>) {
         let mut found = vec![((self.name)().into_owned(), (self.schema)())];
         (self.nested)(&mut found);
@@ -37,14 +37,19 @@ impl Shape {
     }
 }
 
-/// What the body of a request is.
+/// The kind of body that a route accepts.
 #[derive(Clone, Copy)]
-pub enum Takes {
-    /// None is looked at.
+pub enum BodyKind {
+    /// The route ignores the body.
     Nothing,
-    /// JSON; whether it must be there.
-    Json(Shape, bool),
-    /// Events in any form.
+    /// A JSON object.
+    Json {
+        /// The schema of the object.
+        shape: Shape,
+        /// Whether the request must have a body.
+        required: bool,
+    },
+    /// Events in any CloudEvents mode, or a plain body.
     Events,
     /// A WebAssembly component.
     Component,
@@ -52,21 +57,21 @@ pub enum Takes {
     Webhook,
 }
 
-/// What an answer is when the request is not refused.
+/// A successful response of a route. The numbers are HTTP statuses.
 #[derive(Clone, Copy)]
-pub enum Gives {
-    /// JSON.
+pub enum ResponseKind {
+    /// JSON with this schema.
     Json(u16, Shape),
     /// Any JSON object.
     Object(u16),
     /// No body.
     Nothing(u16),
-    /// Text in one of these media types, which the client chooses; JSON is an object.
+    /// Text in one of these media types, selected by `Accept`. JSON among them is any object.
     Text(&'static [&'static str]),
-    /// A WebAssembly component, in place of JSON.
+    /// A WebAssembly component, as an alternative to the JSON response.
     Component,
-    /// Bytes that only the broker can read.
+    /// Opaque bytes, such as a backup.
     Bytes,
-    /// A stream of JSON, in place of one.
+    /// Server-Sent Events, as an alternative to the JSON response.
     Stream,
 }

@@ -1,4 +1,5 @@
-//! The span of a request: see [`millrace_model::observe::trace::SPANS`].
+//! The tracing span of a request, which is exported under
+//! [`millrace_model::observe::trace::SPANS`].
 
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -6,9 +7,9 @@ use millrace_model::observe::trace::{REQUEST, SPANS};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use crate::http::route::{Handled, Route};
+use crate::http::route::{HandlerFuture, Route};
 
-/// Begins the span of a request, which has a route if it is one of ours.
+/// Creates the span of a request. `route` is `None` for the requests of protocol adapters.
 pub(crate) fn begin(head: &Parts, id: &HeaderValue, route: Option<&Route>) -> Span {
     let header = |name| head.headers.get(name)?.to_str().ok();
     tracing::info_span!(
@@ -28,13 +29,13 @@ pub(crate) fn begin(head: &Parts, id: &HeaderValue, route: Option<&Route>) -> Sp
     )
 }
 
-/// Handles a request within its span, if anybody listens to spans.
-pub(crate) fn follow(span: Span, handled: Handled) -> Handled {
+/// Runs a handler in `span`, and records its result. A disabled span costs no allocation.
+pub(crate) fn instrument(span: Span, handler: HandlerFuture) -> HandlerFuture {
     if span.is_disabled() {
-        return handled;
+        return handler;
     }
     Box::pin(async move {
-        let result = handled.instrument(span.clone()).await;
+        let result = handler.instrument(span.clone()).await;
         match &result {
             Ok(response) => end(&span, response.status(), None),
             Err(failure) => end(&span, failure.status(), Some(failure.code())),
@@ -43,7 +44,7 @@ pub(crate) fn follow(span: Span, handled: Handled) -> Handled {
     })
 }
 
-/// Says how a request ended, and with which problem.
+/// Records the status and the error code of a response.
 pub(crate) fn end(span: &Span, status: StatusCode, code: Option<&str>) {
     span.record("http.response.status_code", status.as_u16());
     if let Some(code) = code {

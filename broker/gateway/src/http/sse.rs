@@ -6,19 +6,19 @@ use http::{HeaderName, HeaderValue};
 
 use crate::response::{Body, EVENTS, Response};
 
-/// The answer with this body.
-pub fn headed(body: Body) -> Response {
+/// Builds a response with the headers of an event stream.
+pub fn stream_response(body: Body) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(EVENTS));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    // nginx would hold the events back until there are many.
+    // By default, nginx buffers responses, which would delay the events.
     const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
     headers.insert(BUFFERING, HeaderValue::from_static("no"));
     response
 }
 
-/// An event with JSON text of one line.
+/// Encodes a named event. `json` must not contain line breaks.
 pub fn event(name: &str, json: &[u8]) -> Bytes {
     [b"event: ", name.as_bytes(), b"\ndata: ", json, b"\n\n"]
         .concat()

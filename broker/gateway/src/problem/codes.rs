@@ -1,20 +1,20 @@
-//! Every code of a problem, with its status, its meaning, and what to do. `GET /openapi.json`,
-//! `millrace error CODE` and `broker/docs/reference/errors.md` show this table, so a code that is
-//! not in it cannot be answered: tests stop at one (`status`).
+//! The table of error codes, each with its status, meaning and remedy. `GET /openapi.json`,
+//! `millrace error CODE` and `broker/docs/reference/errors.md` are generated from it. Every code in
+//! a response must be listed here, which debug builds assert.
 
 use http::StatusCode;
 
-/// A code that a client may read from `code`.
+/// An error code, as it appears in the `code` field of a problem.
 #[derive(Debug)]
 pub struct Code {
-    /// The HTTP status; 0 for what answers no request: the reasons of parked events, and what
-    /// commands find out by themselves.
+    /// The HTTP status; 0 for codes that are not responses, such as the reasons of parked events
+    /// and the CLI's own errors.
     pub status: u16,
     /// The code in snake_case; it never changes its meaning.
     pub name: &'static str,
-    /// What is wrong, in one sentence.
+    /// The meaning, in one sentence.
     pub about: &'static str,
-    /// What to do, in one sentence or two; code stands between backticks.
+    /// The remedy, in one or two sentences, with code in backticks.
     pub fix: &'static str,
 }
 
@@ -24,7 +24,7 @@ const fn code(status: u16, name: &'static str, about: &'static str) -> Code {
 }
 
 impl Code {
-    /// A code that needs a [`Code::fix`], too.
+    /// Creates a code. Add its remedy with [`Code::fix`].
     #[must_use]
     pub const fn new(status: u16, name: &'static str, about: &'static str) -> Self {
         Self {
@@ -35,7 +35,7 @@ impl Code {
         }
     }
 
-    /// The same code with what to do.
+    /// Sets the remedy.
     #[must_use]
     pub const fn fix(mut self, fix: &'static str) -> Self {
         self.fix = fix;
@@ -43,7 +43,7 @@ impl Code {
     }
 }
 
-/// All codes, by status. Each has one.
+/// All codes of responses, sorted by status and then by name. Each name occurs once.
 #[rustfmt::skip]
 pub const CODES: &[Code] = &[
     code(400, "attribute_too_large", "A CloudEvents attribute is longer than allowed.")
@@ -356,8 +356,8 @@ pub const CODES: &[Code] = &[
         .fix("Free disk space on the node. Receives and acks continue to work."),
 ];
 
-/// Why an event did not arrive, or a state was not migrated, in words of the broker and its SDKs.
-/// All other reasons come from plugins.
+/// The codes with which the broker and its SDKs report an undelivered event or a failed state
+/// migration. Plugins may define further codes.
 #[rustfmt::skip]
 pub const REASONS: &[Code] = &[
     code(0, "bad_key", "The plugin used a state key that is empty or longer than 256 bytes.")
@@ -392,13 +392,13 @@ pub const REASONS: &[Code] = &[
         .fix("Add the destination to the subscription, or fix the plugin, and redrive the event."),
 ];
 
-/// The code of this name, with its place in [`CODES`].
+/// Returns the index and the entry of a code in [`CODES`].
 pub(crate) fn find(name: &str) -> Option<(usize, &'static Code)> {
     let mut codes = CODES.iter().enumerate();
     codes.find(|(_, code)| code.name == name)
 }
 
-/// The status of a code. One that is not in the table stops a test; a client gets 500.
+/// Returns the status of a code. An unknown code panics in debug builds, and otherwise gives 500.
 pub(crate) fn status(name: &str) -> StatusCode {
     let found = find(name);
     debug_assert!(found.is_some(), "problem/codes.rs does not name {name}");
@@ -406,15 +406,15 @@ pub(crate) fn status(name: &str) -> StatusCode {
     status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Whether a request that got this status may succeed when it is repeated: the answer says when.
-pub(crate) fn may_succeed_later(status: StatusCode) -> bool {
+/// Whether a retry may succeed after this status, in which case the response has `Retry-After`.
+pub(crate) fn is_retryable(status: StatusCode) -> bool {
     matches!(
         status,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
     )
 }
 
-/// The names of all codes, in the order of the alphabet.
+/// Returns the names of all codes in alphabetical order.
 pub(crate) fn names() -> Vec<&'static str> {
     let mut names: Vec<_> = CODES.iter().map(|code| code.name).collect();
     names.sort_unstable();

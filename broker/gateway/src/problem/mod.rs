@@ -1,4 +1,7 @@
-//! Everything that a client is told when it is told "no": `application/problem+json` (RFC 9457).
+//! Error responses, in the format `application/problem+json` (RFC 9457).
+//!
+//! Every error is a [`Failure`] with a stable code from [`codes`], and the code alone determines
+//! the HTTP status.
 
 pub mod codes;
 
@@ -18,27 +21,26 @@ use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 /// The media type of every error.
 pub const PROBLEM_JSON: &str = "application/problem+json";
 
-/// Where the documentation explains the codes. The address names a code for good, also where the
-/// documentation is not served.
+/// The page that explains the codes. With a code as its fragment, it is the problem's stable
+/// `type`, even on brokers that do not serve the documentation.
 const PAGE: &str = "/docs/errors";
 
-/// The code of our own bugs.
+/// The error code for bugs in the broker.
 const BUG: &str = "internal";
 
-/// Why a request is refused. Boxed: it is the rare case of many results.
+/// The error of a request. It is boxed to keep `Result`s small.
 #[derive(Clone, Debug)]
-pub struct Failure(Box<Cause>);
+pub struct Failure(Box<Details>);
 
 #[derive(Clone, Debug)]
-struct Cause {
-    /// The status follows from it.
+struct Details {
     code: Cow<'static, str>,
     detail: String,
     pointer: Option<String>,
     errors: Vec<Problem>,
-    /// When the client may come back, in seconds, if that is known.
+    /// The value of `Retry-After`, if the service knows it.
     retry_seconds: Option<u64>,
-    /// Headers of the answer, beside `Retry-After`.
+    /// Further headers of the response.
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -69,37 +71,36 @@ pub struct ProblemDocument {
 }
 
 impl From<ServiceError> for Failure {
-    fn from(denied: ServiceError) -> Self {
-        if let ServiceError::Bug = denied {
+    fn from(error: ServiceError) -> Self {
+        if let ServiceError::Bug = error {
             return Self::bug();
         }
-        let told = denied.told();
-        let mut failure = Self::new(told.code, told.detail);
-        if let ServiceError::Later(_, wait) = denied {
-            let started = u64::from(wait.subsec_nanos() > 0);
-            failure.0.retry_seconds = Some(wait.as_secs() + started);
+        let problem = error.told();
+        let mut failure = Self::new(problem.code, problem.detail);
+        if let ServiceError::Later(_, wait) = error {
+            let round_up = u64::from(wait.subsec_nanos() > 0);
+            failure.0.retry_seconds = Some(wait.as_secs() + round_up);
         }
-        failure.0.pointer = told.pointer;
-        failure.0.errors = told.errors;
+        failure.0.pointer = problem.pointer;
+        failure.0.errors = problem.errors;
         failure
     }
 }
 
-/// Logs which request was refused, by the id that its client was told. For a bug, an earlier log
-/// line has the details.
-pub(crate) fn tell(code: &str, request: &HeaderValue) {
+/// Logs a failed request with its id. For a bug, an earlier log line has the details.
+pub(crate) fn log(code: &str, request: &HeaderValue) {
     match code {
         BUG => tracing::error!(?request, "a request failed with an internal error"),
         _ => tracing::debug!(?request, code, "a request was refused"),
     }
 }
 
-/// When a client should come back that was turned away with this code, in seconds.
+/// Returns the default `Retry-After` of a code, in seconds.
 fn retry_seconds(code: &str) -> u64 {
     match code {
-        // Wrong tokens are counted by the minute.
+        // Invalid tokens are counted per minute.
         "too_many_wrong_tokens" => 60,
-        // Somebody has to make room, or to mend something.
+        // These last until a consumer frees space or an operator fixes the cause.
         "account_full"
         | "admission_failed"
         | "parked_full"
@@ -108,12 +109,12 @@ fn retry_seconds(code: &str) -> u64 {
         | "secrets_missing"
         | "storage_fault"
         | "too_many_streams" => 5,
-        // Over in a moment.
+        // Transient conditions.
         _ => 1,
     }
 }
 
-/// Every code that there is.
+/// Returns the schema of the field `code`, which lists all codes.
 fn code_schema() -> Object {
     ObjectBuilder::new()
         .schema_type(Type::String)
@@ -122,9 +123,9 @@ fn code_schema() -> Object {
 }
 
 impl Failure {
-    /// A failure with a stable code of [`codes::CODES`] and a sentence for people.
+    /// Creates a failure with a code from [`codes::CODES`] and a human-readable `detail`.
     pub fn new(code: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
-        Self(Box::new(Cause {
+        Self(Box::new(Details {
             code: code.into(),
             detail: excerpt(detail.into()),
             pointer: None,
@@ -134,13 +135,13 @@ impl Failure {
         }))
     }
 
-    /// 500: a bug of ours, met where the request can still be answered.
+    /// Logs a bug, and returns a 500 failure that does not reveal `detail`.
     pub fn internal(detail: &str) -> Self {
         tracing::error!(detail, "a request failed with an internal error");
         Self::bug()
     }
 
-    /// The last resort: a bug answers 500 and costs one request, not the connection.
+    /// Converts a handler's panic to a 500 failure, so that the connection survives.
     pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
@@ -148,30 +149,30 @@ impl Failure {
     }
 
     fn bug() -> Self {
-        let sentence = "internal error: please report it with the x-request-id of this response";
-        Self::new(BUG, sentence)
+        let detail = "internal error: please report it with the x-request-id of this response";
+        Self::new(BUG, detail)
     }
 
-    /// The same, saying where.
+    /// Sets the location: a JSON Pointer, or the name of a header or parameter.
     pub fn at(mut self, pointer: impl Into<String>) -> Self {
         let pointer = excerpt(pointer.into());
         self.0.pointer = (!pointer.is_empty()).then_some(pointer);
         self
     }
 
-    /// The same, with a header in the answer.
+    /// Adds a header to the response.
     pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.headers.push((name, value));
         self
     }
 
     /// Converts the failure to the error type of the service.
-    pub(crate) fn into_denied(self) -> ServiceError {
-        let Cause { code, detail, .. } = *self.0;
+    pub(crate) fn into_service_error(self) -> ServiceError {
+        let Details { code, detail, .. } = *self.0;
         ServiceError::problem("", &code, detail)
     }
 
-    /// The status.
+    /// The HTTP status of the failure's code.
     pub fn status(&self) -> StatusCode {
         codes::status(self.code())
     }
@@ -181,48 +182,48 @@ impl Failure {
         &self.0.code
     }
 
-    /// The document.
+    /// Builds the problem document.
     pub fn document(&self) -> ProblemDocument {
-        let (cause, status) = (&*self.0, self.status());
+        let (details, status) = (&*self.0, self.status());
         debug_assert!(
-            // Plugins that admit events have codes of their own.
-            cause.code == "refused_by_admission"
-                || cause
+            // Admission plugins define their own codes.
+            details.code == "refused_by_admission"
+                || details
                     .errors
                     .iter()
                     .all(|item| codes::find(&item.code).is_some()),
             "problem/codes.rs does not name all codes of {:?}",
-            cause.errors,
+            details.errors,
         );
         ProblemDocument {
-            kind: format!("{PAGE}#{}", cause.code),
+            kind: format!("{PAGE}#{}", details.code),
             title: status.canonical_reason().unwrap_or("Error"),
             status: status.as_u16(),
-            detail: cause.detail.clone(),
-            code: cause.code.to_string(),
-            pointer: cause.pointer.clone(),
-            errors: cause.errors.clone(),
+            detail: details.detail.clone(),
+            code: details.code.to_string(),
+            pointer: details.pointer.clone(),
+            errors: details.errors.clone(),
         }
     }
 
-    /// The document as JSON text.
+    /// Serializes the problem document.
     pub fn text(&self) -> Vec<u8> {
         serde_json::to_vec(&self.document()).expect("a problem has string keys only")
     }
 
-    /// The answer.
+    /// Builds the error response.
     pub fn response(&self) -> Response {
         self.response_with(self.text())
     }
 
-    /// The answer with `document` for a body: the problem, and more.
+    /// Builds the error response with a custom body, which extends the problem document.
     pub(crate) fn response_with(&self, document: Vec<u8>) -> Response {
         let status = self.status();
         let mut response = Response::new(Body::Whole(document.into()));
         *response.status_mut() = status;
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
-        if codes::may_succeed_later(status) {
+        if codes::is_retryable(status) {
             let seconds = self.0.retry_seconds;
             let seconds = seconds.unwrap_or_else(|| retry_seconds(self.code()));
             headers.insert(RETRY_AFTER, seconds.into());

@@ -7,26 +7,23 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-/// The claims whose text is a list with spaces between its items (RFC 9068).
+/// The claims whose value is a space-separated list (RFC 9068).
 const SCOPE_CLAIMS: [&str; 4] = ["scope", "scp", "/scope", "/scp"];
 
-/// Gives policies to whoever has a claim with one of some values.
+/// Grants policies to tokens in which a claim has one of the listed values.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClaimRule {
-    /// The name of the claim, as in `groups`; with a `/` in front a JSON Pointer, as in
-    /// `/realm_access/roles`.
+    /// The name of the claim, such as `groups`, or a JSON Pointer, such as `/realm_access/roles`.
     pub(super) claim: String,
-    /// Its values; `*` stands for any text. Of a list, one value is enough. Booleans and numbers
-    /// are compared by their JSON text.
+    /// The accepted values, in which `*` matches any text. If the claim is a list, one matching
+    /// item is enough. Booleans and numbers are compared by their JSON text.
     #[serde(deserialize_with = "patterns")]
     pub(super) values: Vec<TextPattern>,
-    /// The names of the policies.
     pub(super) policies: Vec<Name>,
 }
 
 impl ClaimRule {
-    /// Whether the rule is for whoever has these claims.
     fn matches(&self, claims: &Map<String, Value>) -> bool {
         let found = match self.claim.strip_prefix('/') {
             None => claims.get(&self.claim),
@@ -42,20 +39,20 @@ impl ClaimRule {
             }
         };
         let matches = |text: &str| self.values.iter().any(|value| value.matches(text));
-        let is_wanted = |value: &Value| match value {
+        let value_matches = |value: &Value| match value {
             Value::String(text) => matches(text),
-            // A rule for "any value" must not grant anything to whom the claim is denied.
+            // The wildcard must not match a claim that is explicitly false.
             Value::Bool(false) => self.values.iter().any(|it| it.to_string() == "false"),
             Value::Bool(true) | Value::Number(_) => matches(&value.to_string()),
             _ => false,
         };
         match found {
-            // A rule may also name the whole text, as it had to in 0.3.0.
+            // Rules written for release 0.3.0 match the whole list, and remain valid.
             Some(Value::String(text)) if SCOPE_CLAIMS.contains(&self.claim.as_str()) => {
                 matches(text) || text.split_ascii_whitespace().any(matches)
             }
-            Some(Value::Array(values)) => values.iter().any(is_wanted),
-            Some(value) => is_wanted(value),
+            Some(Value::Array(values)) => values.iter().any(value_matches),
+            Some(value) => value_matches(value),
             None => false,
         }
     }
@@ -73,8 +70,8 @@ fn patterns<'de, D: Deserializer<'de>>(reader: D) -> Result<Vec<TextPattern>, D:
     patterns.map_err(D::Error::custom)
 }
 
-/// The policies that the rules give to whoever has these claims.
-pub(super) fn policies_of(rules: &[ClaimRule], claims: &Map<String, Value>) -> Vec<Name> {
+/// Returns the policies of all rules that match `claims`, sorted and without duplicates.
+pub(super) fn matching_policies(rules: &[ClaimRule], claims: &Map<String, Value>) -> Vec<Name> {
     let rules = rules.iter().filter(|rule| rule.matches(claims));
     let mut policies: Vec<_> = rules.flat_map(|rule| rule.policies.clone()).collect();
     policies.sort();
@@ -100,26 +97,26 @@ mod tests {
             {"claim": "scope", "values": ["events:write", "a b"], "policies": ["publisher"]}
         ]))
         .unwrap();
-        let given = |claims: Value| {
-            let policies = policies_of(&rules, claims.as_object().unwrap());
+        let granted = |claims: Value| {
+            let policies = matching_policies(&rules, claims.as_object().unwrap());
             let names: Vec<_> = policies.iter().map(ToString::to_string).collect();
             names.join(" ")
         };
-        assert_eq!(given(json!({"repository": "acme/shop"})), "publisher");
-        assert_eq!(given(json!({"groups": ["x", "ops"]})), "publisher viewer");
+        assert_eq!(granted(json!({"repository": "acme/shop"})), "publisher");
+        assert_eq!(granted(json!({"groups": ["x", "ops"]})), "publisher viewer");
         for scope in ["events:write", "events:read events:write", "a b"] {
-            assert_eq!(given(json!({ "scope": scope })), "publisher");
+            assert_eq!(granted(json!({ "scope": scope })), "publisher");
         }
         let nested = json!({"realm_access": {"roles": ["admin"]}, "https://x/role": "a"});
-        assert_eq!(given(nested), "administrator consumer");
-        for nothing in [
+        assert_eq!(granted(nested), "administrator consumer");
+        for unmatched in [
             json!({}),
             json!({"repository": "acme"}),
             json!({"scope": "events:read events:write-test", "groups": "x dev"}),
             json!({"repository": {"acme/x": true}, "groups": [["dev"], 1, null]}),
             json!({"realm_access": "admin", "roles": ["admin"]}),
         ] {
-            assert_eq!(given(nothing), "");
+            assert_eq!(granted(unmatched), "");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The file with the identity providers.
+//! Reads and validates the file that configures identity providers.
 
 use std::path::{Path, PathBuf};
 
@@ -8,52 +8,49 @@ use serde::Deserialize;
 
 use super::claims::ClaimRule;
 
-/// Most providers of a node.
 const PROVIDERS_MAX: usize = 16;
 
-/// Most rules of a provider, and most values and policies of a rule.
+/// Maximum number of rules per provider, and of values and of policies per rule.
 const ITEMS_MAX: usize = 64;
 
-/// One identity provider.
+/// An entry of the file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ProviderConfig {
-    /// What the broker calls it.
+    /// The provider's name in subjects, logs and metrics.
     pub(super) name: Name,
     /// The `iss` of its tokens.
     pub(super) issuer: String,
     /// The `aud` of its tokens for the broker.
     pub(super) audience: String,
-    /// Where its keys are (RFC 7517), with https.
+    /// The `https` URL of its key set (RFC 7517).
     #[serde(default)]
     pub(super) jwks_url: Option<String>,
-    /// The file that has its keys, in place of the URL.
+    /// A file with its key set, as an alternative to `jwks_url`.
     #[serde(default)]
     pub(super) jwks_file: Option<PathBuf>,
-    /// The file with a bearer token for the server of the URL, read at each fetch.
+    /// A file with a bearer token for `jwks_url`. It is read at each fetch.
     #[serde(default)]
     pub(super) jwks_token_file: Option<PathBuf>,
-    /// The authority that the server of the URL is trusted by (PEM), in place of those of the
-    /// system.
+    /// A PEM file with the CA for `jwks_url`, which replaces the system's CAs.
     #[serde(default)]
     pub(super) ca: Option<PathBuf>,
-    /// Whether the URL may lead to an address that is not public.
+    /// Whether `jwks_url` may resolve to a private address.
     #[serde(default)]
     pub(super) allow_private: bool,
-    /// Which claims give which policies.
     pub(super) rules: Vec<ClaimRule>,
 }
 
 /// Reads the providers of a file.
 ///
 /// # Errors
-/// What is wrong with the file, in words.
+/// A message that names the file and describes the problem.
 pub(super) fn read(file: &Path) -> Result<Vec<ProviderConfig>, String> {
-    let wrong = |why: String| format!("{}: {why}", file.display());
+    let with_path = |why: String| format!("{}: {why}", file.display());
     let text = millrace_trust::text::read(file)?;
     let providers: Vec<ProviderConfig> =
-        serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    check(&providers).map_err(wrong)?;
+        serde_json::from_str(&text).map_err(|error| with_path(error.to_string()))?;
+    check(&providers).map_err(with_path)?;
     Ok(providers)
 }
 
@@ -85,8 +82,8 @@ impl ProviderConfig {
         match (&self.jwks_url, &self.jwks_file) {
             (Some(url), None) => {
                 let url = url.parse::<Uri>().ok();
-                let is_safe = |url: Uri| url.scheme_str() == Some("https") && url.host().is_some();
-                if !url.is_some_and(is_safe) {
+                let is_https = |url: Uri| url.scheme_str() == Some("https") && url.host().is_some();
+                if !url.is_some_and(is_https) {
                     return Err("jwks_url must begin with https://".to_owned());
                 }
             }
@@ -96,10 +93,12 @@ impl ProviderConfig {
             (None, Some(_)) => {}
             _ => return Err("set either jwks_url or jwks_file".to_owned()),
         }
-        let is_good = |count: usize| (1..=ITEMS_MAX).contains(&count);
+        let is_within_limit = |count: usize| (1..=ITEMS_MAX).contains(&count);
         let mut rules = self.rules.iter();
-        if !is_good(self.rules.len())
-            || !rules.all(|rule| is_good(rule.values.len()) && is_good(rule.policies.len()))
+        if !is_within_limit(self.rules.len())
+            || !rules.all(|rule| {
+                is_within_limit(rule.values.len()) && is_within_limit(rule.policies.len())
+            })
         {
             return Err(format!(
                 "there must be 1 to {ITEMS_MAX} rules, each with 1 to {ITEMS_MAX} values and \

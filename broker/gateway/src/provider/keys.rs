@@ -1,4 +1,4 @@
-//! [`Keys`]: the keys of an identity provider, fetched now and then.
+//! [`Keys`]: caches the signing keys of an identity provider, and refreshes them periodically.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,32 +12,31 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::config::ProviderConfig;
 
-/// The pause after a first failed fetch. It doubles with each further one, up to
-/// `FETCH_EVERY_MIN`.
+/// The delay after the first failed fetch. It doubles with each failure, up to
+/// `FETCH_INTERVAL_MIN`.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
-/// At most one fetch in this time after a good one, whatever tokens say.
-const FETCH_EVERY_MIN: Duration = Duration::from_secs(60);
+/// The minimum interval after a successful fetch, however many tokens name unknown keys.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
-/// The keys are fetched again after this time, since a provider may have withdrawn one.
-const FETCH_EVERY: Duration = Duration::from_secs(3_600);
+/// The interval of regular fetches, which detect keys that the provider has withdrawn.
+const FETCH_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// How long keys stay good when they cannot be fetched again.
+/// How long cached keys stay valid while fetches fail.
 const GRACE: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long a request waits for keys.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Largest document with keys, in bytes.
+/// Maximum size of a key set, in bytes.
 const DOCUMENT_BYTES_MAX: usize = 256 * 1024;
 
-/// The keys of a provider.
 pub(super) struct Keys {
     name: String,
     source: Source,
     state: watch::Sender<State>,
-    /// Told when a token names a key that is not known.
-    wanted: Notify,
+    /// Notified when a token names an unknown key.
+    refresh_requested: Notify,
 }
 
 enum Source {
@@ -53,16 +52,16 @@ enum Source {
 #[derive(Clone, Default)]
 struct State {
     keys: Option<Arc<JwtKeys>>,
-    /// When they were fetched, on both clocks.
+    /// The time of the last successful fetch: monotonic for expiry, and wall-clock for the metric.
     fetched_at: Option<(Instant, SystemTime)>,
-    /// How many fetches have ended, in whatever way.
+    /// The number of completed fetches, including failed ones.
     fetches: u64,
-    /// Whether `FETCH_EVERY_MIN` has passed, so that another fetch is allowed.
+    /// Whether `FETCH_INTERVAL_MIN` has passed, so that another fetch is allowed.
     may_fetch: bool,
 }
 
 impl Keys {
-    /// The keys of this configuration. None is fetched yet.
+    /// Creates an empty cache, which [`Keys::run_refresh`] fills.
     pub(super) fn new(config: &ProviderConfig, proxy: &Proxy) -> Self {
         let source = match (&config.jwks_url, &config.jwks_file) {
             (None, Some(file)) => Source::File(file.clone()),
@@ -88,24 +87,24 @@ impl Keys {
             name: config.name.to_string(),
             source,
             state: watch::Sender::default(),
-            wanted: Notify::new(),
+            refresh_requested: Notify::new(),
         }
     }
 
-    /// The keys, if there are any that are good.
+    /// Returns the cached keys, or `None` if none were fetched or they have expired.
     pub(super) fn get(&self) -> Option<Arc<JwtKeys>> {
         self.state.borrow().keys.clone()
     }
 
-    /// When they were fetched last, in seconds since 1970; 0 if never.
+    /// Returns the Unix time of the last successful fetch in seconds, or 0 if there was none.
     pub(super) fn fetched_at(&self) -> u64 {
         let at = self.state.borrow().fetched_at;
         let since = at.and_then(|(_, at)| at.duration_since(SystemTime::UNIX_EPOCH).ok());
         since.unwrap_or_default().as_secs()
     }
 
-    /// Waits for another fetch, unless one was made just now.
-    pub(super) async fn renew(&self) {
+    /// Requests a fetch and waits for it, unless the last fetch was too recent.
+    pub(super) async fn refresh(&self) {
         let mut state = self.state.subscribe();
         let (fetches, may_fetch) = {
             let state = state.borrow();
@@ -114,31 +113,31 @@ impl Keys {
         if fetches > 0 && !may_fetch {
             return;
         }
-        self.wanted.notify_one();
-        // Without an answer in time the request goes on with what there is.
+        self.refresh_requested.notify_one();
+        // After a timeout, the request continues with the cached keys.
         let _ = timeout(WAIT_MAX, state.wait_for(|it| it.fetches > fetches)).await;
     }
 
-    /// Fetches the keys now and then. Never ends.
-    pub(super) async fn follow(&self) {
+    /// Fetches the keys periodically and on request. Never returns.
+    pub(super) async fn run_refresh(&self) {
         let mut retry = RETRY_MIN;
         loop {
             let began = Instant::now();
             let fetched = self.fetch().await;
-            let is_good = fetched.is_ok();
-            self.keep(fetched);
-            if !is_good {
+            let has_succeeded = fetched.is_ok();
+            self.store(fetched);
+            if !has_succeeded {
                 sleep(retry).await;
-                retry = (retry * 2).min(FETCH_EVERY_MIN);
+                retry = (retry * 2).min(FETCH_INTERVAL_MIN);
                 self.state.send_modify(|state| state.may_fetch = true);
                 continue;
             }
             retry = RETRY_MIN;
-            sleep_until(began + FETCH_EVERY_MIN).await;
+            sleep_until(began + FETCH_INTERVAL_MIN).await;
             self.state.send_modify(|state| state.may_fetch = true);
             tokio::select! {
-                () = self.wanted.notified() => {}
-                () = sleep(FETCH_EVERY - FETCH_EVERY_MIN) => {}
+                () = self.refresh_requested.notified() => {}
+                () = sleep(FETCH_INTERVAL - FETCH_INTERVAL_MIN) => {}
             }
         }
     }
@@ -159,7 +158,7 @@ impl Keys {
                 let token = token.as_deref().map(str::trim);
                 let fetched = fetch(url, route, authority.as_deref(), token, DOCUMENT_BYTES_MAX);
                 let bytes = fetched.await?;
-                // A web server may serve a file as its editor saved it.
+                // The document may be a hand-edited file with a byte order mark or in UTF-16.
                 millrace_trust::text::decode(url, &bytes)?
             }
             Source::File(file) => read_text(file).await?,
@@ -167,8 +166,8 @@ impl Keys {
         JwtKeys::parse(document.as_bytes())
     }
 
-    /// Keeps what was fetched, or the old keys for a while.
-    fn keep(&self, fetched: Result<JwtKeys, String>) {
+    /// Stores the fetched keys. After a failure, keeps the old keys for up to [`GRACE`].
+    fn store(&self, fetched: Result<JwtKeys, String>) {
         if let Err(why) = &fetched {
             let provider = &self.name;
             tracing::warn!(
@@ -214,7 +213,7 @@ mod tests {
 
     use super::*;
 
-    /// A key of RFC 7517, under another name.
+    /// Returns a key set with an example key of RFC 7517 under the given id.
     fn document(id: &str) -> String {
         let key = json!({
             "kty": "EC", "crv": "P-256", "kid": id,
@@ -231,41 +230,41 @@ mod tests {
         let config = json!({
             "name": "x", "issuer": "x", "audience": "x", "jwks_file": file, "rules": [],
         });
-        let config = serde_json::from_value(config).expect("whole");
+        let config = serde_json::from_value(config).expect("a valid configuration");
         let keys = Arc::new(Keys::new(&config, &Proxy::default()));
-        let following = tokio::spawn({
+        let task = tokio::spawn({
             let keys = Arc::clone(&keys);
-            async move { keys.follow().await }
+            async move { keys.run_refresh().await }
         });
         let fetches = || keys.state.borrow().fetches;
-        // The first fetch is waited for, and found nothing.
-        keys.renew().await;
+        // The caller waits for the first fetch, which fails.
+        keys.refresh().await;
         assert!(keys.get().is_none() && fetches() == 1);
         std::fs::write(&file, document("a")).expect("written");
-        // Too soon: nobody waits.
+        // It is too soon for another fetch, so the call returns at once.
         let began = Instant::now();
-        keys.renew().await;
+        keys.refresh().await;
         assert!(keys.get().is_none() && began.elapsed().is_zero());
         sleep(2 * RETRY_MIN).await;
-        keys.renew().await;
+        keys.refresh().await;
         assert!(keys.get().is_some() && fetches() == 2);
         // Tokens that name unknown keys cause one fetch a minute.
         for _ in 0..600 {
             sleep(Duration::from_secs(1)).await;
-            keys.renew().await;
+            keys.refresh().await;
         }
         assert!((11..=13).contains(&fetches()), "{}", fetches());
         std::fs::remove_file(&file).expect("removed");
-        sleep(GRACE - 2 * FETCH_EVERY).await;
+        sleep(GRACE - 2 * FETCH_INTERVAL).await;
         assert!(keys.get().is_some(), "the provider may come back");
-        sleep(3 * FETCH_EVERY).await;
+        sleep(3 * FETCH_INTERVAL).await;
         assert!(keys.get().is_none());
         let before = fetches();
-        sleep(10 * FETCH_EVERY_MIN).await;
+        sleep(10 * FETCH_INTERVAL_MIN).await;
         assert!(
             (9..=11).contains(&(fetches() - before)),
             "retries slow down"
         );
-        following.abort();
+        task.abort();
     }
 }

@@ -1,9 +1,8 @@
-//! Accepts connections, on a thread of its own.
+//! Accepts connections on a dedicated thread.
 //!
-//! The threads that serve requests would accept a connection only after finishing their current
-//! work. In a burst of connections the listen backlog would overflow, the kernel drops further
-//! ones, and the clients try again a second later. One thread that does nothing else keeps the
-//! queue short; it sleeps while nobody comes.
+//! The request threads would accept a connection only after finishing their current work. A burst
+//! of connections would then overflow the listen backlog, and the dropped clients would retry only
+//! a second later. A dedicated thread keeps the backlog short.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -18,21 +17,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::server::starting::Listener;
 
-/// Length of the listen backlog. The kernel makes it shorter where `net.core.somaxconn` is less,
-/// which is 4096 by default.
+/// The length of the listen backlog. The kernel caps it at `net.core.somaxconn`, 4096 by default.
 const BACKLOG: u32 = 65_535;
 
-/// How long to wait after the operating system refused a connection: it has run out of file
-/// descriptors, and asking again at once would only burn a core.
-const REFUSED_PAUSE: Duration = Duration::from_millis(50);
+/// The delay after a failed `accept`. The usual cause is a lack of file descriptors, so an
+/// immediate retry would spin.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Room for the stack of the thread, in bytes.
 const STACK_BYTES: usize = 256 * 1024;
 
-/// Listens on `address` with a queue that holds a storm of clients.
+/// Listens on `address`, with a backlog that is large enough for bursts of connections.
 ///
 /// # Errors
-/// When the address is taken, or is none of this machine.
+/// Fails if the address is in use, or does not belong to this machine.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -46,16 +43,16 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// The thread that accepts connections.
 pub(crate) struct Acceptor {
     listener: Arc<std::net::TcpListener>,
-    room: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     thread: JoinHandle<()>,
 }
 
 impl Acceptor {
-    /// Gives `serve` each client of `listener`, in the context of this runtime, as long as there is
-    /// room for so many.
+    /// Starts the thread. It calls `serve` for each connection, in the context of the current
+    /// runtime, and stops accepting while `connections_max` permits are held.
     ///
     /// # Errors
-    /// When the operating system refuses the thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start(
         Listener { socket, waiting }: Listener,
         connections_max: usize,
@@ -64,30 +61,31 @@ impl Acceptor {
         let listener = socket.into_std()?;
         listener.set_nonblocking(false)?;
         let listener = Arc::new(listener);
-        let room = Arc::new(Semaphore::new(connections_max));
+        let slots = Arc::new(Semaphore::new(connections_max));
         for stream in waiting {
             if let (Ok(stream), Ok(permit)) =
-                (stream.into_std(), Arc::clone(&room).try_acquire_owned())
+                (stream.into_std(), Arc::clone(&slots).try_acquire_owned())
             {
                 serve(stream, permit);
             }
         }
-        let (own, places, runtime) = (Arc::clone(&listener), Arc::clone(&room), Handle::current());
+        let (thread_listener, thread_slots, runtime) =
+            (Arc::clone(&listener), Arc::clone(&slots), Handle::current());
         let thread = thread::Builder::new()
             .name("accept".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(move || accept(&own, &places, &runtime, &serve))?;
+            .spawn(move || accept(&thread_listener, &thread_slots, &runtime, &serve))?;
         Ok(Self {
             listener,
-            room,
+            slots,
             thread,
         })
     }
 
-    /// Takes no more clients; those who come are refused from now on.
+    /// Closes the listening socket, and joins the thread.
     pub(crate) fn stop(self) {
-        self.room.close();
-        // Wakes the thread, whose call fails.
+        self.slots.close();
+        // This makes the thread's blocking `accept` fail.
         if let Err(error) = shutdown(&*self.listener, Shutdown::Both) {
             tracing::debug!(%error, "the listening socket was already closed");
         }
@@ -97,21 +95,21 @@ impl Acceptor {
     }
 }
 
-/// Accepts a connection for each permit of `room`, until that semaphore is closed.
+/// Accepts a connection for each permit of `slots`, until that semaphore is closed.
 fn accept(
     listener: &std::net::TcpListener,
-    room: &Arc<Semaphore>,
+    slots: &Arc<Semaphore>,
     runtime: &Handle,
     serve: &impl Fn(TcpStream, OwnedSemaphorePermit),
 ) {
     let _context = runtime.enter();
-    while let Ok(permit) = runtime.block_on(Arc::clone(room).acquire_owned()) {
+    while let Ok(permit) = runtime.block_on(Arc::clone(slots).acquire_owned()) {
         match listener.accept() {
             Ok((stream, _)) => serve(stream, permit),
-            Err(_) if room.is_closed() => return,
+            Err(_) if slots.is_closed() => return,
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
-                thread::sleep(REFUSED_PAUSE);
+                thread::sleep(ACCEPT_RETRY_DELAY);
             }
         }
     }

@@ -19,11 +19,11 @@ use millrace_service::{
 use tracing::Instrument as _;
 
 use crate::api::messaging::decode;
-use crate::auth::token::{self, Caller, Proof, is_signed};
+use crate::auth::token::{self, Caller, Credential, is_signed};
 use crate::auth::{signature, verify};
-use crate::http::body::{self, Reading, Unread, is_small};
+use crate::http::body::{self, PendingBody, ReadOptions, is_small};
 use crate::http::call::{Call, account_header};
-use crate::http::exchange::{Exchange, LOOK_MAX};
+use crate::http::exchange::Exchange;
 use crate::http::params::Params;
 use crate::http::query::Param;
 use crate::http::state::GatewayState;
@@ -66,16 +66,36 @@ pub struct AdapterRequest {
     gateway: GatewayState,
     /// Unscoped until the caller is authenticated, then scoped to the request's account.
     service: Service,
-    unread: Unread,
+    pending_body: PendingBody,
     permit: Permit,
     exchange: Arc<Exchange>,
-    /// The key that the request says it is signed with.
+    /// The access key that the request names. Its signature is verified later, with the body.
     signer: Option<Signer>,
     /// The caller, once authenticated.
     who: Option<Who>,
 }
 
 impl AdapterRequest {
+    pub(crate) fn new(
+        gateway: GatewayState,
+        exchange: Arc<Exchange>,
+        head: Parts,
+        id: HeaderValue,
+        pending_body: PendingBody,
+    ) -> Self {
+        Self {
+            head,
+            id,
+            service: gateway.service().clone(),
+            gateway,
+            pending_body,
+            permit: Permit::default(),
+            exchange,
+            signer: None,
+            who: None,
+        }
+    }
+
     /// The service that handles the request.
     #[must_use]
     pub fn service(&self) -> &Service {
@@ -92,11 +112,11 @@ impl AdapterRequest {
         principal: Principal,
         named: Option<Account>,
     ) -> Result<(), ServiceError> {
-        let asked = account_header(&self.head.headers)?.or(named);
+        let account = account_header(&self.head.headers)?.or(named);
         let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
         // Drop any earlier scope first, so that the request counts as in flight only once.
         self.service = service.clone();
-        self.service = service.enter(principal, asked, connection)?;
+        self.service = service.enter(principal, account, connection)?;
         Ok(())
     }
 
@@ -116,10 +136,10 @@ impl AdapterRequest {
     /// URL, which a proxy may have replaced.
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
         let replaced = host::replaced(self.gateway.config(), &self.head);
-        [host::asked(&self.head)].into_iter().chain(replaced)
+        [host::requested(&self.head)].into_iter().chain(replaced)
     }
 
-    /// The same hosts without their ports, for those that have one.
+    /// Returns those of [`AdapterRequest::hosts`] that have a port, with the port removed.
     pub fn hosts_without_port(&self) -> impl Iterator<Item = &str> {
         self.hosts()
             .filter_map(|host| Some(host::without_port(host)).filter(|name| *name != host))
@@ -145,68 +165,69 @@ impl AdapterRequest {
         self.service.auth().home(principal)
     }
 
-    /// The whole body as it was sent. Credentials in the head are checked first. If the credentials
-    /// may be in the body (`is_told_below`), the body of an unknown caller is not charged to the
-    /// memory budget for events.
+    /// Reads the body without decompressing it. Credentials in the head are checked first. If
+    /// `body_has_credentials`, the caller may still be unknown, and then the body is not charged to
+    /// the memory budget for events.
     ///
     /// # Errors
     /// `body_too_large`, `request_timeout`, `incomplete_body`, `overloaded`, and as
     /// [`AdapterRequest::principal`].
-    pub async fn read(&mut self, is_told_below: bool) -> Result<Bytes, ServiceError> {
+    pub async fn read(&mut self, body_has_credentials: bool) -> Result<Bytes, ServiceError> {
         let service = self.gateway.service().clone();
-        let needs_nobody = self.is_open() || self.unread.is_read();
+        let needs_no_caller = self.is_open() || self.pending_body.is_read();
         if is_signed(&self.head) {
             self.signer = match signature::find_signer(&service, &self.head).await {
-                // SDKs always sign, with whatever key they have.
+                // SDKs always sign, even with a dummy key.
                 Err(_) if self.is_open() => None,
                 signer => Some(signer?),
             };
-        } else if !needs_nobody && !is_told_below && self.who.is_none() {
-            self.who = Some(self.shown().await?);
+        } else if !needs_no_caller && !body_has_credentials && self.who.is_none() {
+            self.who = Some(self.authenticate_head().await?);
         }
         if !is_small(&self.head.headers) {
-            let is_known = needs_nobody || self.signer.is_some() || self.who.is_some();
-            self.permit = match is_known {
-                true => service.context().admit(self.payer())?,
-                false => service.context().admit_component(self.payer())?,
+            let is_known = needs_no_caller || self.signer.is_some() || self.who.is_some();
+            self.permit = if is_known {
+                service.context().admit(self.payer())?
+            } else {
+                service.context().admit_component(self.payer())?
             };
         }
         let config = self.gateway.config();
-        let mut reading = Reading {
+        let mut read_options = ReadOptions {
             headers: &self.head.headers,
             permit: &mut self.permit,
-            time: config.body_read_max,
+            timeout: config.body_read_max,
             limit: config.request_bytes_max,
             code: "body_too_large",
         };
-        let read = body::read_encoded(&self.unread, &mut reading).await;
-        read.map_err(Failure::into_denied)
+        let read = body::read_encoded(&self.pending_body, &mut read_options).await;
+        read.map_err(Failure::into_service_error)
     }
 
-    /// Decodes the events and publish options, in any format that the native API accepts. `place`
-    /// becomes the `source` of a plain body.
+    /// Decodes the events and publish options, in any format that the native API accepts.
+    /// `resource_path` becomes the `source` of a plain body.
     ///
     /// # Errors
     /// Fails only if the whole request is invalid. An invalid event in a batch is reported in its
     /// own result.
     pub async fn events(
         &mut self,
-        place: &str,
+        resource_path: &str,
     ) -> Result<(Vec<Result<Incoming, Refused>>, Options), ServiceError> {
         let mut call = Call {
             gateway: self.gateway.clone(),
             service: self.service.clone(),
             principal: Principal::BROKER,
-            known: &NO_PARAMETERS,
+            query_params: &NO_PARAMETERS,
             head: self.head.clone(),
             params: Params::default(),
-            unread: self.unread.clone(),
+            pending_body: self.pending_body.clone(),
             exchange: Arc::clone(&self.exchange),
             permit: self.service.context().admit(self.payer())?,
         };
-        let decoded = decode::read(&mut call, place).await;
+        let decoded = decode::read(&mut call, resource_path).await;
         self.permit = call.permit;
-        let decoded = decoded.map_err(Failure::into_denied)?;
+        let decoded = decoded.map_err(Failure::into_service_error)?;
         Ok((decoded.events, decoded.options))
     }
 
@@ -220,13 +241,13 @@ impl AdapterRequest {
         let who = match (&self.signer, self.who) {
             (Some(signer), _) => signature::verify(&self.gateway, signer, &self.head, body)?,
             (None, Some(who)) => who,
-            (None, None) => self.shown().await?,
+            (None, None) => self.authenticate_head().await?,
         };
         self.recognized(who)
     }
 
     /// Authenticates the caller from the request head alone.
-    async fn shown(&self) -> Result<Who, ServiceError> {
+    async fn authenticate_head(&self) -> Result<Who, ServiceError> {
         if is_signed(&self.head) && self.is_open() {
             // An unverified signature proves no identity.
             return Ok(Who::Anybody);
@@ -234,14 +255,14 @@ impl AdapterRequest {
         let (client, service) = (self.exchange.client(), self.gateway.service());
         match token::caller(&self.gateway, client, &self.head, false) {
             Ok(Caller::Known(who)) => Ok(who),
-            Ok(Caller::Unsure(Proof::Token(token))) => {
-                let asked = verify::ask(&self.gateway, &token);
-                Box::pin(asked).await.map_err(Failure::into_denied)
+            Ok(Caller::Unverified(Credential::Token(token))) => {
+                let owner = verify::token_owner(&self.gateway, &token);
+                Box::pin(owner).await.map_err(Failure::into_service_error)
             }
-            Ok(Caller::Unsure(Proof::Certificate(login))) => {
+            Ok(Caller::Unverified(Credential::Certificate(login))) => {
                 service.auth().confirm_login(login).await
             }
-            Ok(Caller::Unsure(Proof::Signature)) | Err(_) => Err(unsigned()),
+            Ok(Caller::Unverified(Credential::Signature)) | Err(_) => Err(unsigned()),
         }
     }
 
@@ -250,7 +271,7 @@ impl AdapterRequest {
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
     pub fn recognized(&mut self, who: Who) -> Result<Principal, ServiceError> {
-        verify::recognize(self.exchange.client(), who);
+        verify::mark_authenticated(self.exchange.client(), who);
         self.who = Some(who);
         let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);
         let principal = Principal::new(who, self.from()).with_tls(is_tls);
@@ -258,18 +279,17 @@ impl AdapterRequest {
         Ok(principal)
     }
 
-    /// Resolves once the client has stopped sending, but no sooner than `LOOK_MAX` after `begun`,
-    /// so that a receive can still lease ready messages.
+    /// Resolves once the client has stopped sending, but no sooner than a short grace period after
+    /// `begun`, so that a receive can still lease ready messages.
     pub async fn left(&self, begun: Instant) {
-        self.exchange.left().await;
-        tokio::time::sleep_until((begun + LOOK_MAX).into()).await;
+        self.exchange.closed_after_grace(begun.into()).await;
     }
 }
 
 /// The HTTP status that the native API uses for this error.
 #[must_use]
-pub fn status(denied: &ServiceError) -> StatusCode {
-    codes::status(denied.code())
+pub fn status(error: &ServiceError) -> StatusCode {
+    codes::status(error.code())
 }
 
 fn unsigned() -> ServiceError {
@@ -287,57 +307,46 @@ impl fmt::Debug for AdapterRequest {
 }
 
 /// Passes a request to its adapter, and records metrics and the trace span.
-pub(crate) async fn receive(
-    (adapter, gateway): (Arc<dyn ProtocolAdapter>, GatewayState),
-    head: Parts,
-    id: HeaderValue,
-    (unread, exchange): (Unread, Arc<Exchange>),
-) -> Response {
-    if let Some(tag) = head
-        .headers
-        .get(LINK_HEADER)
-        .and_then(|it| ClusterTag::try_from(it.to_str().ok()?.to_owned()).ok())
+pub(crate) async fn dispatch(adapter: &dyn ProtocolAdapter, request: AdapterRequest) -> Response {
+    let (gateway, id) = (request.gateway.clone(), request.id.clone());
+    if let Some(tag) = link_cluster(&request.head.headers)
         && let Err(error) = gateway.service().context().check_other_cluster(tag)
     {
-        return refused((&gateway, &id), &error.into());
+        return refused(&gateway, &id, &error.into());
     }
     let began = Instant::now();
-    let span = span::begin(&head, &id, None);
-    let asked = Arc::clone(&exchange);
-    let request = AdapterRequest {
-        head,
-        id: id.clone(),
-        gateway: gateway.clone(),
-        service: gateway.service().clone(),
-        unread,
-        permit: Permit::default(),
-        exchange,
-        signer: None,
-        who: None,
+    let span = span::begin(&request.head, &id, None);
+    let exchange = Arc::clone(&request.exchange);
+    let handler = async { adapter.handle(request).await }.instrument(span.clone());
+    let handled = match AssertUnwindSafe(handler).catch_unwind().await {
+        Ok(handled) => handled,
+        Err(panic) => return refused(&gateway, &id, &Failure::panicked(&*panic)),
     };
-    let answer = async { adapter.handle(request).await }.instrument(span.clone());
-    let answer = match AssertUnwindSafe(answer).catch_unwind().await {
-        Ok(answer) => answer,
-        Err(panic) => return refused((&gateway, &id), &Failure::panicked(&*panic)),
-    };
-    if let Some(code) = &answer.problem {
-        gateway.metrics().refused(code);
-        problem::tell(code, &id);
+    if let Some(code) = &handled.problem {
+        gateway.metrics().count_error(code);
+        problem::log(code, &id);
         if code == "invalid_credentials" {
-            Box::pin(verify::note_guess(&gateway, asked.client())).await;
+            Box::pin(verify::record_failure(&gateway, exchange.client())).await;
         }
     }
-    span::end(&span, answer.response.status(), answer.problem.as_deref());
-    if let Some(action) = answer.action {
+    let status = handled.response.status();
+    span::end(&span, status, handled.problem.as_deref());
+    if let Some(action) = handled.action {
         span.record("otel.name", action);
         let metrics = gateway.metrics().action(action);
-        metrics.answered(answer.response.status(), began.elapsed());
+        metrics.record(status, began.elapsed());
     }
-    answer.response.map(Body::from)
+    handled.response.map(Body::from)
 }
 
-fn refused((gateway, id): (&GatewayState, &HeaderValue), failure: &Failure) -> Response {
-    gateway.metrics().refused(failure.code());
-    problem::tell(failure.code(), id);
+/// Returns the cluster whose link sent the request, if any.
+fn link_cluster(headers: &HeaderMap) -> Option<ClusterTag> {
+    let tag = headers.get(LINK_HEADER)?.to_str().ok()?;
+    ClusterTag::try_from(tag.to_owned()).ok()
+}
+
+fn refused(gateway: &GatewayState, id: &HeaderValue, failure: &Failure) -> Response {
+    gateway.metrics().count_error(failure.code());
+    problem::log(failure.code(), id);
     failure.response()
 }

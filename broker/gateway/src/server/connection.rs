@@ -1,10 +1,10 @@
-//! A client's HTTP/1 connection. It replaces hyper's own error responses with ours, sends small
-//! answers in one write, and disconnects clients that are too slow to send a head or read an
-//! answer.
+//! A client's HTTP/1 connection. It replaces hyper's own error responses with problem documents,
+//! sends small responses in one write, and disconnects clients that are too slow to send a head or
+//! to read a response.
 //!
-//! hyper answers a head that it cannot read with a status and nothing else, and asks no handler.
-//! Reading heads a second time, or giving hyper room for any number of headers, would cost every
-//! request; looking at what begins an answer costs two comparisons.
+//! When hyper cannot parse a head, it sends a bare status without calling a handler. Parsing heads
+//! twice, or lifting hyper's header limit, would slow down every request. Detecting the bare
+//! response as it is written costs only two comparisons.
 
 mod preauth_head;
 mod replacement;
@@ -27,41 +27,40 @@ use crate::http::exchange::{Client, Exchange};
 use crate::http::preauth;
 use crate::http::state::GatewayState;
 use preauth_head::PreAuthHead;
-use replacement::{BARE_BYTES_MAX, Replacement};
-use stream::Next;
+use replacement::{HYPER_RESPONSE_BYTES_MAX, Replacement};
+use stream::PeekedInput;
 pub(crate) use stream::Stream;
-use timers::{HeadTimer, Pace};
+use timers::{HeadTimer, ReadRateTimer};
 
-/// Answers up to so many bytes, head and body, leave in one piece: for the kernel two pieces cost
-/// more than the copy.
-const ONE_PIECE_BYTES_MAX: usize = 1024;
+/// Responses up to this size, including the head, are copied into one buffer. That is cheaper than
+/// a vectored write.
+const COALESCE_BYTES_MAX: usize = 1024;
 
-/// How long, and for how many bytes, a connection is still read after an answer that left some of
-/// the request unread: what a client has sent and nobody reads would make the kernel reset the
-/// connection, and the answer be lost.
+/// Limits on draining a connection after a response that left part of the request unread. Closing a
+/// socket with unread input resets the connection, and the client would lose the response.
 const LINGER_MAX: Duration = Duration::from_secs(10);
 const LINGER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The same for an unauthenticated client, who could keep the node busy with it.
+/// The byte limit for unauthenticated clients, who could otherwise keep the node busy.
 const LINGER_PREAUTH_BYTES_MAX: usize = 256 * 1024;
 
-/// The connection.
+/// The I/O object that hyper reads and writes.
 pub(crate) struct Connection {
     stream: TokioIo<Stream>,
     gateway: GatewayState,
     exchange: Arc<Exchange>,
-    /// Whether hyper has flushed all that it had to say: the next bytes begin an answer, or another
-    /// piece of a stream.
+    /// Whether hyper has flushed all output, so that the next write begins a response or a chunk of
+    /// a stream.
     is_flushed: bool,
-    instead: Option<Box<Replacement>>,
-    head: HeadTimer,
+    replacement: Option<Box<Replacement>>,
+    head_timer: HeadTimer,
     preauth_head: PreAuthHead,
-    /// The pace at which the client takes an answer that did not fit into the socket.
-    pace: Option<Box<Pace>>,
+    /// Set while a response does not fit into the socket's buffer.
+    read_rate: Option<Box<ReadRateTimer>>,
     linger: Option<Box<Linger>>,
 }
 
-/// What is read and thrown away at the end.
+/// The progress of draining the connection before it is closed.
 struct Linger {
     bytes: usize,
     until: Pin<Box<Sleep>>,
@@ -69,47 +68,47 @@ struct Linger {
 
 impl Connection {
     pub(crate) fn new(stream: Stream, client: Client, gateway: GatewayState) -> Self {
-        let head = HeadTimer::new(gateway.config());
+        let head_timer = HeadTimer::new(gateway.config());
         Self {
             stream: TokioIo::new(stream),
             gateway,
-            exchange: Arc::new(Exchange::with(client)),
+            exchange: Arc::new(Exchange::new(client)),
             is_flushed: true,
-            instead: None,
-            head,
+            replacement: None,
+            head_timer,
             preauth_head: PreAuthHead::default(),
-            pace: None,
+            read_rate: None,
             linger: None,
         }
     }
 
-    /// What the connection shares with the request that it serves.
+    /// Returns the state that the connection shares with its requests.
     pub(crate) fn exchange(&self) -> Arc<Exchange> {
         Arc::clone(&self.exchange)
     }
 
-    /// Whether `bytes` are an answer of hyper's own, or the rest of one; then ours is ready to be
-    /// written.
-    fn takes_over(&mut self, bytes: &[u8]) -> bool {
-        if self.is_flushed && bytes.len() <= BARE_BYTES_MAX {
+    /// Whether `bytes` belong to one of hyper's own error responses. If so, prepares its
+    /// replacement.
+    fn intercepts(&mut self, bytes: &[u8]) -> bool {
+        if self.is_flushed && bytes.len() <= HYPER_RESPONSE_BYTES_MAX {
             let is_too_large = self.preauth_head.is_too_large();
-            let instead = Replacement::of(bytes, &self.gateway, is_too_large).map(Box::new);
-            self.instead = instead.or(self.instead.take());
+            let replacement = Replacement::new(bytes, &self.gateway, is_too_large).map(Box::new);
+            self.replacement = replacement.or(self.replacement.take());
         }
         self.is_flushed = false;
-        self.instead.is_some()
+        self.replacement.is_some()
     }
 
-    /// Writes our replacement answer, then reports hyper's `length` bytes as written.
-    fn poll_instead(&mut self, cx: &mut Context<'_>, length: usize) -> Poll<io::Result<usize>> {
-        let Some(instead) = &mut self.instead else {
+    /// Writes the replacement response, and then reports hyper's `length` bytes as written.
+    fn poll_replacement(&mut self, cx: &mut Context<'_>, length: usize) -> Poll<io::Result<usize>> {
+        let Some(replacement) = &mut self.replacement else {
             return Poll::Ready(Ok(0));
         };
-        self.exchange.leave_unread();
-        while !instead.rest().is_empty() {
-            match ready!(Pin::new(&mut self.stream).poll_write(cx, instead.rest()))? {
+        self.exchange.mark_request_unread();
+        while !replacement.rest().is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(cx, replacement.rest()))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => instead.wrote(count),
+                count => replacement.record_written(count),
             }
         }
         Poll::Ready(Ok(length))
@@ -121,23 +120,23 @@ impl Connection {
         if self.exchange.client().preauth().is_some() {
             head_max = head_max.min(preauth::HEAD_READ_MAX);
         }
-        self.head.poll(cx, head_max)
+        self.head_timer.poll(cx, head_max)
     }
 
-    /// Follows the result of a write. A client that takes too long for an answer loses its
-    /// connection.
-    fn paced(
+    /// Passes on the result of a write, or fails if the client reads the response too slowly.
+    fn check_read_rate(
         &mut self,
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        match (&written, &mut self.pace) {
-            (Poll::Ready(Ok(bytes)), Some(pace)) => pace.wrote(*bytes),
+        match (&written, &mut self.read_rate) {
+            (Poll::Ready(Ok(bytes)), Some(read_rate)) => read_rate.record_written(*bytes),
             (Poll::Ready(_), _) => {}
-            (Poll::Pending, pace) => {
+            (Poll::Pending, read_rate) => {
                 let grace = self.gateway.config().unread_max;
-                let pace = pace.get_or_insert_with(|| Box::new(Pace::new(grace)));
-                ready!(pace.poll(cx));
+                let read_rate =
+                    read_rate.get_or_insert_with(|| Box::new(ReadRateTimer::new(grace)));
+                ready!(read_rate.poll(cx));
                 tracing::debug!("a client read its response too slowly");
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -145,35 +144,34 @@ impl Connection {
         written
     }
 
-    /// Tells a handler that waits when its client sends no more. hyper itself looks for that only
-    /// between requests, since a client may close its half of the connection behind a request and
-    /// still read the answer.
-    fn watch(&self, cx: &mut Context<'_>) {
+    /// Notifies a waiting handler when its client stops sending. With `half_close`, hyper checks
+    /// for EOF only between requests.
+    fn watch_for_eof(&self, cx: &mut Context<'_>) {
         if !self.exchange.is_watched() {
             return;
         }
-        match self.stream.inner().poll_next(cx) {
+        match self.stream.inner().poll_peek(cx) {
             Poll::Pending => {}
-            Poll::Ready(Next::Bytes) => self.exchange.unwatch(),
-            Poll::Ready(Next::End) => self.exchange.leave(),
+            Poll::Ready(PeekedInput::Bytes) => self.exchange.unwatch(),
+            Poll::Ready(PeekedInput::End) => self.exchange.mark_closed(),
         }
     }
 
-    /// Reads on until the client has closed, or has had time enough.
+    /// Discards input until the client closes the connection, or a linger limit is reached.
     fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if !self.exchange.is_unread() {
+        if !self.exchange.is_request_unread() {
             return Poll::Ready(());
         }
         let linger = self.linger.get_or_insert_with(|| {
             let until = Box::pin(tokio::time::sleep(LINGER_MAX));
             Box::new(Linger { bytes: 0, until })
         });
-        let most = match self.exchange.client().preauth() {
+        let bytes_max = match self.exchange.client().preauth() {
             Some(_) => LINGER_PREAUTH_BYTES_MAX,
             None => LINGER_BYTES_MAX,
         };
         let mut bytes = [0; 8 * 1024];
-        while linger.bytes < most && linger.until.as_mut().poll(cx).is_pending() {
+        while linger.bytes < bytes_max && linger.until.as_mut().poll(cx).is_pending() {
             let mut read = ReadBuf::new(&mut bytes);
             let result = ready!(Pin::new(self.stream.inner_mut()).poll_read(cx, &mut read));
             if result.is_err() || read.filled().is_empty() {
@@ -185,16 +183,16 @@ impl Connection {
     }
 }
 
-/// All of `parts` in `piece`, if they fit.
-fn one_piece<'p>(parts: &[IoSlice<'_>], piece: &'p mut [u8]) -> Option<&'p [u8]> {
+/// Copies `parts` into `buffer`. Returns `None` if they do not fit.
+fn coalesce<'p>(parts: &[IoSlice<'_>], buffer: &'p mut [u8]) -> Option<&'p [u8]> {
     let mut length = 0;
     for part in parts {
-        piece
+        buffer
             .get_mut(length..length + part.len())?
             .copy_from_slice(part);
         length += part.len();
     }
-    Some(&piece[..length])
+    Some(&buffer[..length])
 }
 
 impl Read for Connection {
@@ -213,10 +211,10 @@ impl Read for Connection {
             _ => Pin::new(&mut this.stream).poll_read(cx, buffer),
         };
         if let Poll::Ready(read) = read {
-            self.head.bytes();
+            self.head_timer.record_read();
             return Poll::Ready(read);
         }
-        // No head timeout while a request is served or answered: `paced` limits slow readers.
+        // The head timeout is off while a request is served. `check_read_rate` limits slow readers.
         if !self.is_flushed || is_serving {
             return Poll::Pending;
         }
@@ -232,11 +230,11 @@ impl Write for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.takes_over(bytes) {
-            return self.poll_instead(cx, bytes.len());
+        if self.intercepts(bytes) {
+            return self.poll_replacement(cx, bytes.len());
         }
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.paced(cx, written)
+        self.check_read_rate(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -248,31 +246,32 @@ impl Write for Connection {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // An answer without a body is one part.
+        // A response without a body is one part.
         if let [bytes] = parts {
             return self.poll_write(cx, bytes);
         }
         self.is_flushed = false;
-        let mut piece = [0; ONE_PIECE_BYTES_MAX];
-        let written = match one_piece(parts, &mut piece) {
+        let mut buffer = [0; COALESCE_BYTES_MAX];
+        let written = match coalesce(parts, &mut buffer) {
             Some(bytes) => Pin::new(&mut self.stream).poll_write(cx, bytes),
             None => Pin::new(&mut self.stream).poll_write_vectored(cx, parts),
         };
-        self.paced(cx, written)
+        self.check_read_rate(cx, written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_flushed {
             self.is_flushed = true;
-            self.pace = None;
-            self.head.start();
+            self.read_rate = None;
+            self.head_timer.start();
             self.preauth_head = PreAuthHead::default();
-            // So that the timer wakes this task: hyper reads on when there is something to read.
+            // Registers this task with the timer. hyper does not poll for reads again until input
+            // arrives.
             if !self.exchange.is_serving() {
                 let _ = self.poll_head(cx);
             }
         }
-        self.watch(cx);
+        self.watch_for_eof(cx);
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -6,13 +6,12 @@ use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// What every connection of HTTP/2 begins with (RFC 9113, 3.4). `PRI` is no method of HTTP/1.
+/// The first bytes of every HTTP/2 connection (RFC 9113, 3.4). `PRI` is not an HTTP/1 method.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Ready when the client has sent enough to tell whether it speaks HTTP/2. Nothing is taken from
-/// the connection.
+/// Waits until the first bytes show whether the client speaks HTTP/2. Consumes no input.
 pub(crate) async fn is_http2(stream: &TcpStream) -> io::Result<bool> {
-    let look = || {
+    let peek = || {
         let mut bytes = [0; PREFACE.len()];
         let (length, _) = recv(stream, &mut bytes, RecvFlags::PEEK)?;
         match &bytes[..length] {
@@ -22,5 +21,5 @@ pub(crate) async fn is_http2(stream: &TcpStream) -> io::Result<bool> {
             _ => Ok(false),
         }
     };
-    stream.async_io(Interest::READABLE, look).await
+    stream.async_io(Interest::READABLE, peek).await
 }

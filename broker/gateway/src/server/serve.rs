@@ -1,5 +1,4 @@
-//! Connections: HTTP/1.1 and HTTP/2, over TCP or TLS, with a bound on everything that a client
-//! could hold open.
+//! Serves connections with HTTP/1.1 or HTTP/2, over TCP or TLS, and shuts them down gracefully.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -24,13 +23,13 @@ use crate::server::gateway::Gateway;
 use crate::server::starting::Listener;
 use crate::server::{preface, request};
 
-/// Serves clients on `listener` until `shutdown` is ready; then takes no more of them, answers long
-/// polls, and lets what is in flight finish, for [`crate::GatewayConfig::stop_max`] at most.
+/// Serves clients on `listener` until `shutdown` resolves. Then stops accepting, ends long polls,
+/// and waits up to [`crate::GatewayConfig::stop_max`] for requests in flight.
 ///
-/// The futures are boxed, so that the code of all connections is compiled here.
+/// The future is boxed, so that the connection code is compiled in this crate.
 ///
 /// # Errors
-/// When the operating system refuses the thread that takes clients in.
+/// Fails if the acceptor thread cannot be spawned.
 pub fn serve(
     listener: impl Into<Listener>,
     gateway: Gateway,
@@ -39,7 +38,7 @@ pub fn serve(
     boxed(listener.into(), gateway, shutdown)
 }
 
-/// Not generic, so that it is compiled here.
+/// Not generic, so that it is compiled in this crate rather than in the caller's.
 fn boxed(
     listener: Listener,
     gateway: Gateway,
@@ -57,7 +56,7 @@ async fn run(
     let clients = Clients {
         protocols: Arc::new(Protocols {
             gateway: gateway.clone(),
-            http1: protocol(&gateway),
+            http1: http1(&gateway),
             http2: http2(&gateway),
         }),
         graceful: Arc::clone(&graceful),
@@ -77,10 +76,12 @@ async fn run(
     Ok(())
 }
 
-/// HTTP/1.1 with its bounds; the one on the time of a head is the connection's. With `half_close`:
-/// a client that closes its half behind a request is answered. Without `pipeline_flush`: while it
-/// has unread input it does not flush the answer to a head that it cannot read (hyper 1.12).
-fn protocol(gateway: &Gateway) -> http1::Builder {
+/// Configures HTTP/1.1. [`Connection`] enforces the timeouts.
+///
+/// `half_close` lets a client close its sending half and still get the response. `pipeline_flush`
+/// stays off, because with it hyper 1.12 does not flush its response to a malformed head while
+/// there is unread input.
+fn http1(gateway: &Gateway) -> http1::Builder {
     let config = gateway.state.config();
     let mut protocol = http1::Builder::new();
     protocol.max_buf_size(config.head_bytes_max);
@@ -88,7 +89,7 @@ fn protocol(gateway: &Gateway) -> http1::Builder {
     protocol
 }
 
-/// HTTP/2 with its bounds. A client that is silent is asked now and then whether it is still there.
+/// Configures HTTP/2. Idle clients are pinged to detect dead connections.
 fn http2(gateway: &Gateway) -> http2::Builder<TokioExecutor> {
     let config = gateway.state.config();
     let head = u32::try_from(config.head_bytes_max).unwrap_or(u32::MAX);
@@ -102,20 +103,20 @@ fn http2(gateway: &Gateway) -> http2::Builder<TokioExecutor> {
     protocol
 }
 
-/// Most requests at one time over one connection of HTTP/2.
+/// Maximum number of concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
 
-/// How long a connection of HTTP/2 that is one too many stays open for its refusal.
+/// How long an HTTP/2 connection that exceeds a quota stays open, so that it can receive the error.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
-/// What every client is served with.
+/// Spawns a task for each accepted connection.
 struct Clients {
     protocols: Arc<Protocols>,
     graceful: Arc<GracefulShutdown>,
 }
 
 impl Clients {
-    /// Serves a client in a task of its own, which holds its permit.
+    /// Serves a connection in a new task, which holds `permit` until the connection ends.
     fn serve(&self, stream: std::net::TcpStream, permit: OwnedSemaphorePermit) {
         let config = self.protocols.gateway.state.config();
         let stream = match configure(stream, config.unread_max) {
@@ -123,10 +124,12 @@ impl Clients {
             Err(error) => return tracing::warn!(%error, "a connection could not be set up"),
         };
         let address = stream.peer_addr().ok();
-        // A socket of IPv6 shows clients of IPv4 in a form of its own.
+        // An IPv6 socket reports IPv4 clients as IPv4-mapped addresses.
         let address = address.map(|address| address.ip().to_canonical());
         let preauth_limits = self.protocols.gateway.state.preauth_limits();
-        let preauth = preauth_limits.zip(address).map(|(all, it)| all.enter(it));
+        let preauth = preauth_limits
+            .zip(address)
+            .map(|(limits, address)| limits.add(address));
         let mut client = Client {
             address,
             preauth: preauth.clone(),
@@ -134,11 +137,13 @@ impl Clients {
         };
         let (watcher, protocols) = (self.graceful.watcher(), Arc::clone(&self.protocols));
         let task = tokio::spawn(async move {
-            let begun = protocols.begin(stream, &mut client).await;
-            let ended = match begun {
-                Ok((stream, false)) => protocols.http1(stream, client, watcher).await,
-                // Boxed: it is larger than what a client of HTTP/1 needs.
-                Ok((stream, true)) => Box::pin(protocols.http2(stream, client, watcher)).await,
+            let negotiated = protocols.negotiate(stream, &mut client).await;
+            let ended = match negotiated {
+                Ok(Negotiated::Http1(stream)) => protocols.http1(stream, client, watcher).await,
+                // Boxed, so that the tasks of HTTP/1 connections stay small.
+                Ok(Negotiated::Http2(stream)) => {
+                    Box::pin(protocols.http2(stream, client, watcher)).await
+                }
                 Err(error) => {
                     return tracing::debug!(%error, "a client failed the connection handshake");
                 }
@@ -149,12 +154,28 @@ impl Clients {
             drop(permit);
         });
         if let Some(preauth) = preauth {
-            preauth.served_by(task.abort_handle());
+            preauth.set_task(task.abort_handle());
         }
     }
 }
 
-/// The protocols that clients speak.
+/// A connection whose HTTP version is known.
+enum Negotiated {
+    Http1(Stream),
+    Http2(Stream),
+}
+
+impl Negotiated {
+    fn new(stream: Stream, is_http2: bool) -> Self {
+        if is_http2 {
+            Self::Http2(stream)
+        } else {
+            Self::Http1(stream)
+        }
+    }
+}
+
+/// The gateway, and hyper's settings for each HTTP version.
 struct Protocols {
     gateway: Gateway,
     http1: http1::Builder,
@@ -162,29 +183,29 @@ struct Protocols {
 }
 
 impl Protocols {
-    /// Finds out what a client speaks: with TLS the two sides agree on it, without TLS the first
-    /// bytes tell. The connection, and whether it is one of HTTP/2.
-    async fn begin(&self, stream: TcpStream, client: &mut Client) -> io::Result<(Stream, bool)> {
+    /// Determines the HTTP version: by ALPN in the TLS handshake, or else by the first bytes.
+    async fn negotiate(&self, stream: TcpStream, client: &mut Client) -> io::Result<Negotiated> {
         let config = self.gateway.state.config();
         if let Some(tls) = &config.tls {
             if let Some(preauth) = client.preauth() {
-                Box::pin(preauth.wait()).await;
+                Box::pin(preauth.throttle()).await;
             }
-            // Boxed: it is larger than a connection without TLS.
+            // Boxed, so that the tasks of plain connections stay small.
             let stream = Box::pin(tls.accept(stream)).await?;
             client.login = certificate::log_in(&self.gateway.state, &stream);
             let is_http2 = stream.is_http2();
-            return Ok((Stream::Secured(Box::new(stream)), is_http2));
+            return Ok(Negotiated::new(Stream::Secured(Box::new(stream)), is_http2));
         }
+        let context = self.gateway.state.service().context();
         let is_http2 = tokio::select! {
             is_http2 = preface::is_http2(&stream) => is_http2?,
             () = tokio::time::sleep(config.idle_max) => return Err(ErrorKind::TimedOut.into()),
-            () = self.gateway.state.service().context().stopped() => return Err(ErrorKind::ConnectionAborted.into()),
+            () = context.stopped() => return Err(ErrorKind::ConnectionAborted.into()),
         };
-        Ok((Stream::Plain(stream), is_http2))
+        Ok(Negotiated::new(Stream::Plain(stream), is_http2))
     }
 
-    /// Serves a client to the end of its connection.
+    /// Serves an HTTP/1 connection until it ends.
     fn http1(
         &self,
         stream: Stream,
@@ -195,16 +216,16 @@ impl Protocols {
         let (gateway, exchange) = (self.gateway.clone(), stream.exchange());
         let service = service_fn(move |request| {
             let serving = Serving::begin(&exchange);
-            let answer = request::answer(&gateway, Arc::clone(&exchange), request);
-            answer.map(|answer| {
+            let response = request::respond(&gateway, Arc::clone(&exchange), request);
+            response.map(|response| {
                 drop(serving);
-                Ok::<_, Infallible>(answer)
+                Ok::<_, Infallible>(response)
             })
         });
         watcher.watch(self.http1.serve_connection(stream, service))
     }
 
-    /// Serves a client of HTTP/2 to the end of its connection.
+    /// Serves an HTTP/2 connection until it ends.
     fn http2(
         &self,
         stream: Stream,
@@ -213,13 +234,13 @@ impl Protocols {
     ) -> impl Future<Output = hyper::Result<()>> + Send + use<> {
         let (gateway, connection) = (self.gateway.clone(), Arc::clone(&client.connection));
         let service = service_fn(move |request| {
-            let exchange = Arc::new(Exchange::with(client.clone()));
-            let answer = request::answer(&gateway, exchange, request);
-            answer.map(Ok::<_, Infallible>)
+            let exchange = Arc::new(Exchange::new(client.clone()));
+            let response = request::respond(&gateway, exchange, request);
+            response.map(Ok::<_, Infallible>)
         });
         let stream = TokioIo::new(stream);
         let served = watcher.watch(self.http2.serve_connection(stream, service));
-        // HTTP/2 has no header that closes a connection.
+        // HTTP/2 has no `Connection: close`, so a connection that exceeds a quota is dropped.
         let dismissed = async move {
             connection.refused().await;
             tokio::time::sleep(REFUSAL_TIME).await;
@@ -234,13 +255,13 @@ impl Protocols {
     }
 }
 
-/// A client's socket as it is used here.
+/// Sets the socket options, and registers the socket with the runtime.
 fn configure(stream: std::net::TcpStream, unread_max: Duration) -> io::Result<TcpStream> {
     stream.set_nonblocking(true)?;
-    // What fails here fails because the client is gone already, which is found out soon enough.
-    // An answer is written in one piece; waiting for more of it would only delay it.
+    // The options fail only if the client is already gone, which the first read detects. Responses
+    // are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    // The kernel counts how long sent bytes wait, also for a client whose window stays shut.
+    // Closes the connection if sent bytes stay unacknowledged, or the client's window stays zero.
     let ms = u32::try_from(unread_max.as_millis()).unwrap_or(u32::MAX);
     let _ = set_tcp_user_timeout(&stream, ms);
     TcpStream::from_std(stream)

@@ -1,7 +1,8 @@
-//! Answers the probes while the node opens its data, so that no supervisor ends a slow start.
+//! Responds to health probes while the node opens its data, so that no supervisor kills a slow
+//! start.
 //!
-//! Other clients wait for the server, as they would in the listen backlog. With TLS that is not
-//! possible, because only the handshake reveals a probe: a start that takes long refuses them.
+//! Other clients wait for the server, as they would in the listen backlog. With TLS, a probe can be
+//! recognized only after the handshake, so a slow start responds to all other requests with 503.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,22 +26,22 @@ use tokio::time::{sleep, timeout};
 use crate::problem::Failure;
 use crate::server::connection::Stream;
 
-/// How the requests for `/livez` and `/readyz` begin.
+/// The first bytes of requests for `/livez` and `/readyz`.
 const PROBES: [[u8; 10]; 2] = [*b"GET /livez", *b"GET /ready"];
 
 /// How long clients with TLS wait in the backlog. Most starts take less.
 const TLS_DELAY: Duration = Duration::from_secs(3);
 
-/// The most connections that are accepted before the server runs.
+/// Maximum number of connections that are accepted before the server runs.
 const CONNECTIONS_MAX: usize = 256;
 
-/// The longest that one exchange may take.
-const EXCHANGE_MAX: Duration = Duration::from_secs(2);
+/// The time limit for serving one probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A listening socket, and the clients that were accepted from it and wait for the server.
 #[derive(Debug)]
 pub struct Listener {
-    /// The socket.
+    /// The bound socket, from which the server accepts further connections.
     pub socket: TcpListener,
     pub(crate) waiting: Vec<TcpStream>,
 }
@@ -52,7 +53,7 @@ impl From<TcpListener> for Listener {
     }
 }
 
-/// A listener on which probes are answered.
+/// A handle to the task that responds to probes.
 #[derive(Debug)]
 pub struct Starting {
     stop: watch::Sender<()>,
@@ -60,7 +61,7 @@ pub struct Starting {
 }
 
 impl Starting {
-    /// Begins to answer probes, in a task of its own.
+    /// Starts responding to probes in a new task.
     #[must_use]
     pub fn begin(listener: Listener, tls: Option<Arc<ServerTls>>) -> Self {
         let (stop, stopped) = watch::channel(());
@@ -68,7 +69,7 @@ impl Starting {
         Self { stop, task }
     }
 
-    /// Returns the listener, for [`crate::serve`].
+    /// Stops the task, and returns the listener for [`crate::serve`].
     #[must_use]
     pub fn end(self) -> BoxFuture<'static, Listener> {
         drop(self.stop);
@@ -92,7 +93,7 @@ async fn accept(
             _ = stopped.changed() => break,
             Some(done) = clients.join_next() => listener.waiting.extend(done.ok().flatten()),
             accepted = listener.socket.accept(), if has_capacity => match accepted {
-                Ok((stream, _)) => drop(clients.spawn(sort(stream, tls.clone(), stopped.clone()))),
+                Ok((stream, _)) => drop(clients.spawn(serve_if_probe(stream, tls.clone(), stopped.clone()))),
                 // Probably a lack of file descriptors, which a retry at once would not cure.
                 Err(_) => sleep(Duration::from_millis(50)).await,
             },
@@ -104,8 +105,8 @@ async fn accept(
     listener
 }
 
-/// Answers a client, or returns its connection unread.
-async fn sort(
+/// Responds to a probe or a TLS client. Returns any other connection unread.
+async fn serve_if_probe(
     stream: TcpStream,
     tls: Option<Arc<ServerTls>>,
     mut stopped: watch::Receiver<()>,
@@ -120,11 +121,11 @@ async fn sort(
             return Some(stream);
         }
     }
-    let _ = timeout(EXCHANGE_MAX, exchange(stream, tls)).await;
+    let _ = timeout(PROBE_TIMEOUT, serve_probe(stream, tls)).await;
     None
 }
 
-async fn exchange(stream: TcpStream, tls: Option<Arc<ServerTls>>) -> Option<()> {
+async fn serve_probe(stream: TcpStream, tls: Option<Arc<ServerTls>>) -> Option<()> {
     let (is_http2, stream) = match tls {
         Some(tls) => {
             let stream = tls.accept(stream).await.ok()?;
@@ -198,9 +199,12 @@ mod tests {
         assert!(response.contains("opening its data"), "{response}");
         let waiting = starting.end().await.waiting;
         assert_eq!(waiting.len(), 2);
-        let unread = waiting
+        let pending_body = waiting
             .iter()
             .filter_map(|it| it.try_read(&mut [0; 64]).ok());
-        assert_eq!(unread.sum::<usize>(), "GET /v1/queues HTTP/1.1\r\n".len());
+        assert_eq!(
+            pending_body.sum::<usize>(),
+            "GET /v1/queues HTTP/1.1\r\n".len()
+        );
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct SessionView {
 
 /// Begins a session with the token of the request.
 pub(crate) async fn begin(call: Call) -> Reply {
-    let token = token::sent_by(&call.head).ok_or_else(|| {
+    let token = token::from_headers(&call.head).ok_or_else(|| {
         let detail = "creating a session requires a token: send `Authorization: Bearer TOKEN`";
         token::challenged(Failure::new("unauthenticated", detail).at("authorization"))
     })?;
@@ -44,12 +44,12 @@ pub(crate) async fn begin(call: Call) -> Reply {
         .clock()
         .now()
         .plus_ms(LIFETIME_SECONDS * 1_000);
-    let cookie = cookie::keeping(&call.head, &token, ends_at, (&shared, &session));
+    let cookie = cookie::create(&call.head, &token, ends_at, &shared, &session);
     let view = SessionView {
         session,
         expires_at: rfc3339::text(ends_at),
     };
-    let mut response = json::answer(StatusCode::CREATED, &view);
+    let mut response = json::response(StatusCode::CREATED, &view);
     response.headers_mut().insert(SET_COOKIE, cookie);
     Ok(response)
 }
@@ -57,7 +57,7 @@ pub(crate) async fn begin(call: Call) -> Reply {
 /// Ends a session: the browser forgets the cookie.
 pub(crate) async fn end(call: Call) -> Reply {
     let mut response = no_content();
-    let cookie = cookie::forgotten(&call.head);
+    let cookie = cookie::delete(&call.head);
     response.headers_mut().insert(SET_COOKIE, cookie);
     Ok(response)
 }

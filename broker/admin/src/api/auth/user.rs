@@ -211,7 +211,7 @@ pub(crate) async fn add_key(mut call: Call) -> Reply {
         token,
         secret_access_key,
     };
-    Ok(json::answer(StatusCode::CREATED, &view))
+    Ok(json::response(StatusCode::CREATED, &view))
 }
 
 /// Deletes a key.

@@ -59,7 +59,7 @@ impl Endpoint for Link {
 
     /// Adds the counters, unless the response is 304.
     async fn show(&self, call: &Call, _: &Query) -> Reply {
-        if etag::is_known(&call.head.headers, self.settings.version)? {
+        if etag::is_not_modified(&call.head.headers, self.settings.version)? {
             return Ok(json::not_modified(self.settings.version));
         }
         let mut counters = call

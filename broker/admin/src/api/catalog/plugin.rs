@@ -289,7 +289,7 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
     let put = put.await?;
     let sheet = catalog.sheet(call.principal, &put.thing).await;
     let status = json::put_status(put.is_new);
-    Ok(json::answer(status, &StoredView::new(&put.thing, &sheet)))
+    Ok(json::response(status, &StoredView::new(&put.thing, &sheet)))
 }
 
 /// If `plugin_keys` is configured, refuses a component that none of these keys has signed.

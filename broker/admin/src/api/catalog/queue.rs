@@ -87,7 +87,7 @@ impl Endpoint for Queue {
 
     /// Adds the counters, unless the response is 304.
     async fn show(&self, call: &Call, _: &Query) -> Reply {
-        if etag::is_known(&call.head.headers, self.settings.version)? {
+        if etag::is_not_modified(&call.head.headers, self.settings.version)? {
             return Ok(json::not_modified(self.settings.version));
         }
         let (catalog, name) = (call.service().catalog(), self.name.as_str());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::{self, Page};
 use millrace_gateway::http::query::{COUNTED_PAGE, PAGE, Param, Query};
-use millrace_gateway::http::route::{self, ASK, Route};
+use millrace_gateway::http::route::{self, READ_ERRORS, Route};
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
@@ -110,23 +110,23 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
     vec![
         route::get(all, id("list", R::COLLECTION), list::<R>)
             .query(R::LIST_PARAMS.unwrap_or(if is_counted { COUNTED_PAGE } else { PAGE }))
-            .gives::<Page<View<'_, R::Config>>>(200)
-            .refuses(READ),
+            .returns::<Page<View<'_, R::Config>>>(200)
+            .errors(READ),
         get_route
             .query(R::GET_PARAMS)
-            .gives::<View<'_, R::Config>>(200)
-            .refuses(if is_counted { ASK } else { READ }),
+            .returns::<View<'_, R::Config>>(200)
+            .errors(if is_counted { READ_ERRORS } else { READ }),
         route::put(one, id("put", R::KIND), put::<R>)
             .versioned()
             .takes::<R::Config>(R::BODY_REQUIRED)
-            .gives::<View<'_, R::Config>>(200)
-            .gives::<View<'_, R::Config>>(201)
-            .refuses(CHANGE),
+            .returns::<View<'_, R::Config>>(200)
+            .returns::<View<'_, R::Config>>(201)
+            .errors(CHANGE),
         route::delete(one, id("delete", R::KIND), delete::<R>)
             .versioned()
             .query(R::DELETE_PARAMS)
-            .gives_nothing(204)
-            .refuses(DELETE),
+            .returns_nothing(204)
+            .errors(DELETE),
     ]
 }
 

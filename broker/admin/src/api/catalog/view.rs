@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::json::deprecated::ShownQueueFields;
+use millrace_gateway::http::json::deprecated::LegacyQueueFields;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::response::Response;
@@ -47,7 +47,7 @@ pub(crate) struct View<'a, T: Clone> {
     group: Option<u32>,
     /// Of queues: the fields that the first release always showed.
     #[serde(flatten)]
-    first_fields: Option<ShownQueueFields>,
+    first_fields: Option<LegacyQueueFields>,
     /// Of queues and topics that move.
     #[serde(skip_serializing_if = "Option::is_none")]
     moving: Option<MoveView>,
@@ -103,7 +103,7 @@ impl<T: Kind + Serialize> View<'_, T> {
     /// The response to a `GET`: 304 if the client has this version already.
     pub(crate) fn conditional_response(&self, call: &Call) -> Reply {
         let version = Revision(self.version);
-        if etag::is_known(&call.head.headers, version)? {
+        if etag::is_not_modified(&call.head.headers, version)? {
             return Ok(json::not_modified(version));
         }
         Ok(self.response(StatusCode::OK))
@@ -145,7 +145,7 @@ impl<'a> View<'a, QueueConfig> {
     pub(crate) fn of_queue(queue: &'a Queue, moving: Option<MoveView>) -> Self {
         let mut view = Self::new(&queue.name, &queue.settings);
         view.group = Some(queue.group.0);
-        view.first_fields = Some(ShownQueueFields::of(&queue.settings.config));
+        view.first_fields = Some(LegacyQueueFields::new(&queue.settings.config));
         view.moving = moving;
         view.partitioning = PartitioningView::of(queue);
         view.has_policy = queue.policy.is_some();

@@ -154,5 +154,5 @@ pub(crate) async fn start(mut call: Call) -> Reply {
     } else {
         StatusCode::OK
     };
-    Ok(json::answer(status, &answer))
+    Ok(json::response(status, &answer))
 }

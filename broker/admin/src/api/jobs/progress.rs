@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::exchange::Exchange;
-use millrace_gateway::http::sse::{event, headed};
+use millrace_gateway::http::sse::{event, stream_response};
 use millrace_gateway::http::{accept, json};
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::{EVENTS, JSON};
@@ -66,7 +66,7 @@ pub(crate) fn respond<T: Followed>(call: &Call, target: PluginTarget<'_>, found:
         known: found,
         is_over: false,
     };
-    Ok(headed(streamed(call, progress)))
+    Ok(stream_response(streamed(call, progress)))
 }
 
 impl<T: Followed> Source for Progress<T> {
@@ -85,7 +85,7 @@ impl<T: Followed> Source for Progress<T> {
         let more = self.known.after(&self.service, self.principal, target);
         let more = tokio::select! {
             more = more => more,
-            () = self.exchange.left() => return None,
+            () = self.exchange.closed() => return None,
         };
         match more {
             Ok(Some(now)) if now == self.known => Some(Bytes::from_static(b":\n\n")),

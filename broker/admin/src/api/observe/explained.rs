@@ -1,6 +1,6 @@
 //! An explained event, as answers show it.
 
-use millrace_gateway::LetterView;
+use millrace_gateway::DeadLetterView;
 use millrace_model::Name;
 use millrace_service::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use serde::Serialize;
@@ -89,7 +89,7 @@ pub(crate) struct FoundView<'a> {
     /// Why it is a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    dead_letter: Option<LetterView<'a>>,
+    dead_letter: Option<DeadLetterView<'a>>,
 }
 
 impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
@@ -120,7 +120,7 @@ impl<'a> From<&'a DeliveryStatus> for PlaceView<'a> {
                 queue: queue.as_str(),
                 sequence: entry.sequence,
                 state: DeliveryState::from(entry.state).as_str(),
-                dead_letter: entry.dead_letter.as_deref().map(LetterView::from),
+                dead_letter: entry.dead_letter.as_deref().map(DeadLetterView::from),
             }),
             search_incomplete: place.is_search_incomplete,
         }

@@ -37,5 +37,5 @@ pub(crate) async fn metrics(call: Call) -> Reply {
     call.service().auth().may_measure(call.principal).await?;
     let format = accept::choose(&call.head.headers, FORMATS);
     let text = call.gateway.metrics().text(format)?;
-    Ok(accept::answer(text, FORMATS[format]))
+    Ok(accept::response(text, FORMATS[format]))
 }

@@ -68,7 +68,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         return Ok(ok(&first));
     }
     if call.head.method == Method::HEAD {
-        return Ok(sse::headed(Body::default()));
+        return Ok(sse::stream_response(Body::default()));
     }
     let live = Live {
         _place: call.service().observe().open_live_stream(call.principal)?,
@@ -77,7 +77,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         first: Some(event("sample", &first)),
         is_over: false,
     };
-    Ok(sse::headed(streamed(&call, live)))
+    Ok(sse::stream_response(streamed(&call, live)))
 }
 
 /// Looks at things for one client.
@@ -150,7 +150,7 @@ impl Source for Live {
                 () = tokio::time::sleep(EVERY) => {}
                 () = service.context().stopped() => return None,
             }
-            if self.is_over || self.exchange.has_left() {
+            if self.is_over || self.exchange.is_closed() {
                 return None;
             }
             match self.looker.changes().await {

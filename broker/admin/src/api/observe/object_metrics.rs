@@ -61,7 +61,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         OPENMETRICS => open,
         _ => classic::text(&open),
     };
-    Ok(accept::answer(text, FORMATS[format]))
+    Ok(accept::response(text, FORMATS[format]))
 }
 
 async fn text<F>(call: &Call, query: &Query) -> Result<String, Failure>

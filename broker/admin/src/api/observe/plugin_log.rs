@@ -114,7 +114,7 @@ pub(crate) async fn read(mut call: Call) -> Reply {
     };
     let plugin = (&call.name("plugin")?, call.param("version"));
     let observe = call.service().observe();
-    let found = observe.plugin_log(call.principal, plugin, request, call.exchange.left());
+    let found = observe.plugin_log(call.principal, plugin, request, call.exchange.closed());
     let found = found.await?;
     let answer = LogAnswer {
         items: found.lines.iter().map(LineView::from).collect(),

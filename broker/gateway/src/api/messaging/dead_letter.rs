@@ -1,4 +1,4 @@
-//! How answers show where a dead letter comes from.
+//! The JSON form of a dead letter's origin.
 
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use crate::http::rfc3339;
 /// The origin of a dead letter.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Letter)]
-pub struct LetterView<'a> {
+pub struct DeadLetterView<'a> {
     /// The source queue.
     queue: &'a str,
     /// Its sequence in the source queue.
@@ -31,7 +31,7 @@ pub struct LetterView<'a> {
     dead_at: String,
 }
 
-impl<'a> From<&'a DeadLetterOrigin> for LetterView<'a> {
+impl<'a> From<&'a DeadLetterOrigin> for DeadLetterView<'a> {
     fn from(letter: &'a DeadLetterOrigin) -> Self {
         Self {
             queue: &letter.name,

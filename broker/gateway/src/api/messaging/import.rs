@@ -148,12 +148,15 @@ pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: MessageImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
-    for (at, item) in counted(body.items)? {
-        let optional = |text: Option<String>, field| text.map(|it| time(&it, at, field));
+    for (index, item) in enumerate_within_limit(body.items)? {
+        let optional = |text: Option<String>, field| text.map(|it| parse_time(&it, index, field));
         let state = MessageState {
             deliver_at: optional(item.deliver_at, "deliver_at").transpose()?,
             leased_until: optional(item.leased_until, "leased_until").transpose()?,
-            letter: item.dead_letter.map(|it| letter(it, at)).transpose()?,
+            letter: item
+                .dead_letter
+                .map(|it| dead_letter_origin(it, index))
+                .transpose()?,
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
@@ -169,14 +172,14 @@ pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
     let (service, principal) = (call.service().clone(), call.principal);
     service
         .messaging()
-        .may_import_parked(principal, list(&call))
+        .may_import_parked(principal, parked_list(&call))
         .await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: ParkedImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
-    for (at, item) in counted(body.items)? {
+    for (index, item) in enumerate_within_limit(body.items)? {
         let state = ParkedState {
-            parked_at: time(&item.parked_at, at, "parked_at")?,
+            parked_at: parse_time(&item.parked_at, index, "parked_at")?,
             code: item.code,
             reason: item.reason,
             plugin: item.plugin,
@@ -186,11 +189,11 @@ pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
     let imported =
         service
             .messaging()
-            .import_parked(principal, list(&call), &body.origin, &entries);
+            .import_parked(principal, parked_list(&call), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
 
-fn list(call: &Call) -> ParkedList<'_> {
+fn parked_list(call: &Call) -> ParkedList<'_> {
     ParkedList {
         topic: call.param("topic"),
         subscription: call.param("subscription"),
@@ -198,7 +201,7 @@ fn list(call: &Call) -> ParkedList<'_> {
 }
 
 /// Numbers the items, and refuses too many before their events are parsed.
-fn counted<T>(items: Vec<T>) -> Result<impl Iterator<Item = (usize, T)>, Failure> {
+fn enumerate_within_limit<T>(items: Vec<T>) -> Result<impl Iterator<Item = (usize, T)>, Failure> {
     let max = limit::REQUEST_EVENTS_MAX;
     if items.len() > max {
         let detail = format!("a request may have at most {max} items: send several requests");
@@ -216,40 +219,42 @@ fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEn
     }
 }
 
-fn letter(letter: ImportedLetter, at: usize) -> Result<DeadLetterOrigin, Failure> {
+fn dead_letter_origin(letter: ImportedLetter, index: usize) -> Result<DeadLetterOrigin, Failure> {
     let first = letter.first_received_at;
-    let first = first.map(|it| time(&it, at, "dead_letter/first_received_at"));
+    let first = first.map(|it| parse_time(&it, index, "dead_letter/first_received_at"));
     Ok(DeadLetterOrigin {
         queue: QueueId::default(),
         name: letter.queue,
         sequence: letter.sequence,
         receive_count: letter.receives,
         first_received_at: first.transpose()?,
-        dead_at: time(&letter.dead_at, at, "dead_letter/dead_at")?,
+        dead_at: parse_time(&letter.dead_at, index, "dead_letter/dead_at")?,
         death: letter.reason,
         reason: letter.detail,
     })
 }
 
-fn time(text: &str, at: usize, field: &str) -> Result<Timestamp, Failure> {
+fn parse_time(text: &str, index: usize, field: &str) -> Result<Timestamp, Failure> {
     Timestamp::read(text).ok_or_else(|| {
         Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z")
-            .at(format!("/items/{at}/{field}"))
+            .at(format!("/items/{index}/{field}"))
     })
 }
 
 fn respond(result: ImportResult) -> Response {
     let ImportResult { imported, refusals } = result;
-    let passed = refusals.iter().filter(|(at, _)| *at <= imported.position);
-    let refusals = passed.map(|(sequence, denied)| {
-        let why = denied.told().shortened();
-        let detail = match why.pointer.filter(|it| !it.is_empty()) {
-            Some(pointer) => format!("{pointer}: {}", why.detail),
-            None => why.detail,
+    let reached = refusals
+        .iter()
+        .filter(|(sequence, _)| *sequence <= imported.position);
+    let refusals = reached.map(|(sequence, error)| {
+        let problem = error.told().shortened();
+        let detail = match problem.pointer.filter(|it| !it.is_empty()) {
+            Some(pointer) => format!("{pointer}: {}", problem.detail),
+            None => problem.detail,
         };
         ImportRefusal {
             sequence: *sequence,
-            code: why.code,
+            code: problem.code,
             detail,
         }
     });
@@ -260,5 +265,5 @@ fn respond(result: ImportResult) -> Response {
         refused: imported.refused,
         refusals: refusals.collect(),
     };
-    json::answer(StatusCode::OK, &response)
+    json::response(StatusCode::OK, &response)
 }

@@ -1,7 +1,7 @@
-//! `Millrace-Leader`: the node that would have served a forwarded request itself.
+//! The `Millrace-Leader` header, which names the group's leader if this node forwarded the request.
 //!
-//! It is a number, not an address or a redirect: those fail behind proxies, and could send a token
-//! elsewhere.
+//! The value is a node id. An address or a redirect would fail behind proxies, and could send the
+//! client's token to another host.
 
 use http::HeaderName;
 
@@ -10,8 +10,8 @@ use crate::response::Response;
 
 const LEADER: HeaderName = HeaderName::from_static("millrace-leader");
 
-/// Adds the header if there is such a node.
-pub(super) fn name(leader: Option<u64>, mut response: Response) -> Response {
+/// Adds the header, unless `leader` is `None`.
+pub(super) fn add_header(leader: Option<u64>, mut response: Response) -> Response {
     if let Some(leader) = leader {
         response.headers_mut().insert(LEADER, leader.into());
     }
@@ -19,7 +19,7 @@ pub(super) fn name(leader: Option<u64>, mut response: Response) -> Response {
 }
 
 /// Adds the header for the queue in the request's path.
-pub(super) fn of_queue(call: &Call, response: Response) -> Response {
+pub(super) fn add_for_queue(call: &Call, response: Response) -> Response {
     let leader = call.service().context().queue_leader(call.param("queue"));
-    name(leader, response)
+    add_header(leader, response)
 }

@@ -1,4 +1,4 @@
-//! `POST …/link` of a topic or queue: the batches of another cluster's outbound link.
+//! `POST …/link` of a topic or queue: accepts batches from another cluster's outbound link.
 
 use http::StatusCode;
 use millrace_model::config::link::BatchHead;
@@ -53,8 +53,8 @@ pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
             to.as_ref(),
             head,
             events.unwrap_or_default(),
-            (&mut call.permit, &|| exchange.has_left()),
+            (&mut call.permit, &|| exchange.is_closed()),
         )
         .await?;
-    Ok(json::answer(StatusCode::OK, &receipt))
+    Ok(json::response(StatusCode::OK, &receipt))
 }

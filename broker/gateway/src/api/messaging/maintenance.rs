@@ -1,4 +1,4 @@
-//! `POST /v1/queues/{queue}/redrive` and `…/purge`.
+//! Queue maintenance: redriving dead letters, purging a queue, and deleting one message.
 
 use http::StatusCode;
 use millrace_model::{Name, limit};
@@ -51,7 +51,7 @@ pub(crate) struct PurgedAnswer {
     pub(crate) purged: u64,
 }
 
-/// Moves dead letters back.
+/// Moves dead letters to their source queues, or to the queue in `to`.
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
@@ -60,10 +60,10 @@ pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
             .messaging()
             .redrive(call.principal, call.param("queue"), &request, key);
     let moved = moved.await?;
-    Ok(json::answer(StatusCode::OK, &MovedAnswer { moved }))
+    Ok(json::response(StatusCode::OK, &MovedAnswer { moved }))
 }
 
-/// Drops everything in a queue.
+/// Deletes all messages of a queue.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let (NoFields {}, key) = json::keyed_body(&mut call).await?;
     let purged = call
@@ -71,10 +71,10 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
         .messaging()
         .purge(call.principal, call.param("queue"), key)
         .await?;
-    Ok(json::answer(StatusCode::OK, &PurgedAnswer { purged }))
+    Ok(json::response(StatusCode::OK, &PurgedAnswer { purged }))
 }
 
-/// Deletes one message that no consumer has.
+/// Deletes one message that is not leased.
 pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
     let sequence = call.sequence()?;
     let cancelled =

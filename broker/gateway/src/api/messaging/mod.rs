@@ -1,4 +1,8 @@
-//! The path of an event: publish, send, receive, settle, and the other message operations.
+//! The handlers on the path of an event: publish, send, receive, settle, and the other message
+//! operations.
+//!
+//! Each handler decodes its request, calls the service, and encodes the result. Authorization and
+//! validation belong to the service. Stored events are copied into responses byte for byte.
 
 pub(crate) mod dead_letter;
 pub(crate) mod decode;

@@ -1,4 +1,4 @@
-//! `GET /v1/queues/{queue}/messages`: looks at entries without leasing them.
+//! `GET /v1/queues/{queue}/messages`: lists entries without leasing them.
 
 use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_service::PeekRequest;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::dead_letter::LetterView;
+use super::dead_letter::DeadLetterView;
 use crate::http::call::Call;
 use crate::http::page::{self, Page};
 use crate::http::query::{AFTER_SEQUENCE, Kind, LIMIT, Param};
@@ -14,8 +14,7 @@ use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// The parameters of a peek.
-pub(crate) const PEEK: &[Param] = &[
+pub(crate) const PARAMS: &[Param] = &[
     Param {
         name: "state",
         kind: Kind::Words(&["ready", "delayed", "leased"]),
@@ -48,7 +47,7 @@ pub struct PeekedMessage<'a> {
     /// Its origin, if it is a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    dead_letter: Option<LetterView<'a>>,
+    dead_letter: Option<DeadLetterView<'a>>,
     /// The `queue` of `dead_letter`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, deprecated)]
@@ -58,18 +57,21 @@ pub struct PeekedMessage<'a> {
     event: &'a RawValue,
 }
 
-/// Shows entries.
 pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let wanted = query
+    let requested = query
         .get("state")
         .map(|text| text.split(',').collect::<Vec<_>>());
-    let wants = |state| wanted.as_ref().is_none_or(|states| states.contains(&state));
+    let includes = |state| {
+        requested
+            .as_ref()
+            .is_none_or(|states| states.contains(&state))
+    };
     let request = PeekRequest {
         states: States {
-            ready: wants("ready"),
-            delayed: wants("delayed"),
-            leased: wants("leased"),
+            ready: includes("ready"),
+            delayed: includes("delayed"),
+            leased: includes("leased"),
         },
         after: query.number("after"),
         limit: query.limit(),
@@ -89,7 +91,7 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
     Ok(json::charged(listed.charge, text))
 }
 
-/// An entry as responses show it.
+/// Converts an entry and its stored event to the form that responses use.
 ///
 /// # Errors
 /// `internal` if the stored event is not JSON.
@@ -108,7 +110,7 @@ pub fn peeked_message<'a>(
         receive_count: entry.receive_count,
         first_received_at: entry.first_received_at.map(rfc3339::text),
         visible_at: entry.hidden_until().map(rfc3339::text),
-        dead_letter: entry.dead_letter.as_deref().map(LetterView::from),
+        dead_letter: entry.dead_letter.as_deref().map(DeadLetterView::from),
         dead_letter_source: entry.dead_letter.as_ref().map(|it| it.name.as_str()),
         event: page::stored(event)?,
     })

@@ -1,25 +1,25 @@
 //! `POST /v1/topics/{topic}/messages`, and its response.
 
-mod answer;
+mod response;
 
 use crate::api::messaging::{decode, leader};
 use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
 
-pub(crate) use answer::{PublishAnswer, of_queue, of_topic, respond};
+pub(crate) use response::{PublishAnswer, Target, respond};
 
-/// Publishes events to a topic.
 pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let (explain, is_ordered) = (query.flag("explain"), query.flag("ordered"));
+    let explain = query.flag("explain");
+    let is_ordered = query.flag("ordered");
     let service = call.service().clone();
     let topic = service
         .messaging()
         .topic_for_events(call.principal, call.param("topic"));
     let topic = topic.await?;
-    let place = ["/topics/", topic.name.as_str()].concat();
-    let decoded = decode::read(&mut call, &place).await?;
+    let resource_path = ["/topics/", topic.name.as_str()].concat();
+    let decoded = decode::read(&mut call, &resource_path).await?;
     let (events, mut options) = (decoded.events, decoded.options);
     options.is_ordered = is_ordered;
     let published = service
@@ -28,8 +28,8 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let published = service
         .messaging()
         .redact_published(call.principal, &topic, published.await?);
-    let response = respond(&published, decoded.is_batch, of_topic)?;
-    Ok(leader::name(
+    let response = respond(&published, decoded.is_batch, Target::Topic)?;
+    Ok(leader::add_header(
         service.context().topic_leader(&topic),
         response,
     ))

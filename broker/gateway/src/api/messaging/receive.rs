@@ -1,23 +1,22 @@
-//! `POST /v1/queues/{queue}/receive`: leases messages, waiting for the first if asked to.
+//! `POST /v1/queues/{queue}/receive`: leases messages, optionally with a long poll. The response is
+//! serialized by hand, so that stored events are copied without being parsed.
 
 use std::ops::{ControlFlow, Range};
-
-use millrace_model::Timestamp;
 
 use bytes::Bytes;
 use futures::future::Either;
 use http::StatusCode;
+use millrace_model::Timestamp;
 use millrace_model::ports::Message;
 use millrace_service::{Attempt, Permit, ReceiveRequest, Received};
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::dead_letter::LetterView;
+use super::dead_letter::DeadLetterView;
 use super::leader;
 use super::settle::{self, FailedReceipt, ReceiptText};
 use crate::http::call::Call;
-use crate::http::exchange::{Exchange, LOOK_MAX};
 use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
@@ -66,7 +65,7 @@ impl Default for ReceiveBody<'_> {
 
 /// The response to a receive.
 #[derive(ToSchema)]
-#[expect(dead_code, reason = "documents text that is written by hand")]
+#[expect(dead_code, reason = "describes a hand-serialized response")]
 pub(crate) struct ReceiveAnswer {
     /// The messages; empty if none arrived in time.
     messages: Vec<ReceivedMessage>,
@@ -80,7 +79,7 @@ pub(crate) struct ReceiveAnswer {
 
 /// A leased message.
 #[derive(ToSchema)]
-#[expect(dead_code, reason = "documents text that is written by hand")]
+#[expect(dead_code, reason = "describes a hand-serialized response")]
 pub(crate) struct ReceivedMessage {
     /// The receipt that settles the message, valid until the lease ends.
     receipt: String,
@@ -99,7 +98,7 @@ pub(crate) struct ReceivedMessage {
     visible_at: String,
     /// Its origin, if it is a dead letter.
     #[schema(required = false, nullable = false)]
-    dead_letter: Option<LetterView<'static>>,
+    dead_letter: Option<DeadLetterView<'static>>,
     /// The `queue` of `dead_letter`.
     #[schema(required = false, nullable = false, deprecated)]
     dead_letter_source: Option<String>,
@@ -107,49 +106,58 @@ pub(crate) struct ReceivedMessage {
     event: crate::http::shape::CloudEvent,
 }
 
-/// Leases messages.
+/// Acknowledges the receipts in `ack`, if any, and leases messages.
 pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     let body = json::read(&mut call).await?;
     call.keep_path_only();
-    // Boxed, like all that a waiting long poll does not need.
-    let rest = match Box::pin(begin(&mut call, body)).await? {
-        ControlFlow::Break(response) => return Ok(leader::of_queue(&call, response)),
-        ControlFlow::Continue(rest) => rest,
+    // Boxed, so that the future of a waiting long poll stays small.
+    let waiting = match Box::pin(parse_and_ack(&mut call, body)).await? {
+        ControlFlow::Break(response) => return Ok(leader::add_for_queue(&call, response)),
+        ControlFlow::Continue(waiting) => waiting,
     };
-    let left = || left(&call.exchange, rest.begun);
+    let closed = || call.exchange.closed_after_grace(waiting.begun);
     let received = {
-        let (service, who, queue) = (call.service(), &call.principal, call.param("queue"));
-        match rest.attempt {
-            None => Either::Left(service.messaging().receive(who, queue, rest.request, left)),
+        let (service, principal, queue) = (call.service(), &call.principal, call.param("queue"));
+        match waiting.attempt {
+            None => Either::Left(service.messaging().receive(
+                principal,
+                queue,
+                waiting.request,
+                closed,
+            )),
             Some(attempt) => Either::Right(Box::pin(service.messaging().receive_again(
                 attempt,
-                who,
+                principal,
                 queue,
-                rest.request,
-                left,
+                waiting.request,
+                closed,
             ))),
         }
     };
     let received = match received.await {
         // Report the committed acks. If the error persists, the next receive returns it.
-        Err(_) if rest.has_acked => Received::default(),
+        Err(_) if waiting.has_acked => Received::default(),
         received => received?,
     };
-    Ok(leader::of_queue(&call, respond(received, &rest.report)))
+    Ok(leader::add_for_queue(
+        &call,
+        respond(received, &waiting.ack_members),
+    ))
 }
 
-/// A receive that has no messages yet.
+/// The state of a receive that has to wait for messages.
 struct Waiting {
     request: ReceiveRequest,
     attempt: Option<Attempt>,
     begun: Instant,
-    /// The members of the response that report on `ack`.
-    report: Vec<u8>,
+    /// The JSON members `acked` and `failed`; empty if the request has no `ack`.
+    ack_members: Vec<u8>,
     has_acked: bool,
 }
 
-/// Reads the body, and commits its acknowledgements.
-async fn begin(
+/// Parses the body, and commits its acknowledgements. Breaks with the response if the same commit
+/// leased messages.
+async fn parse_and_ack(
     call: &mut Call,
     text: Bytes,
 ) -> Result<ControlFlow<Response, Box<Waiting>>, Failure> {
@@ -162,7 +170,7 @@ async fn begin(
     };
     let attempt = body.attempt.as_deref().map(Attempt::new).transpose()?;
     let begun = Instant::now();
-    let (mut report, mut has_acked) = (Vec::new(), false);
+    let (mut ack_members, mut has_acked) = (Vec::new(), false);
     if let Some(ack) = &body.ack {
         let (settled, received) = if ack.is_empty() {
             Default::default()
@@ -175,16 +183,16 @@ async fn begin(
                     settle::parse(ack),
                     request,
                     attempt.is_none(),
-                    left(&call.exchange, begun),
+                    call.exchange.closed_after_grace(begun),
                 )
                 .await?
         };
-        report = format!(",\"acked\":{},\"failed\":", settled.done).into_bytes();
-        put(&mut report, &settle::failures(ack, &settled));
+        ack_members = format!(",\"acked\":{},\"failed\":", settled.done).into_bytes();
+        write_json(&mut ack_members, &settle::failures(ack, &settled));
         if !received.messages.is_empty() {
-            return Ok(ControlFlow::Break(respond(received, &report)));
+            return Ok(ControlFlow::Break(respond(received, &ack_members)));
         }
-        // A named attempt must see its error, so that the client repeats it.
+        // A request with an `attempt` id must get the error, so that the client retries it.
         has_acked = !ack.is_empty() && attempt.is_none();
         if settled.failed.is_empty() {
             call.permit = Permit::default();
@@ -194,23 +202,16 @@ async fn begin(
         request,
         attempt,
         begun,
-        report,
+        ack_members,
         has_acked,
     })))
 }
 
-/// Ready when the client sends no more: a message that comes later may find nobody. A client that
-/// closes its half right behind the request gets what is there.
-async fn left(exchange: &Exchange, begun: Instant) {
-    exchange.left().await;
-    tokio::time::sleep_until(begun + LOOK_MAX).await;
-}
-
-/// Stored events go out as they are, unread. Each is freed once it is copied.
-fn respond(received: Received, report: &[u8]) -> Response {
-    let mut text = Vec::with_capacity(received.bytes + report.len());
+/// Serializes the response. Each event is freed as soon as it has been copied.
+fn respond(received: Received, ack_members: &[u8]) -> Response {
+    let mut text = Vec::with_capacity(received.bytes + ack_members.len());
     text.extend_from_slice(b"{\"messages\":[");
-    let mut times = Times::default();
+    let mut times = TimestampCache::default();
     for (at, message) in received.messages.into_iter().enumerate() {
         if at > 0 {
             text.push(b',');
@@ -218,7 +219,7 @@ fn respond(received: Received, report: &[u8]) -> Response {
         write_message(&mut text, &message, &mut times);
     }
     text.push(b']');
-    text.extend_from_slice(report);
+    text.extend_from_slice(ack_members);
     text.push(b'}');
     match received.charge {
         Some(charge) => json::raw(StatusCode::OK, charge.hold(text)),
@@ -226,58 +227,58 @@ fn respond(received: Received, report: &[u8]) -> Response {
     }
 }
 
-fn put(text: &mut Vec<u8>, value: &impl serde::Serialize) {
-    serde_json::to_writer(text, value).expect("memory takes every write");
+fn write_json(text: &mut Vec<u8>, value: &impl serde::Serialize) {
+    serde_json::to_writer(text, value).expect("writing to a Vec cannot fail");
 }
 
-/// The times of the previous message, and where its text has them. Neighbours often share them.
+/// Caches the serialized timestamps of the previous message, which the next one often shares.
 #[derive(Default)]
-pub(super) struct Times(Option<([Timestamp; 3], Range<usize>)>);
+pub(super) struct TimestampCache {
+    previous: Option<[Timestamp; 3]>,
+    /// The position of their text in the response.
+    written: Range<usize>,
+}
 
-impl Times {
+impl TimestampCache {
     fn write(&mut self, text: &mut Vec<u8>, times: [Timestamp; 3]) {
-        if let Some((previous, written)) = &self.0
-            && *previous == times
-        {
-            return text.extend_from_within(written.clone());
+        const NAMES: [&str; 3] = [
+            ",\"enqueued_at\":\"",
+            ",\"first_received_at\":\"",
+            ",\"visible_at\":\"",
+        ];
+        if self.previous == Some(times) {
+            return text.extend_from_within(self.written.clone());
         }
-        let (start, names) = (
-            text.len(),
-            [
-                ",\"enqueued_at\":\"",
-                ",\"first_received_at\":\"",
-                ",\"visible_at\":\"",
-            ],
-        );
-        for (name, time) in names.into_iter().zip(times) {
+        let start = text.len();
+        for (name, time) in NAMES.into_iter().zip(times) {
             text.extend_from_slice(name.as_bytes());
             rfc3339::write(text, time);
             text.push(b'"');
         }
-        self.0 = Some((times, start..text.len()));
+        self.previous = Some(times);
+        self.written = start..text.len();
     }
 }
 
 /// Writes a leased message as JSON.
-pub(super) fn write_message(text: &mut Vec<u8>, message: &Message, times: &mut Times) {
+pub(super) fn write_message(text: &mut Vec<u8>, message: &Message, times: &mut TimestampCache) {
     let lease = &message.lease;
     let receipt = lease.receipt;
     text.extend_from_slice(b"{\"receipt\":\"");
     text.extend_from_slice(&receipt.to_ascii());
     text.extend_from_slice(b"\",\"receive_count\":");
-    put(text, &receipt.receive_count);
+    write_json(text, &receipt.receive_count);
     text.extend_from_slice(b",\"sequence\":");
-    put(text, &receipt.sequence);
+    write_json(text, &receipt.sequence);
     times.write(
         text,
         [lease.enqueued_at, lease.first_received_at, lease.visible_at],
     );
     if let Some(letter) = &lease.dead_letter {
         text.extend_from_slice(b",\"dead_letter_source\":");
-        serde_json::to_writer(&mut *text, &letter.name).expect("memory takes every write");
+        write_json(text, &letter.name);
         text.extend_from_slice(b",\"dead_letter\":");
-        let letter = LetterView::from(&**letter);
-        serde_json::to_writer(&mut *text, &letter).expect("memory takes every write");
+        write_json(text, &DeadLetterView::from(&**letter));
     }
     text.extend_from_slice(b",\"event\":");
     text.extend_from_slice(&message.event);

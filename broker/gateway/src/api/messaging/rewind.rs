@@ -1,4 +1,4 @@
-//! `POST /v1/queues/{queue}/rewind`.
+//! `POST /v1/queues/{queue}/rewind`: restores acknowledged messages.
 
 use http::StatusCode;
 use millrace_model::Timestamp;
@@ -12,9 +12,8 @@ use crate::problem::Failure;
 use crate::response::Response;
 
 /// Selects the acked messages to restore. Set exactly one field.
-#[derive(Deserialize, ToSchema)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
-#[derive(Default)]
 pub(crate) struct RewindBody {
     /// Restore messages accepted at or after this time (RFC 3339).
     #[schema(format = DateTime)]
@@ -32,15 +31,15 @@ pub(crate) struct RewindAnswer {
     rewound: u64,
 }
 
-/// Brings acked messages back.
 pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
     let (body, key) = json::keyed_body::<RewindBody>(&mut call).await?;
-    let time = |text: &String| {
-        let wrong = || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z");
-        Timestamp::read(text).ok_or_else(|| wrong().at("/to"))
+    let parse_time = |text: &String| {
+        let invalid_time =
+            || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z");
+        Timestamp::read(text).ok_or_else(|| invalid_time().at("/to"))
     };
     let to = match (&body.to, body.sequence) {
-        (Some(to), None) => RewindTo::Time(time(to)?),
+        (Some(to), None) => RewindTo::Time(parse_time(to)?),
         (None, Some(sequence)) => RewindTo::Sequence(sequence),
         _ => {
             let detail = "set either `to` (a time) or `sequence`";
@@ -52,5 +51,5 @@ pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
         .messaging()
         .rewind(call.principal, call.param("queue"), to, key);
     let rewound = rewound.await?;
-    Ok(json::answer(StatusCode::OK, &RewindAnswer { rewound }))
+    Ok(json::response(StatusCode::OK, &RewindAnswer { rewound }))
 }

@@ -1,5 +1,5 @@
-//! `POST /v1/queues/{queue}/ack`, `…/nack`, `…/release`, `…/reject` and `…/extend`: what consumers
-//! do with their leases.
+//! `POST /v1/queues/{queue}/ack`, `…/nack`, `…/release`, `…/reject` and `…/extend`: end or extend
+//! leases. A receipt that fails does not affect the others in the request.
 
 use std::borrow::Cow;
 
@@ -148,75 +148,98 @@ pub(crate) struct ExtendAnswer<'a> {
     failed: Vec<FailedReceipt<'a>>,
 }
 
-/// Ends leases: the messages are done.
+/// Deletes leased messages.
 pub(crate) async fn ack(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: AckBody<'_> = json::parse(&text)?;
-    let settling = SettleAction::Ack { is_late: body.late };
-    let (acked, failed) = settle(&call, &body.receipts, settling).await?;
-    let response = json::answer(StatusCode::OK, &AckAnswer { acked, failed });
-    Ok(leader::of_queue(&call, response))
+    let action = SettleAction::Ack { is_late: body.late };
+    let Settlement { done, failed } = settle(&call, &body.receipts, action).await?;
+    let result = AckAnswer {
+        acked: done,
+        failed,
+    };
+    let response = json::response(StatusCode::OK, &result);
+    Ok(leader::add_for_queue(&call, response))
 }
 
-/// Ends leases: the messages are ready again, now or later.
+/// Returns leased messages to the queue, immediately or after a delay.
 pub(crate) async fn nack(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: NackBody<'_> = json::parse(&text)?;
-    let settling = SettleAction::Nack {
+    let action = SettleAction::Nack {
         delay_seconds: body.delay_seconds,
         reason: body.reason,
     };
-    let (nacked, failed) = settle(&call, &body.receipts, settling).await?;
-    Ok(json::answer(StatusCode::OK, &NackAnswer { nacked, failed }))
+    let Settlement { done, failed } = settle(&call, &body.receipts, action).await?;
+    let result = NackAnswer {
+        nacked: done,
+        failed,
+    };
+    Ok(json::response(StatusCode::OK, &result))
 }
 
-/// Ends leases of messages that were not tried: they are ready again, and the receive does not
-/// count.
+/// Returns leased messages to the queue without counting the receive.
 pub(crate) async fn release(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: ReleaseBody<'_> = json::parse(&text)?;
-    let (released, failed) = settle(&call, &body.receipts, SettleAction::Release).await?;
-    let answer = ReleaseAnswer { released, failed };
-    Ok(json::answer(StatusCode::OK, &answer))
+    let Settlement { done, failed } = settle(&call, &body.receipts, SettleAction::Release).await?;
+    let result = ReleaseAnswer {
+        released: done,
+        failed,
+    };
+    Ok(json::response(StatusCode::OK, &result))
 }
 
-/// Ends leases: the messages are dead letters.
+/// Turns leased messages into dead letters.
 pub(crate) async fn reject(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: RejectBody<'_> = json::parse(&text)?;
-    let settling = SettleAction::Reject(body.reason);
-    let (rejected, failed) = settle(&call, &body.receipts, settling).await?;
-    Ok(json::answer(
-        StatusCode::OK,
-        &RejectAnswer { rejected, failed },
-    ))
+    let action = SettleAction::Reject(body.reason);
+    let Settlement { done, failed } = settle(&call, &body.receipts, action).await?;
+    let result = RejectAnswer {
+        rejected: done,
+        failed,
+    };
+    Ok(json::response(StatusCode::OK, &result))
 }
 
-/// Sets the end of leases anew.
+/// Sets a new expiry time for leases.
 pub(crate) async fn extend(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: ExtendBody<'_> = json::parse(&text)?;
-    let settling = SettleAction::Extend {
+    let action = SettleAction::Extend {
         seconds: body.visibility_seconds,
         is_late: body.late,
     };
-    let (extended, failed) = settle(&call, &body.receipts, settling).await?;
-    let answer = ExtendAnswer { extended, failed };
-    Ok(json::answer(StatusCode::OK, &answer))
+    let Settlement { done, failed } = settle(&call, &body.receipts, action).await?;
+    let result = ExtendAnswer {
+        extended: done,
+        failed,
+    };
+    Ok(json::response(StatusCode::OK, &result))
 }
 
-/// How many receipts were settled, and the others.
+/// The result of settling the receipts of one request.
+struct Settlement<'a> {
+    /// The number of receipts that succeeded.
+    done: u32,
+    failed: Vec<FailedReceipt<'a>>,
+}
+
 async fn settle<'a>(
     call: &Call,
     texts: &'a [ReceiptText<'a>],
-    settling: SettleAction,
-) -> Result<(u32, Vec<FailedReceipt<'a>>), Failure> {
+    action: SettleAction,
+) -> Result<Settlement<'a>, Failure> {
     let settled = call
         .service()
         .messaging()
-        .settle(call.principal, call.param("queue"), parse(texts), settling)
+        .settle(call.principal, call.param("queue"), parse(texts), action)
         .await?;
-    Ok((settled.done, failures(texts, &settled)))
+    Ok(Settlement {
+        done: settled.done,
+        failed: failures(texts, &settled),
+    })
 }
 
 pub(super) fn parse(texts: &[ReceiptText<'_>]) -> Vec<Option<Receipt>> {
@@ -227,8 +250,8 @@ pub(super) fn failures<'a>(
     texts: &'a [ReceiptText<'a>],
     settled: &Settled,
 ) -> Vec<FailedReceipt<'a>> {
-    let failed = settled.failed.iter().map(|(place, refusal)| FailedReceipt {
-        receipt: &texts[*place as usize].0,
+    let failed = settled.failed.iter().map(|(index, refusal)| FailedReceipt {
+        receipt: &texts[*index as usize].0,
         code: refusal.code().to_owned(),
     });
     failed.collect()

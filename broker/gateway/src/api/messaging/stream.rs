@@ -1,7 +1,6 @@
 //! `GET /v1/queues/{queue}/stream`: messages as Server-Sent Events, for browsers and curl.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
@@ -12,17 +11,15 @@ use millrace_service::{MessageStream, Received, ServiceError, StreamRequest};
 
 use super::receive::write_message;
 use crate::http::call::Call;
-use crate::http::exchange::{Exchange, Serving};
+use crate::http::exchange::{Exchange, HALF_CLOSE_GRACE, Serving};
 use crate::http::query::{Kind, Param};
-use crate::http::sse::{event, headed};
+use crate::http::sse::{event, stream_response};
 use crate::problem::Failure;
 use crate::response::{Body, EVENTS, Response};
 
-/// The media type of the stream.
-pub(crate) const FORMS: &[&str] = &[EVENTS];
+pub(crate) const MEDIA_TYPES: &[&str] = &[EVENTS];
 
-/// The parameters of a stream.
-pub(crate) const STREAM: &[Param] = &[
+pub(crate) const PARAMS: &[Param] = &[
     Param {
         name: "max_in_flight",
         kind: Kind::Number(1, limit::RECEIVE_MESSAGES_MAX as u64),
@@ -46,17 +43,11 @@ pub(crate) const STREAM: &[Param] = &[
     },
 ];
 
-/// Messages that a client may have when it does not say.
 const IN_FLIGHT_DEFAULT: u32 = 100;
 
-/// How long a browser waits before it connects again, in milliseconds.
+/// The first chunk of a stream. It sets the delay before a browser reconnects, in milliseconds.
 const RETRY: &str = "retry: 1000\n\n";
 
-/// How long the client may be silent after its request before it counts as gone: one that closes
-/// its half of the connection right behind the request gets what is there.
-const LOOK_MAX: Duration = Duration::from_millis(100);
-
-/// Streams the messages of a queue.
 pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let request = StreamRequest {
@@ -72,60 +63,60 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
             .catalog()
             .get::<Queue>(call.principal, queue)
             .await?;
-        return Ok(headed(Body::default()));
+        return Ok(stream_response(Body::default()));
     }
     let messages = call
         .service()
         .messaging()
         .stream(call.principal, queue, request);
-    let streaming = Streaming {
+    let open = OpenStream {
         messages: messages.await?,
         exchange: Arc::clone(&call.exchange),
         serving: None,
-        is_over: false,
+        has_failed: false,
     };
-    let pieces = stream::unfold(streaming, |mut streaming| async move {
-        let piece = streaming.next().await?;
-        Some((piece, streaming))
+    let chunks = stream::unfold(open, |mut open| async move {
+        let chunk = open.next().await?;
+        Some((chunk, open))
     });
-    Ok(headed(Body::Stream(Box::pin(pieces))))
+    Ok(stream_response(Body::Stream(Box::pin(chunks))))
 }
 
-/// A stream on its way to its client.
-struct Streaming {
+/// The state of an open stream.
+struct OpenStream {
     messages: MessageStream,
     exchange: Arc<Exchange>,
-    /// The connection serves a request as long as the stream goes on.
+    /// Keeps the connection's idle timeout off while the stream is open. Set by the first chunk.
     serving: Option<Serving>,
-    is_over: bool,
+    has_failed: bool,
 }
 
-impl Streaming {
-    /// The next piece of the text; none when the stream is over.
+impl OpenStream {
+    /// Returns the next chunk of the body, or `None` when the stream has ended.
     async fn next(&mut self) -> Option<Bytes> {
         if self.serving.is_none() {
             self.serving = Some(Serving::begin(&self.exchange));
             return Some(Bytes::from_static(RETRY.as_bytes()));
         }
-        if self.is_over || self.exchange.has_left() {
+        if self.has_failed || self.exchange.is_closed() {
             return None;
         }
-        let left = || async {
-            self.exchange.left().await;
-            tokio::time::sleep(LOOK_MAX).await;
+        let closed = || async {
+            self.exchange.closed().await;
+            tokio::time::sleep(HALF_CLOSE_GRACE).await;
         };
-        match self.messages.next(left).await {
-            Ok(received) => received.map(text),
-            Err(denied) => {
-                self.is_over = true;
-                Some(problem(denied))
+        match self.messages.next(closed).await {
+            Ok(received) => received.map(encode_messages),
+            Err(error) => {
+                self.has_failed = true;
+                Some(encode_problem(error))
             }
         }
     }
 }
 
-/// Messages as events of the stream. Without one, a comment tells that the stream is alive.
-fn text(received: Received) -> Bytes {
+/// Encodes messages as Server-Sent Events. An empty batch becomes a keep-alive comment.
+fn encode_messages(received: Received) -> Bytes {
     let Some(charge) = received.charge else {
         return Bytes::from_static(b":\n\n");
     };
@@ -135,7 +126,7 @@ fn text(received: Received) -> Bytes {
         text.extend_from_slice(format!("id: {sequence}\ndata: ").as_bytes());
         let begin = text.len();
         write_message(&mut text, &message, &mut Default::default());
-        one_line(&mut text[begin..]);
+        remove_line_breaks(&mut text[begin..]);
         text.extend_from_slice(b"\n\n");
     }
     charge.hold(text)
@@ -143,7 +134,7 @@ fn text(received: Received) -> Bytes {
 
 /// Replaces line breaks, which would end the `data` line, with spaces. This is safe: JSON has raw
 /// line breaks only between tokens.
-fn one_line(json: &mut [u8]) {
+fn remove_line_breaks(json: &mut [u8]) {
     for byte in json {
         if matches!(byte, b'\n' | b'\r') {
             *byte = b' ';
@@ -151,7 +142,7 @@ fn one_line(json: &mut [u8]) {
     }
 }
 
-/// Why the stream ends.
-fn problem(denied: ServiceError) -> Bytes {
-    event("problem", &Failure::from(denied).text())
+/// Encodes the error that ends the stream.
+fn encode_problem(error: ServiceError) -> Bytes {
+    event("problem", &Failure::from(error).text())
 }

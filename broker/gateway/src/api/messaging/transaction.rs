@@ -1,4 +1,4 @@
-//! `POST /v1/queues/{queue}/transactions`, and the two ends of a transaction.
+//! `POST /v1/queues/{queue}/transactions`, `…/commit` and `…/rollback`: transactional sends.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -63,18 +63,18 @@ pub(crate) struct CommittedEvent {
     deliveries: u32,
 }
 
-/// Takes a transaction in.
+/// Stores the events of a transaction without delivering them.
 pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
-    let most = call.gateway.config().request_bytes_max;
-    let text = json::read_up_to(&mut call, most).await?;
+    let max = call.gateway.config().request_bytes_max;
+    let text = json::read_up_to(&mut call, max).await?;
     let body: PrepareBody<'_> = json::parse(&text)?;
-    // One more than allowed tells that there are too many.
-    let most = limit::TRANSACTION_EVENTS_MAX + 1;
-    let mut messages = Vec::with_capacity(body.messages.len().min(most));
-    for (at, PreparedEvent { to, event }) in body.messages.into_iter().take(most).enumerate() {
+    // One event over the limit is enough for the service to refuse the request.
+    let max = limit::TRANSACTION_EVENTS_MAX + 1;
+    let mut messages = Vec::with_capacity(body.messages.len().min(max));
+    for (at, PreparedEvent { to, event }) in body.messages.into_iter().take(max).enumerate() {
         let text = Bytes::copy_from_slice(event.get().as_bytes());
-        let place = format!("/messages/{at}/event");
-        let event = decode::structured(text).map_err(|refused| refused.denied.below(&place))?;
+        let pointer = format!("/messages/{at}/event");
+        let event = decode::structured(text).map_err(|refused| refused.denied.below(&pointer))?;
         messages.push((to, Incoming::new(event)));
     }
     let (service, queue) = (call.service(), call.param("queue"));
@@ -83,14 +83,14 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
         .messaging()
         .prepare_transaction(call.principal, queue, messages, key);
     let prepared = prepared.await?;
-    let answer = PrepareAnswer {
+    let response = PrepareAnswer {
         id: prepared.sequence,
         first_query_at: rfc3339::text(prepared.first_query_at),
     };
-    Ok(json::answer(StatusCode::CREATED, &answer))
+    Ok(json::response(StatusCode::CREATED, &response))
 }
 
-/// Accepts the events of a transaction.
+/// Delivers the events of a prepared transaction.
 pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
     let (service, sequence) = (call.service(), call.sequence()?);
     let accepted =
@@ -102,10 +102,10 @@ pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
         deliveries: accepted.deliveries,
     });
     let messages = messages.collect();
-    Ok(json::answer(StatusCode::OK, &CommitAnswer { messages }))
+    Ok(json::response(StatusCode::OK, &CommitAnswer { messages }))
 }
 
-/// Drops the events of a transaction.
+/// Discards the events of a prepared transaction.
 pub(crate) async fn roll_back(call: Call) -> Result<Response, Failure> {
     let (service, sequence) = (call.service(), call.sequence()?);
     let ended =

@@ -1,21 +1,22 @@
 //! The share of the CPU that compressing responses may take.
 //!
-//! Most HTTP clients accept gzip by default, also on fast networks, and compressing a message costs
-//! about as much as leasing it. Clients on slow networks take few bytes, and stay in the share.
+//! Most HTTP clients accept gzip by default, even on fast networks, and compressing a message costs
+//! about as much as leasing it. Clients on slow networks, which gain the most, transfer few bytes
+//! and so stay within the budget.
 
 use std::num::NonZero;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Compression may take one part in this many of each core.
-const PARTS: u32 = 40;
+/// Compression may use `1 / CPU_SHARE_DIVISOR` of each core.
+const CPU_SHARE_DIVISOR: u32 = 40;
 
-/// A burst may use the budget of this period at once.
+/// A burst may spend the budget of this period in advance.
 const BURST: Duration = Duration::from_secs(4);
 
 pub(super) struct Budget {
     cores: u32,
-    /// When the time spent so far will have been earned.
+    /// The time at which the budget will have covered all compression so far.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -35,8 +36,9 @@ impl Budget {
     }
 
     pub(super) fn spend(&self, now: Instant, time: Duration) {
-        // A stalled thread has not used the time, and must not stop compression for long.
-        let cost = (time * PARTS / self.cores).min(BURST);
+        // A long measurement means that the thread stalled. The cap keeps a stall from disabling
+        // compression for long.
+        let cost = (time * CPU_SHARE_DIVISOR / self.cores).min(BURST);
         let mut paid_at = self.lock();
         *paid_at = Some(paid_at.map_or(now, |it| it.max(now)) + cost);
     }
@@ -52,7 +54,8 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(1);
 
-    /// Of `count` responses that take `STEP` each, one every `period`: how many are compressed.
+    /// Offers `count` responses that cost `STEP` each, one per `period`. Returns how many are
+    /// compressed.
     fn compressed(budget: &Budget, from: Instant, period: Duration, count: u32) -> usize {
         let times = (0..count).map(|at| from + period * at);
         let allowed = times.filter(|now| !budget.is_spent(*now));

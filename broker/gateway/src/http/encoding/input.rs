@@ -1,37 +1,37 @@
-//! [`Input`]: an encoded body that is handed to its decoder in rations.
+//! [`Input`]: feeds an encoded body to its decoder in chunks of limited size.
 
 use std::io::{self, BufRead, Read};
 
 use bytes::{Buf as _, Bytes};
 
-/// Encoded bytes for one step. A decoder can work on input without giving output, so limiting the
-/// output of a step does not limit its time.
-pub(super) const RATION_BYTES: usize = 4 * 1024;
+/// The input of one decoding step, in bytes. A decoder can consume input without producing output,
+/// so limiting the output alone would not limit the time of a step.
+pub(super) const CHUNK_BYTES: usize = 4 * 1024;
 
-/// The rest of an encoded body. Reading fails with `WouldBlock` when the ration is used up.
+/// The unread part of an encoded body. Reading fails with `WouldBlock` at the end of each chunk.
 pub(super) struct Input {
     pub(super) rest: Bytes,
-    /// The length of `rest` at which the ration ends.
-    until: usize,
+    /// The length that `rest` has at the end of the current chunk.
+    chunk_end: usize,
 }
 
 impl Input {
     pub(super) fn new(rest: Bytes) -> Self {
-        let until = rest.len();
-        Self { rest, until }
+        let chunk_end = rest.len();
+        Self { rest, chunk_end }
     }
 
-    /// Begins the next ration.
-    pub(super) fn renew(&mut self) {
-        self.until = self.rest.len().saturating_sub(RATION_BYTES);
+    /// Makes the next [`CHUNK_BYTES`] readable.
+    pub(super) fn next_chunk(&mut self) {
+        self.chunk_end = self.rest.len().saturating_sub(CHUNK_BYTES);
     }
 
-    /// The bytes that are left of the ration; 0 at the end of the body.
+    /// Returns the number of bytes left in the current chunk, or 0 at the end of the body.
     ///
     /// # Errors
-    /// `WouldBlock`, when the ration has ended before the body.
-    pub(super) fn ration(&self) -> io::Result<usize> {
-        match self.rest.len().saturating_sub(self.until) {
+    /// `WouldBlock` if the chunk is used up and the body has more bytes.
+    pub(super) fn chunk_remaining(&self) -> io::Result<usize> {
+        match self.rest.len().saturating_sub(self.chunk_end) {
             0 if !self.rest.is_empty() => Err(io::ErrorKind::WouldBlock.into()),
             bytes => Ok(bytes),
         }
@@ -40,7 +40,7 @@ impl Input {
 
 impl BufRead for Input {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        Ok(&self.rest[..self.ration()?])
+        Ok(&self.rest[..self.chunk_remaining()?])
     }
 
     fn consume(&mut self, bytes: usize) {

@@ -1,4 +1,4 @@
-//! zstd frames, one after the other, as a reader.
+//! A reader that decompresses a sequence of zstd frames.
 
 use std::io::{self, Read};
 
@@ -8,13 +8,11 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use super::input::Input;
 
-/// Largest window of a frame, in bytes: what RFC 9659 has every decoder of `Content-Encoding: zstd`
-/// take.
+/// Maximum window size of a frame, in bytes. RFC 9659 requires decoders to support this size.
 pub(super) const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Reads what zstd frames hold.
 pub(super) struct ZstdReader {
-    /// The ration is checked between blocks and frames: the decoder cannot pause inside of one.
+    /// The chunk limit is checked only between blocks, because the decoder cannot pause within one.
     pub(super) frames: Input,
     decoder: FrameDecoder,
 }
@@ -26,17 +24,17 @@ impl ZstdReader {
         Self { frames, decoder }
     }
 
-    /// Begins the next frame; false when there is none.
+    /// Verifies the checksum of the finished frame, and starts the next. Returns false at the end.
     fn next_frame(&mut self) -> io::Result<bool> {
         use {FrameDecoderError as E, ReadFrameHeaderError as R};
-        if let (Some(told), Some(found)) = (
+        if let (Some(expected), Some(actual)) = (
             self.decoder.get_checksum_from_data(),
             self.decoder.get_calculated_checksum(),
-        ) && told != found
+        ) && expected != actual
         {
             return Err(io::Error::other("a frame has an invalid checksum"));
         }
-        while self.frames.ration()? > 0 {
+        while self.frames.chunk_remaining()? > 0 {
             match self.decoder.init((&mut self.frames.rest).reader()) {
                 Ok(()) => return Ok(true),
                 Err(E::ReadFrameHeaderError(R::SkipFrame { length, .. })) => {
@@ -60,7 +58,7 @@ impl Read for ZstdReader {
                 return self.decoder.read(buffer);
             }
             if !self.decoder.is_finished() {
-                self.frames.ration()?;
+                self.frames.chunk_remaining()?;
                 let block = BlockDecodingStrategy::UptoBlocks(1);
                 let decoded = self
                     .decoder

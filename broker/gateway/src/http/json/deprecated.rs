@@ -22,10 +22,10 @@ struct TopicFields {
     retention_bytes: Option<IgnoredAny>,
 }
 
-/// The fields of a queue's response that its stored configuration lacks, always or at their
-/// default.
+/// The fields that a queue's response adds for clients of the first release. The stored
+/// configuration omits them, either always or when they have their default value.
 #[derive(Serialize)]
-pub struct ShownQueueFields {
+pub struct LegacyQueueFields {
     fifo: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     content_deduplication: Option<bool>,
@@ -33,9 +33,9 @@ pub struct ShownQueueFields {
     rewind_seconds: Option<u64>,
 }
 
-impl ShownQueueFields {
+impl LegacyQueueFields {
     /// Derives the fields from a stored configuration.
-    pub fn of(config: &QueueConfig) -> Self {
+    pub fn new(config: &QueueConfig) -> Self {
         Self {
             fifo: config.kind == QueueKind::Fifo,
             content_deduplication: (!config.content_deduplication).then_some(false),
@@ -44,8 +44,8 @@ impl ShownQueueFields {
     }
 }
 
-/// Checks `fifo` in the body of a queue. Responses show it beside `kind`, so `kind` decides, and
-/// true without `kind` is refused rather than ignored.
+/// Checks the deprecated `fifo` field of a queue. Responses contain both `fifo` and `kind`, so
+/// `kind` takes precedence. `fifo: true` without `kind` is refused rather than ignored.
 ///
 /// # Errors
 /// 400 `invalid_value` or `unsupported_value`.
@@ -59,8 +59,8 @@ pub fn check_fifo(body: &[u8]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reads `retention_seconds: 0` as a topic that keeps no events. Beside `retention_bytes` it stays
-/// out of range.
+/// Translates `retention_seconds: 0` to `retention_bytes: 0`. If the body also sets
+/// `retention_bytes`, nothing is translated, and validation refuses the 0.
 ///
 /// # Errors
 /// Those of [`super::parse`].

@@ -1,4 +1,4 @@
-//! What a GET adds to a configuration, and a PUT of the same document brings back.
+//! Strips the read-only members that a `GET` adds, so that a client can `PUT` the same document.
 
 use std::fmt;
 
@@ -9,12 +9,12 @@ use serde_json::value::RawValue;
 
 use crate::problem::Failure;
 
-/// The document without the members `read_only`; nothing when it has none of them, or cannot be
-/// read: then the reader of the whole says why.
+/// Returns the object without the members in `read_only`. Returns `None` if it has none of them, or
+/// if it is malformed, which the caller's own parser then reports.
 ///
 /// # Errors
-/// 400 `invalid_value`: its `name` is not `name`.
-pub(super) fn without(
+/// 400 `invalid_value` if the object's member `name` differs from `name`.
+pub(super) fn strip(
     text: &[u8],
     name: &Name,
     read_only: &[&str],
@@ -28,7 +28,7 @@ pub(super) fn without(
     }
     for (member, value) in &members {
         if member == "name" && serde_json::from_str(value.get()).ok().as_ref() != Some(name) {
-            return Err(other_name(name));
+            return Err(name_mismatch(name));
         }
     }
     Ok(Some(object(
@@ -36,7 +36,7 @@ pub(super) fn without(
     )))
 }
 
-fn other_name(name: &Name) -> Failure {
+fn name_mismatch(name: &Name) -> Failure {
     let detail = format!(
         "must be omitted or be {:?}, the name in the path",
         name.as_str()
@@ -51,7 +51,7 @@ fn object<'a>(members: impl Iterator<Item = &'a (String, &'a RawValue)>) -> Vec<
         if text.len() > 1 {
             text.push(b',');
         }
-        serde_json::to_writer(&mut text, member).expect("a text, and a vector takes every write");
+        serde_json::to_writer(&mut text, member).expect("writing to a Vec cannot fail");
         text.push(b':');
         text.extend_from_slice(value.get().as_bytes());
     }
@@ -59,7 +59,7 @@ fn object<'a>(members: impl Iterator<Item = &'a (String, &'a RawValue)>) -> Vec<
     text
 }
 
-/// The members of an object in their order, those that come twice too.
+/// The members of an object in their original order, including duplicates.
 struct Members<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Members<'de> {

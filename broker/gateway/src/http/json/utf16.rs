@@ -6,7 +6,7 @@ use millrace_trust::text;
 use crate::http::call::Call;
 use crate::problem::Failure;
 
-/// A JSON body as UTF-8 without a byte order mark, in at most `limit` bytes.
+/// Converts a JSON body to UTF-8 without a byte order mark. The result has at most `limit` bytes.
 ///
 /// # Errors
 /// 400 `malformed_json`, and `code` if the decoded body is too large.

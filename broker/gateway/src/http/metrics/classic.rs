@@ -1,15 +1,14 @@
-//! The text format 0.0.4 of Prometheus, made from OpenMetrics text: prometheus-client writes
-//! OpenMetrics alone.
+//! Converts OpenMetrics text, the only format that prometheus-client writes, to the Prometheus text
+//! format 0.0.4.
 
-/// Says in the format 0.0.4 what `open` says. The two formats differ in these lines only: a
-/// counter's family has the name of its samples, with `_total`; and units and the end have no line.
-/// Exemplars, timestamps and `_created` samples would have to go as well; no metric of this process
-/// has them.
-pub fn text(open: &str) -> String {
-    let mut text = String::with_capacity(open.len());
-    // The help of a family comes before its type, which decides the name.
+/// Converts `openmetrics` to the format 0.0.4, in which a counter family's name ends in `_total`,
+/// and there are no `# UNIT` and `# EOF` lines. Exemplars, timestamps and `_created` samples are
+/// not handled, because no metric of this process has them.
+pub fn text(openmetrics: &str) -> String {
+    let mut text = String::with_capacity(openmetrics.len());
+    // The `# HELP` line is held back until the `# TYPE` line determines the family's name.
     let mut help = "";
-    for line in open.lines() {
+    for line in openmetrics.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             help = rest.split_once(' ').map_or("", |(_, help)| help);
         } else if let Some((name, kind)) = family(line) {
@@ -33,7 +32,7 @@ pub fn text(open: &str) -> String {
     text
 }
 
-/// Name and type of a family, from the line that says the type.
+/// Parses a `# TYPE` line into the family's name and type.
 fn family(line: &str) -> Option<(&str, &str)> {
     line.strip_prefix("# TYPE ")?.split_once(' ')
 }
@@ -44,7 +43,7 @@ mod tests {
 
     #[test]
     fn families_have_the_names_and_types_of_the_format() {
-        let open = "# HELP a_seconds Time.\n# TYPE a_seconds counter\n# UNIT a_seconds seconds\n\
+        let openmetrics = "# HELP a_seconds Time.\n# TYPE a_seconds counter\n# UNIT a_seconds seconds\n\
                     a_seconds_total{x=\"# TYPE\"} 1.5\n# HELP b A gauge.\n# TYPE b gauge\nb 2\n\
                     # HELP c A histogram.\n# TYPE c histogram\nc_sum 1.0\nc_count 1\nc_bucket{le=\"+Inf\"} 1\n\
                     # HELP d Build.\n# TYPE d info\nd_info{v=\"1\"} 1\n\
@@ -54,6 +53,6 @@ mod tests {
                        # HELP c A histogram.\n# TYPE c histogram\nc_sum 1.0\nc_count 1\nc_bucket{le=\"+Inf\"} 1\n\
                        # HELP d_info Build.\n# TYPE d_info gauge\nd_info{v=\"1\"} 1\n\
                        # HELP e Any.\n# TYPE e untyped\ne 1\n";
-        assert_eq!(text(open), classic);
+        assert_eq!(text(openmetrics), classic);
     }
 }

@@ -1,4 +1,4 @@
-//! Refusals, by code.
+//! Counts error responses by code.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +9,8 @@ use prometheus_client::metrics::MetricType;
 
 use crate::problem::codes::{self, CODES, Code};
 
-/// A counter for each code. Codes that alerts look at are shown from the start, others when they
-/// have counted.
+/// A counter for each entry of [`CODES`]. Codes that alerts use are always exported, and the others
+/// only once they have occurred.
 #[derive(Debug)]
 pub(super) struct Problems([AtomicU64; CODES.len()]);
 
@@ -21,7 +21,6 @@ impl Default for Problems {
 }
 
 impl Problems {
-    /// Counts a refusal with this code.
     pub(super) fn count(&self, code: &str) {
         if let Some((at, _)) = codes::find(code) {
             self.0[at].fetch_add(1, Ordering::Relaxed);
@@ -29,7 +28,7 @@ impl Problems {
     }
 }
 
-/// Whether the code reports trouble of the broker, rather than a wrong request.
+/// Whether the code indicates a problem in the broker, rather than an invalid request.
 fn is_for_alerts(code: &Code) -> bool {
     code.status == 429 || code.status >= 500
 }

@@ -1,5 +1,5 @@
-//! The keys of identity providers: whoever looks at them sees that a provider cannot be reached,
-//! before its tokens are refused.
+//! Exports when each identity provider's keys were last fetched, so that operators notice an
+//! unreachable provider before its tokens are refused.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use prometheus_client::metrics::MetricType;
 
 use crate::provider::Providers;
 
-/// When the keys of each provider were fetched.
 #[derive(Debug)]
 pub(super) struct ProviderKeys(pub(super) Option<Arc<Providers>>);
 

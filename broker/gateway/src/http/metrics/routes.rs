@@ -1,4 +1,4 @@
-//! What is counted for each route.
+//! Request counts and durations, by route and by adapter action.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,74 +11,81 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-/// Classes of statuses, by the first digit.
+/// The labels of the status classes.
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
-/// The metrics of all routes, in the order of the table. A route is shown when it has counted
-/// something.
+/// The metrics of all routes and actions. Each is exported only after its first request.
 #[derive(Debug)]
 pub(super) struct Routes {
-    routes: Vec<((&'static str, &'static str), RouteMetrics)>,
-    /// What is asked in other protocols. Those do not go by methods, and most requests are posted.
+    /// In the order of the route table.
+    routes: Vec<LabelledRoute>,
+    /// The actions of protocol adapters. They are all labelled `POST`, which most of them use.
     actions: BTreeMap<&'static str, RouteMetrics>,
-    /// For actions that no door has named.
-    other: RouteMetrics,
+    /// For unknown adapter actions. Not exported.
+    unknown_action: RouteMetrics,
 }
 
-/// What is counted for one route.
+#[derive(Debug)]
+struct LabelledRoute {
+    method: &'static str,
+    path: &'static str,
+    metrics: RouteMetrics,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct RouteMetrics {
-    /// Answers by the class of their status.
-    answers: [AtomicU64; CLASSES.len()],
+    /// Indexed like [`CLASSES`].
+    responses: [AtomicU64; CLASSES.len()],
     seconds: Histogram,
 }
 
 impl RouteMetrics {
-    /// Counts an answer.
-    pub(crate) fn answered(&self, status: StatusCode, took: Duration) {
+    pub(crate) fn record(&self, status: StatusCode, duration: Duration) {
         let class = usize::from(status.as_u16() / 100).clamp(2, 5);
-        self.answers[class - 2].fetch_add(1, Ordering::Relaxed);
-        self.seconds.observe(took);
+        self.responses[class - 2].fetch_add(1, Ordering::Relaxed);
+        self.seconds.observe(duration);
     }
 
-    fn has_counted(&self) -> bool {
-        let mut answers = self.answers.iter();
-        answers.any(|count| count.load(Ordering::Relaxed) > 0)
+    fn has_requests(&self) -> bool {
+        let mut responses = self.responses.iter();
+        responses.any(|count| count.load(Ordering::Relaxed) > 0)
     }
 }
 
 impl Routes {
-    /// All routes, at zero.
     pub(super) fn new(
         routes: impl Iterator<Item = (&'static str, &'static str)>,
         actions: impl Iterator<Item = &'static str>,
     ) -> Self {
+        let routes = routes.map(|(method, path)| LabelledRoute {
+            method,
+            path,
+            metrics: RouteMetrics::default(),
+        });
         Self {
-            routes: routes.map(|it| (it, RouteMetrics::default())).collect(),
+            routes: routes.collect(),
             actions: actions.map(|it| (it, RouteMetrics::default())).collect(),
-            other: RouteMetrics::default(),
+            unknown_action: RouteMetrics::default(),
         }
     }
 
-    /// The metrics of a route.
-    pub(super) fn of(&self, index: usize) -> &RouteMetrics {
-        &self.routes[index].1
+    pub(super) fn route(&self, index: usize) -> &RouteMetrics {
+        &self.routes[index].metrics
     }
 
-    /// The metrics of an action of another protocol.
     pub(super) fn action(&self, action: &'static str) -> &RouteMetrics {
-        self.actions.get(action).unwrap_or(&self.other)
+        self.actions.get(action).unwrap_or(&self.unknown_action)
     }
 
-    /// Labels and metrics of those routes that have counted something.
-    fn shown(&self) -> impl Iterator<Item = ([(&'static str, &'static str); 2], &RouteMetrics)> {
+    /// Returns the labels and metrics of the routes and actions that have had a request.
+    fn exported(&self) -> impl Iterator<Item = ([(&'static str, &'static str); 2], &RouteMetrics)> {
         let routes = self.routes.iter();
-        let routes = routes.map(|((method, path), metrics)| (*method, *path, metrics));
+        let routes = routes.map(|it| (it.method, it.path, &it.metrics));
         let actions = self.actions.iter();
         let actions = actions.map(|(action, metrics)| ("POST", *action, metrics));
-        let shown = routes.chain(actions);
-        let shown = shown.filter(|(_, _, metrics)| metrics.has_counted());
-        shown.map(|(method, route, metrics)| ([("method", method), ("route", route)], metrics))
+        let exported = routes.chain(actions);
+        let exported = exported.filter(|(_, _, metrics)| metrics.has_requests());
+        exported.map(|(method, route, metrics)| ([("method", method), ("route", route)], metrics))
     }
 }
 
@@ -87,8 +94,8 @@ impl Collector for Routes {
         let name = "millrace_http_requests";
         let help = "Completed requests, by route and status class.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for ([method, route], metrics) in self.shown() {
-            for (class, count) in CLASSES.into_iter().zip(&metrics.answers) {
+        for ([method, route], metrics) in self.exported() {
+            for (class, count) in CLASSES.into_iter().zip(&metrics.responses) {
                 let labels = [method, route, ("status", class)];
                 let count = count.load(Ordering::Relaxed);
                 let mut counter = family.encode_family(&labels)?;
@@ -98,7 +105,7 @@ impl Collector for Routes {
         let name = "millrace_http_request_seconds";
         let help = "Time from the request headers to the response, by route, including long polls.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for (labels, metrics) in self.shown() {
+        for (labels, metrics) in self.exported() {
             let (times, mut samples) = (metrics.seconds.read(), family.encode_family(&labels)?);
             samples.encode_histogram::<NoLabelSet>(times.sum, times.count, &times.buckets, None)?;
         }

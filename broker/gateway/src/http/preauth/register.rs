@@ -1,4 +1,4 @@
-//! [`Register`]: the unauthenticated connections, oldest first.
+//! [`Register`]: limits the number of unauthenticated connections by evicting the oldest.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,95 +7,94 @@ use tokio::task::AbortHandle;
 
 use super::network::Network;
 
-/// Most unauthenticated clients from one network at one time.
-const OF_A_NETWORK_MAX: usize = 1_000;
+/// Maximum number of unauthenticated connections from one network.
+const PER_NETWORK_MAX: usize = 1_000;
 
-/// The connections of unauthenticated clients.
 #[derive(Debug)]
 pub(super) struct Register {
-    most: usize,
-    present: Mutex<Present>,
+    capacity: usize,
+    connections: Mutex<Connections>,
 }
 
 #[derive(Debug, Default)]
-struct Present {
-    /// How many have come.
-    count: u64,
-    /// The connections that are open, by their numbers.
-    all: BTreeMap<u64, Connection>,
-    /// The numbers of those from each network.
-    of: HashMap<Network, BTreeSet<u64>>,
+struct Connections {
+    /// The last id that was assigned. Ids increase, so the smallest belongs to the oldest
+    /// connection.
+    last_id: u64,
+    by_id: BTreeMap<u64, Connection>,
+    by_network: HashMap<Network, BTreeSet<u64>>,
 }
 
 #[derive(Debug)]
 struct Connection {
     network: Network,
-    /// What serves it.
+    /// The task that serves the connection; `None` until it has been spawned.
     task: Option<AbortHandle>,
 }
 
 impl Register {
-    /// Nobody yet, and room for so many.
-    pub(super) fn new(most: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self {
-            most,
-            present: Mutex::default(),
+            capacity,
+            connections: Mutex::default(),
         }
     }
 
-    /// Notes a new connection, and gives its number. If it is one too many, the first one is
-    /// closed: of its network, or of all.
-    pub(super) fn enter(&self, network: Network) -> u64 {
-        let mut present = self.lock();
-        let own = present.of.get(&network);
-        let own = own.filter(|own| own.len() >= OF_A_NETWORK_MAX);
-        let mut first = own.and_then(|own| own.first().copied());
-        if first.is_none() && present.all.len() >= self.most {
-            first = present.all.keys().next().copied();
+    /// Registers a connection, and returns its id. If the network is at its limit, its oldest
+    /// connection is closed. Otherwise, if the node is at its limit, the oldest of all is closed.
+    pub(super) fn add(&self, network: Network) -> u64 {
+        let mut connections = self.lock();
+        let same_network = connections.by_network.get(&network);
+        let full_network = same_network.filter(|ids| ids.len() >= PER_NETWORK_MAX);
+        let mut oldest = full_network.and_then(|ids| ids.first().copied());
+        if oldest.is_none() && connections.by_id.len() >= self.capacity {
+            oldest = connections.by_id.keys().next().copied();
         }
-        let first = first.and_then(|first| present.remove(first));
-        let number = present.add(network);
-        drop(present);
-        if let Some(task) = first.and_then(|first| first.task) {
+        let evicted = oldest.and_then(|id| connections.remove(id));
+        let id = connections.add(network);
+        drop(connections);
+        if let Some(task) = evicted.and_then(|connection| connection.task) {
             task.abort();
         }
-        number
+        id
     }
 
-    /// Notes what serves a connection, if it is still here.
-    pub(super) fn served_by(&self, number: u64, task: AbortHandle) {
-        if let Some(connection) = self.lock().all.get_mut(&number) {
+    /// Records the task that serves a connection, if the connection is still registered.
+    pub(super) fn set_task(&self, id: u64, task: AbortHandle) {
+        if let Some(connection) = self.lock().by_id.get_mut(&id) {
             connection.task = Some(task);
         }
     }
 
-    /// Notes that a connection has ended, or is none of an unauthenticated client any more.
-    pub(super) fn leave(&self, number: u64) {
-        self.lock().remove(number);
+    /// Removes a connection that has closed or authenticated.
+    pub(super) fn remove(&self, id: u64) {
+        self.lock().remove(id);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Present> {
-        // No step under the lock can panic half-way.
-        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Connections> {
+        // No operation under the lock can panic halfway, so poisoning is harmless.
+        self.connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Present {
+impl Connections {
     fn add(&mut self, network: Network) -> u64 {
-        self.count += 1;
-        let number = self.count;
+        self.last_id += 1;
+        let id = self.last_id;
         let task = None;
-        self.all.insert(number, Connection { network, task });
-        self.of.entry(network).or_default().insert(number);
-        number
+        self.by_id.insert(id, Connection { network, task });
+        self.by_network.entry(network).or_default().insert(id);
+        id
     }
 
-    fn remove(&mut self, number: u64) -> Option<Connection> {
-        let connection = self.all.remove(&number)?;
-        if let Some(own) = self.of.get_mut(&connection.network) {
-            own.remove(&number);
-            if own.is_empty() {
-                self.of.remove(&connection.network);
+    fn remove(&mut self, id: u64) -> Option<Connection> {
+        let connection = self.by_id.remove(&id)?;
+        if let Some(ids) = self.by_network.get_mut(&connection.network) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_network.remove(&connection.network);
             }
         }
         Some(connection)
@@ -111,21 +110,21 @@ mod tests {
 
     use super::*;
 
-    fn network(number: u32) -> Network {
-        Network::of(Ipv4Addr::from_bits(number).into())
+    fn network(id: u32) -> Network {
+        Network::containing(Ipv4Addr::from_bits(id).into())
     }
 
     #[tokio::test]
-    async fn the_first_to_come_goes_first() {
+    async fn the_oldest_connection_is_evicted() {
         let register = Register::new(3);
         let tasks: Vec<_> = (1..=5)
             .map(|at| {
-                let number = register.enter(network(at));
+                let id = register.add(network(at));
                 let task = tokio::spawn(pending::<()>());
-                register.served_by(number, task.abort_handle());
+                register.set_task(id, task.abort_handle());
                 if at == 2 {
-                    // Known: it does not count, and stays.
-                    register.leave(number);
+                    // An authenticated connection neither counts nor is evicted.
+                    register.remove(id);
                 }
                 task
             })
@@ -136,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn a_network_makes_room_for_its_own() {
-        let register = Register::new(10 * OF_A_NETWORK_MAX);
-        let other = register.enter(network(1));
-        for _ in 0..3 * OF_A_NETWORK_MAX {
-            register.enter(network(2));
+    fn a_full_network_evicts_only_its_own_connections() {
+        let register = Register::new(10 * PER_NETWORK_MAX);
+        let other = register.add(network(1));
+        for _ in 0..3 * PER_NETWORK_MAX {
+            register.add(network(2));
         }
-        let present = register.lock();
-        assert_eq!(present.all.len(), 1 + OF_A_NETWORK_MAX);
-        assert!(present.all.contains_key(&other));
+        let connections = register.lock();
+        assert_eq!(connections.by_id.len(), 1 + PER_NETWORK_MAX);
+        assert!(connections.by_id.contains_key(&other));
     }
 }

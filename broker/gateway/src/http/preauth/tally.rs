@@ -9,10 +9,10 @@ use tokio::time::Instant;
 use super::network::Network;
 
 /// Invalid tokens allowed per network and [`WINDOW`] before further attempts are delayed.
-const GUESSES_MAX: u32 = 20;
+const FAILURES_MAX: u32 = 20;
 
 /// Responses to unauthenticated clients per network and [`WINDOW`] before further ones are delayed.
-const ANSWERS_MAX: u32 = 1_000;
+const RESPONSES_MAX: u32 = 1_000;
 
 /// All counts are reset at this interval. Increasing the delay after each failure, as for
 /// passwords, would gain nothing: a token with 256 random bits cannot be guessed.
@@ -23,23 +23,23 @@ const NETWORKS_MAX: usize = 10_000;
 
 /// Counts invalid tokens and unauthenticated responses per network in the current minute.
 #[derive(Debug)]
-pub(super) struct Tally(Mutex<Minute>);
+pub(super) struct Tally(Mutex<Window>);
 
 #[derive(Debug)]
-struct Minute {
+struct Window {
     began: Instant,
     networks: HashMap<Network, Counts>,
 }
 
 #[derive(Debug, Default)]
 struct Counts {
-    guesses: u32,
-    answers: u32,
+    failures: u32,
+    responses: u32,
 }
 
 impl Default for Tally {
     fn default() -> Self {
-        Self(Mutex::new(Minute {
+        Self(Mutex::new(Window {
             began: Instant::now(),
             networks: HashMap::new(),
         }))
@@ -47,46 +47,45 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Whether the network has reached [`GUESSES_MAX`], so that further attempts are delayed.
-    pub(super) fn has_guessed_enough(&self, network: Network) -> bool {
-        let minute = self.minute();
-        let counts = minute.networks.get(&network);
-        counts.is_some_and(|counts| counts.guesses >= GUESSES_MAX)
+    /// Whether the network has reached [`FAILURES_MAX`], so that further attempts are delayed.
+    pub(super) fn is_throttled(&self, network: Network) -> bool {
+        let window = self.window();
+        let counts = window.networks.get(&network);
+        counts.is_some_and(|counts| counts.failures >= FAILURES_MAX)
     }
 
-    /// Counts a wrong token.
-    pub(super) fn guessed(&self, network: Network) {
-        self.minute().of(network).guesses += 1;
+    pub(super) fn count_failure(&self, network: Network) {
+        self.window().counts_mut(network).failures += 1;
     }
 
     /// Counts a response. Returns whether it may be sent without delay.
-    pub(super) fn answered(&self, network: Network) -> bool {
-        let mut minute = self.minute();
-        let counts = minute.of(network);
-        counts.answers += 1;
-        counts.answers <= ANSWERS_MAX
+    pub(super) fn count_response(&self, network: Network) -> bool {
+        let mut window = self.window();
+        let counts = window.counts_mut(network);
+        counts.responses += 1;
+        counts.responses <= RESPONSES_MAX
     }
 
     /// Removes one response from the count, because its client has since authenticated.
-    pub(super) fn forgive(&self, network: Network) {
-        if let Some(counts) = self.minute().networks.get_mut(&network) {
-            counts.answers = counts.answers.saturating_sub(1);
+    pub(super) fn uncount_response(&self, network: Network) {
+        if let Some(counts) = self.window().networks.get_mut(&network) {
+            counts.responses = counts.responses.saturating_sub(1);
         }
     }
 
-    fn minute(&self) -> MutexGuard<'_, Minute> {
+    fn window(&self) -> MutexGuard<'_, Window> {
         // The value is valid after every statement under the lock, so poisoning is harmless.
-        let mut minute = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if minute.began.elapsed() >= WINDOW {
-            minute.began = Instant::now();
-            minute.networks.clear();
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if window.began.elapsed() >= WINDOW {
+            window.began = Instant::now();
+            window.networks.clear();
         }
-        minute
+        window
     }
 }
 
-impl Minute {
-    fn of(&mut self, network: Network) -> &mut Counts {
+impl Window {
+    fn counts_mut(&mut self, network: Network) -> &mut Counts {
         if self.networks.len() >= NETWORKS_MAX && !self.networks.contains_key(&network) {
             self.networks.clear();
         }
@@ -101,21 +100,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_network_may_do_so_much_in_a_minute_and_takes_bounded_memory() {
-        let network = |number: u32| Network::of(Ipv4Addr::from_bits(number).into());
+    async fn counts_are_per_network_and_window_and_use_bounded_memory() {
+        let network = |number: u32| Network::containing(Ipv4Addr::from_bits(number).into());
         let tally = Tally::default();
-        for _ in 0..GUESSES_MAX {
-            assert!(!tally.has_guessed_enough(network(1)));
-            tally.guessed(network(1));
+        for _ in 0..FAILURES_MAX {
+            assert!(!tally.is_throttled(network(1)));
+            tally.count_failure(network(1));
         }
-        assert!(tally.has_guessed_enough(network(1)) && !tally.has_guessed_enough(network(2)));
-        assert!((0..ANSWERS_MAX).all(|_| tally.answered(network(1))));
-        assert!(!tally.answered(network(1)) && tally.answered(network(2)));
+        assert!(tally.is_throttled(network(1)) && !tally.is_throttled(network(2)));
+        assert!((0..RESPONSES_MAX).all(|_| tally.count_response(network(1))));
+        assert!(!tally.count_response(network(1)) && tally.count_response(network(2)));
         tokio::time::advance(WINDOW).await;
-        assert!(!tally.has_guessed_enough(network(1)) && tally.answered(network(1)));
+        assert!(!tally.is_throttled(network(1)) && tally.count_response(network(1)));
         for number in 0..3 * NETWORKS_MAX as u32 {
-            tally.guessed(network(number));
+            tally.count_failure(network(number));
         }
-        assert!(tally.minute().networks.len() <= NETWORKS_MAX);
+        assert!(tally.window().networks.len() <= NETWORKS_MAX);
     }
 }

@@ -24,7 +24,7 @@ const EXTENSIONS: [(&str, &[Type], &str); 9] = [
     ("tracestate", TEXT, "W3C Trace Context."),
 ];
 
-/// A CloudEvent 1.0, for the served document alone.
+/// Stands for a CloudEvent 1.0 in the OpenAPI document. No value of this type is ever created.
 pub struct CloudEvent;
 
 impl PartialSchema for CloudEvent {

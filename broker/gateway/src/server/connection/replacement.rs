@@ -6,59 +6,61 @@ use crate::http::state::GatewayState;
 use crate::problem::PROBLEM_JSON;
 use crate::server::request;
 
-/// No answer of hyper's own is longer, in bytes. Nearly all of our answers are longer.
-pub(super) const BARE_BYTES_MAX: usize = 160;
+/// An upper bound on the size of hyper's own responses. Nearly all of the broker's are longer.
+pub(super) const HYPER_RESPONSE_BYTES_MAX: usize = 160;
 
-/// The line that every answer of hyper's own has, and none of ours with a body.
-const EMPTY: &str = "\r\ncontent-length: 0\r\n";
+/// A header line that all of hyper's own responses have.
+const ZERO_LENGTH_LINE: &str = "\r\ncontent-length: 0\r\n";
 
-/// An answer in place of hyper's.
+/// A response that is written instead of hyper's.
 pub(super) struct Replacement {
     bytes: Vec<u8>,
     written: usize,
 }
 
 impl Replacement {
-    /// The answer in place of `bytes`, if they are one of hyper's own. `is_too_large` says that the
-    /// head exceeded the limit for unauthenticated clients, which hyper does not know.
-    pub(super) fn of(bytes: &[u8], gateway: &GatewayState, is_too_large: bool) -> Option<Self> {
-        let (head, status) = bare(bytes)?;
+    /// Returns the replacement if `bytes` are one of hyper's own responses. `is_too_large` says
+    /// that the head exceeded the limit for unauthenticated clients, which hyper does not know.
+    pub(super) fn new(bytes: &[u8], gateway: &GatewayState, is_too_large: bool) -> Option<Self> {
+        let (head, status) = parse_hyper_response(bytes)?;
         if !is_too_large {
-            return Some(ours(gateway, head, status));
+            return Some(with_problem(gateway, head, status));
         }
         let (_, headers) = head.split_once("\r\n")?;
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-        Some(ours(
+        Some(with_problem(
             gateway,
             &format!("HTTP/1.1 {status}\r\n{headers}"),
             status,
         ))
     }
 
-    /// What is still to be written.
+    /// Returns the bytes that are not written yet.
     pub(super) fn rest(&self) -> &[u8] {
         &self.bytes[self.written..]
     }
 
-    /// So many bytes more were written.
-    pub(super) fn wrote(&mut self, bytes: usize) {
+    pub(super) fn record_written(&mut self, bytes: usize) {
         self.written += bytes;
     }
 }
 
-/// The head and status, if that is all there is and it is hyper's: each answer of ours has an id.
-fn bare(bytes: &[u8]) -> Option<(&str, StatusCode)> {
+/// Parses `bytes` if they are one of hyper's own responses: a 4xx head without a body, and without
+/// the request id that all of the broker's responses have.
+fn parse_hyper_response(bytes: &[u8]) -> Option<(&str, StatusCode)> {
     let head = std::str::from_utf8(bytes).ok()?;
     let status = head.strip_prefix("HTTP/1.")?.get(2..5)?;
     let status = StatusCode::from_bytes(status.as_bytes()).ok()?;
-    let is_bare = status.is_client_error() && head.ends_with("\r\n\r\n") && head.contains(EMPTY);
+    let is_bare =
+        status.is_client_error() && head.ends_with("\r\n\r\n") && head.contains(ZERO_LENGTH_LINE);
     (is_bare && !head.contains("\r\nx-request-id: ")).then_some((head, status))
 }
 
-/// The problem, under hyper's `head` (version, status, close and date).
-fn ours(gateway: &GatewayState, head: &str, status: StatusCode) -> Replacement {
-    let failure = request::unreadable(gateway.config(), status);
-    gateway.metrics().refused(failure.code());
+/// Adds a problem document to hyper's `head`, which has the version, status, `Connection` and
+/// `Date`.
+fn with_problem(gateway: &GatewayState, head: &str, status: StatusCode) -> Replacement {
+    let failure = request::parse_failure(gateway.config(), status);
+    gateway.metrics().count_error(failure.code());
     let id = gateway.service().context().entropy().request_id();
     let id = String::from_utf8_lossy(&id);
     let body = failure.text();
@@ -66,7 +68,7 @@ fn ours(gateway: &GatewayState, head: &str, status: StatusCode) -> Replacement {
     let lines = format!(
         "\r\ncontent-type: {PROBLEM_JSON}\r\nx-request-id: {id}\r\ncontent-length: {length}\r\n"
     );
-    let mut bytes = head.replacen(EMPTY, &lines, 1).into_bytes();
+    let mut bytes = head.replacen(ZERO_LENGTH_LINE, &lines, 1).into_bytes();
     bytes.extend(body);
     Replacement { bytes, written: 0 }
 }

@@ -10,16 +10,15 @@ use tokio::net::TcpStream;
 
 /// Largest payload of a TLS record with a `close_notify` alert, in bytes: the alert's two bytes and
 /// the overhead of encryption. No request is that short.
-const FAREWELL_BYTES_MAX: u16 = 26;
+const CLOSE_NOTIFY_BYTES_MAX: u16 = 26;
 
-/// The bytes of a connection.
 pub(crate) enum Stream {
     Plain(TcpStream),
     Secured(Box<Secured>),
 }
 
-/// The next input.
-pub(super) enum Next {
+/// The kind of input that is waiting on a connection.
+pub(super) enum PeekedInput {
     /// The client has closed, or is about to.
     End,
     /// Another request.
@@ -27,8 +26,8 @@ pub(super) enum Next {
 }
 
 impl Stream {
-    /// Tells what the client has sent, without reading it.
-    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Next> {
+    /// Peeks at the waiting input without consuming it.
+    pub(super) fn poll_peek(&self, cx: &mut Context<'_>) -> Poll<PeekedInput> {
         let mut bytes = [0; 5];
         let mut read = ReadBuf::new(&mut bytes);
         let (stream, is_secured) = match self {
@@ -36,15 +35,15 @@ impl Stream {
             Self::Secured(stream) => (stream.plain(), true),
         };
         stream.poll_peek(cx, &mut read).map(|peeked| match peeked {
-            Ok(1..) if !is_secured => Next::Bytes,
-            Ok(5..) if length(read.filled()) > FAREWELL_BYTES_MAX => Next::Bytes,
-            _ => Next::End,
+            Ok(1..) if !is_secured => PeekedInput::Bytes,
+            Ok(5..) if record_length(read.filled()) > CLOSE_NOTIFY_BYTES_MAX => PeekedInput::Bytes,
+            _ => PeekedInput::End,
         })
     }
 }
 
-/// The length of the record that begins with these bytes.
-fn length(head: &[u8]) -> u16 {
+/// Returns the payload length from the five-byte header of a TLS record.
+fn record_length(head: &[u8]) -> u16 {
     head.last_chunk()
         .map_or(0, |length| u16::from_be_bytes(*length))
 }

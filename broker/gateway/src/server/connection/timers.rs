@@ -1,4 +1,4 @@
-//! How long a client may take: for its next request, and to take an answer.
+//! Timeouts for a client that is slow to send its next request or to read a response.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -9,29 +9,29 @@ use tokio::time::{Instant, Sleep};
 
 use crate::http::config::GatewayConfig;
 
-/// Slowest pace at which a client may take an answer, in bytes a second, after
-/// [`GatewayConfig::unread_max`]: an answer holds room that other clients wait for.
-const PACE_BYTES_MIN: u64 = 32 * 1024;
+/// The minimum rate at which a client must read a response after [`GatewayConfig::unread_max`], in
+/// bytes per second. An unread response holds memory that other clients need.
+const READ_RATE_MIN: u64 = 32 * 1024;
 
-/// How long a client may take for its next request, counted from the end of the answer before.
-/// hyper has the same, but makes, sets and drops a timer for every request; this one is set again
-/// when it has run out.
+/// The timeout for the next request's head, counted from the end of the previous response. hyper
+/// has such a timeout, but creates a timer for every request. This timer is reset only when it
+/// fires.
 pub(super) struct HeadTimer {
-    /// Since when a head is waited for, or comes in.
+    /// When the wait began, or when a partial head arrived.
     since: Instant,
     stage: Stage,
     idle_max: Duration,
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// How much of a head is there.
+/// How much of the next head has arrived.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Nothing,
-    /// Bytes have come, most likely the whole head.
+    /// Some bytes, which are most likely the whole head.
     Bytes,
-    /// Bytes have come, and they were no whole head.
-    Part,
+    /// Some bytes, after which hyper asked for more.
+    Partial,
 }
 
 impl HeadTimer {
@@ -44,29 +44,29 @@ impl HeadTimer {
         }
     }
 
-    /// The next head is waited for from now on.
+    /// Starts the wait for the next head.
     pub(super) fn start(&mut self) {
         self.since = Instant::now();
         self.stage = Stage::Nothing;
     }
 
-    /// Something was read. Does not read the clock, since the head is nearly always complete.
-    pub(super) fn bytes(&mut self) {
+    /// Records a read. Does not read the clock, since the head is nearly always complete.
+    pub(super) fn record_read(&mut self) {
         if self.stage == Stage::Nothing {
             self.stage = Stage::Bytes;
         }
     }
 
-    /// Nothing more is there to be read while a head is waited for. Ready when the client has taken
-    /// too long, which is `head_max` for a head that has begun.
+    /// Resolves when the client has taken too long: `head_max` for a partial head, and otherwise
+    /// the idle timeout. Call it when a read is pending.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, head_max: Duration) -> Poll<()> {
         if self.stage == Stage::Bytes {
-            self.stage = Stage::Part;
+            self.stage = Stage::Partial;
             self.since = Instant::now();
             self.timer = None;
         }
         let max = match self.stage {
-            Stage::Part => head_max,
+            Stage::Partial => head_max,
             _ => self.idle_max,
         };
         let timer = self
@@ -83,15 +83,15 @@ impl HeadTimer {
     }
 }
 
-/// How fast a client takes an answer that did not fit into the socket at once.
-pub(super) struct Pace {
+/// The timeout for a response that did not fit into the socket's buffer. Written bytes extend it.
+pub(super) struct ReadRateTimer {
     since: Instant,
     bytes: u64,
     grace: Duration,
     timer: Pin<Box<Sleep>>,
 }
 
-impl Pace {
+impl ReadRateTimer {
     pub(super) fn new(grace: Duration) -> Self {
         Self {
             since: Instant::now(),
@@ -101,15 +101,14 @@ impl Pace {
         }
     }
 
-    /// The client has made room for so many bytes more.
-    pub(super) fn wrote(&mut self, bytes: usize) {
+    pub(super) fn record_written(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
     }
 
-    /// Ready when the client is too slow.
+    /// Resolves when the client is too slow.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.timer.as_mut().poll(cx).is_ready() {
-            let earned = Duration::from_secs(self.bytes / PACE_BYTES_MIN);
+            let earned = Duration::from_secs(self.bytes / READ_RATE_MIN);
             let until = self.since + self.grace + earned;
             if until <= Instant::now() {
                 return Poll::Ready(());
@@ -127,25 +126,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_may_take_as_long_as_its_bytes_earn() {
+    async fn written_bytes_extend_the_timeout() {
         let grace = Duration::from_secs(30);
-        for (bytes, seconds) in [(0, 30), (10 * PACE_BYTES_MIN, 40)] {
+        for (bytes, seconds) in [(0, 30), (10 * READ_RATE_MIN, 40)] {
             let began = Instant::now();
-            let mut pace = Pace::new(grace);
-            pace.wrote(bytes as usize);
-            poll_fn(|cx| pace.poll(cx)).await;
+            let mut timer = ReadRateTimer::new(grace);
+            timer.record_written(bytes as usize);
+            poll_fn(|cx| timer.poll(cx)).await;
             assert_eq!(began.elapsed().as_secs(), seconds);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_head_that_has_begun_may_take_less_time_than_one_that_has_not() {
+    async fn a_partial_head_has_a_shorter_timeout_than_an_idle_connection() {
         let config = GatewayConfig::default();
         for (has_begun, max) in [(false, config.idle_max), (true, config.head_read_max)] {
             let began = Instant::now();
             let mut head = HeadTimer::new(&config);
             if has_begun {
-                head.bytes();
+                head.record_read();
             }
             poll_fn(|cx| head.poll(cx, config.head_read_max)).await;
             assert_eq!(began.elapsed().as_secs(), max.as_secs());

@@ -1,4 +1,4 @@
-//! The batched mode: a JSON array of events.
+//! The CloudEvents batched mode: a JSON array of events.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use super::data;
 use super::structured;
 use crate::problem::Failure;
 
-/// The events of a batch, each with its own result.
+/// Decodes a batch. An invalid event fails only its own result.
 ///
 /// # Errors
 /// 400 `malformed_json` or `empty_batch`, 413 `batch_too_large`.
@@ -26,34 +26,34 @@ pub(crate) fn read(
         return Ok(events.into_iter().map(Ok).collect());
     }
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let texts = Texts { events_max }.deserialize(&mut reader);
-    let texts = texts.and_then(|texts| reader.end().map(|()| texts));
-    let texts = texts.map_err(|error| {
+    let raw_events = RawEvents { events_max }.deserialize(&mut reader);
+    let raw_events = raw_events.and_then(|raw_events| reader.end().map(|()| raw_events));
+    let raw_events = raw_events.map_err(|error| {
         let detail = format!("a batch must be a JSON array of events: {error}");
         Failure::new("malformed_json", detail)
     })?;
-    if texts.len() > events_max {
+    if raw_events.len() > events_max {
         let detail =
             format!("a request may have at most {events_max} events: send several requests");
         return Err(Failure::new("batch_too_large", detail));
     }
-    if texts.is_empty() {
+    if raw_events.is_empty() {
         return Err(Failure::new(
             "empty_batch",
             "a batch must have at least one event",
         ));
     }
     let event = |text: &RawValue| structured(body.slice_ref(text.get().as_bytes()));
-    Ok(texts.into_iter().map(event).collect())
+    Ok(raw_events.into_iter().map(event).collect())
 }
 
 /// Collects the raw JSON of at most `events_max + 1` events. That is enough to detect an oversized
 /// batch without allocating a list of millions of tiny elements.
-struct Texts {
+struct RawEvents {
     events_max: usize,
 }
 
-impl<'de> DeserializeSeed<'de> for Texts {
+impl<'de> DeserializeSeed<'de> for RawEvents {
     type Value = Vec<&'de RawValue>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
@@ -61,7 +61,7 @@ impl<'de> DeserializeSeed<'de> for Texts {
     }
 }
 
-impl<'de> Visitor<'de> for Texts {
+impl<'de> Visitor<'de> for RawEvents {
     type Value = Vec<&'de RawValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -69,12 +69,12 @@ impl<'de> Visitor<'de> for Texts {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-        let mut texts = Vec::new();
+        let mut raw_events = Vec::new();
         while let Some(text) = seq.next_element()? {
-            if texts.len() <= self.events_max {
-                texts.push(text);
+            if raw_events.len() <= self.events_max {
+                raw_events.push(text);
             }
         }
-        Ok(texts)
+        Ok(raw_events)
     }
 }

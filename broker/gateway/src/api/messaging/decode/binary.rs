@@ -1,4 +1,4 @@
-//! The binary mode: attributes in `ce-` headers, data in the body.
+//! The CloudEvents binary mode: attributes in `ce-` headers, data in the body.
 
 use std::borrow::Cow;
 
@@ -12,10 +12,10 @@ use millrace_service::ServiceError;
 use super::data;
 use crate::http::config::HeaderEncoding;
 
-/// The event of a request in binary mode.
+/// Decodes the event of a request in binary mode.
 ///
 /// # Errors
-/// 400, with the header that is wrong as the pointer.
+/// 400, with the name of the invalid header as the pointer.
 pub(super) fn read(
     headers: &HeaderMap,
     body: Bytes,
@@ -33,14 +33,14 @@ pub(super) fn read(
                 .ok()
                 .map(str::to_owned),
         };
-        let text = text.ok_or_else(|| undecodable(name.as_str()))?;
+        let text = text.ok_or_else(|| invalid_encoding(name.as_str()))?;
         if attribute == "specversion" {
             specversion = Some(text);
-        } else if !set(&mut event, attribute, text) {
-            return Err(misplaced(name.as_str()));
+        } else if !set_attribute(&mut event, attribute, text) {
+            return Err(forbidden_header(name.as_str()));
         }
     }
-    check_once(headers)?;
+    check_no_duplicates(headers)?;
     check_specversion(specversion.as_deref())?;
     event.content_type = content_type(headers);
     event.data = data::read(event.content_type.as_deref(), body)?;
@@ -52,15 +52,15 @@ pub(super) fn read(
     Err(ServiceError::Problems(problems))
 }
 
-/// The media type of the body, as it came: a tab between its parts is as good as a space, and no
-/// attribute can hold one.
+/// Returns the `Content-Type` with tabs replaced by spaces. HTTP allows tabs, but attributes do
+/// not.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<String> {
     let text = headers.get(CONTENT_TYPE)?.to_str().ok()?;
     (!text.is_empty()).then(|| text.replace('\t', " "))
 }
 
-/// Sets an attribute; false for those that have no header.
-fn set(event: &mut Event, attribute: &str, text: String) -> bool {
+/// Sets an attribute. Returns false if the attribute must not be sent as a `ce-` header.
+fn set_attribute(event: &mut Event, attribute: &str, text: String) -> bool {
     match attribute {
         "id" => event.id = text,
         "source" => event.source = text,
@@ -70,6 +70,7 @@ fn set(event: &mut Event, attribute: &str, text: String) -> bool {
         "dataschema" => event.schema = Some(text),
         // The media type is Content-Type, and the data is the body.
         "datacontenttype" | "data" | "data_base64" => return false,
+        // One extension over the limit is enough for validation to refuse the event.
         _ if event.extension_count() > limit::EXTENSIONS_MAX => {}
         _ => event
             .extensions
@@ -78,8 +79,8 @@ fn set(event: &mut Event, attribute: &str, text: String) -> bool {
     true
 }
 
-/// A header's value as the CloudEvents HTTP binding has it: unquoted, then percent-decoded to
-/// UTF-8.
+/// Decodes a header value as the CloudEvents HTTP binding specifies: unquotes it, and then
+/// percent-decodes it to UTF-8.
 fn decode(value: &HeaderValue) -> Option<String> {
     let text = std::str::from_utf8(value.as_bytes()).ok()?;
     let text = unquote(text)?;
@@ -95,19 +96,20 @@ fn decode(value: &HeaderValue) -> Option<String> {
             continue;
         }
         let (digits, tail) = rest.split_at_checked(2)?;
-        bytes.push(hex(digits[0])? << 4 | hex(digits[1])?);
+        bytes.push(hex_digit(digits[0])? << 4 | hex_digit(digits[1])?);
         rest = tail;
     }
     String::from_utf8(bytes).ok()
 }
 
-fn hex(digit: u8) -> Option<u8> {
+fn hex_digit(digit: u8) -> Option<u8> {
     char::from(digit)
         .to_digit(16)
         .and_then(|digit| u8::try_from(digit).ok())
 }
 
-/// A quoted-string (RFC 9110) without its quotes; other text as it is.
+/// Unquotes a quoted-string (RFC 9110), and returns other text unchanged. Returns `None` if the
+/// quoting is malformed.
 fn unquote(text: &str) -> Option<Cow<'_, str>> {
     let Some(inner) = text.strip_prefix('"') else {
         return Some(text.into());
@@ -125,13 +127,13 @@ fn unquote(text: &str) -> Option<Cow<'_, str>> {
     Some(plain.into())
 }
 
-fn check_once(headers: &HeaderMap) -> Result<(), ServiceError> {
+fn check_no_duplicates(headers: &HeaderMap) -> Result<(), ServiceError> {
     let repeated = headers
         .keys()
         .find(|name| name.as_str().starts_with("ce-") && headers.get_all(*name).iter().count() > 1);
     match repeated {
         None => Ok(()),
-        Some(name) => Err(refused(
+        Some(name) => Err(header_error(
             name.as_str(),
             "duplicate_attribute",
             "must be given only once",
@@ -142,12 +144,12 @@ fn check_once(headers: &HeaderMap) -> Result<(), ServiceError> {
 fn check_specversion(specversion: Option<&str>) -> Result<(), ServiceError> {
     match specversion {
         Some("1.0") => Ok(()),
-        Some(_) => Err(refused(
+        Some(_) => Err(header_error(
             "ce-specversion",
             "unsupported_specversion",
             "must be 1.0, the only supported CloudEvents version",
         )),
-        None => Err(refused(
+        None => Err(header_error(
             "ce-specversion",
             "missing_attribute",
             "is required and must be 1.0; omit all ce- headers to have the broker set the \
@@ -165,17 +167,17 @@ fn point_to_header(problem: &mut Problem) {
     }
 }
 
-fn undecodable(header: &str) -> ServiceError {
+fn invalid_encoding(header: &str) -> ServiceError {
     let detail = "must be percent-encoded UTF-8, as the CloudEvents HTTP binding requires";
-    refused(header, "invalid_attribute", detail)
+    header_error(header, "invalid_attribute", detail)
 }
 
-fn misplaced(header: &str) -> ServiceError {
+fn forbidden_header(header: &str) -> ServiceError {
     let detail = "is not allowed in binary mode: use Content-Type and the body instead";
-    refused(header, "invalid_attribute", detail)
+    header_error(header, "invalid_attribute", detail)
 }
 
-fn refused(header: &str, code: &str, detail: &str) -> ServiceError {
+fn header_error(header: &str, code: &str, detail: &str) -> ServiceError {
     let problem = Problem::new(header, code, format!("{header} {detail}"));
     ServiceError::Problems(vec![problem])
 }
@@ -186,7 +188,7 @@ mod tests {
 
     #[test]
     fn header_values_are_unquoted_and_decoded() {
-        for (value, want) in [
+        for (value, expected) in [
             ("plain", Some("plain")),
             ("Euro%20%E2%82%AC%20%F0%9F%98%80", Some("Euro € 😀")),
             ("\"a \\\"b\\\" c%25\"", Some("a \"b\" c%")),
@@ -200,7 +202,7 @@ mod tests {
             ("\"a\"b\"", None),
         ] {
             let header = HeaderValue::from_bytes(value.as_bytes()).expect("a header value");
-            assert_eq!(decode(&header).as_deref(), want, "{value:?}");
+            assert_eq!(decode(&header).as_deref(), expected, "{value:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The data of a body.
+//! Converts a request body to the data of an event, and limits the nesting of JSON data.
 
 use bytes::Bytes;
 use millrace_model::depth;
@@ -9,11 +9,11 @@ use serde_json::value::RawValue;
 
 use crate::http::json;
 
-/// The data of a body: JSON and text where its media type says so and the body is so, else bytes as
-/// they are.
+/// Classifies a body as JSON or text if both its media type and its content agree, and otherwise as
+/// bytes.
 ///
 /// # Errors
-/// 400 `invalid_data`: JSON that no filter, schema or consumer could read.
+/// 400 `invalid_data` if JSON is nested too deeply for filters, schemas and consumers to parse.
 pub(super) fn read(content_type: Option<&str>, body: Bytes) -> Result<Data, ServiceError> {
     if body.is_empty() {
         return Ok(Data::None);
@@ -57,10 +57,10 @@ pub(super) fn is_too_deep(bytes: &[u8]) -> bool {
         && serde_json::from_slice::<&RawValue>(bytes).is_ok()
 }
 
-/// 400: the data at `pointer` is nested too deeply.
+/// Returns the error for data at `pointer` that is nested too deeply.
 pub(super) fn too_deep(pointer: &str) -> ServiceError {
-    let most = limit::DATA_LEVELS_MAX;
+    let max = limit::DATA_LEVELS_MAX;
     let detail =
-        format!("JSON data may be nested at most {most} levels deep: send deeper data as bytes");
+        format!("JSON data may be nested at most {max} levels deep: send deeper data as bytes");
     ServiceError::problem(pointer, "invalid_data", detail)
 }

@@ -1,5 +1,4 @@
-//! What a request asks for beside its events: deduplication, delay, and the trace that it belongs
-//! to.
+//! The headers that apply to all events of a publish or send: idempotency key, delay and trace.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -11,24 +10,25 @@ use super::trace::Trace;
 use crate::http::call::Call;
 use crate::problem::Failure;
 
-/// What the headers of a publish or send ask for.
+/// The parsed headers of a publish or send.
 #[derive(Debug, Default)]
-pub(super) struct Instructions {
-    /// The digests of the key and the request, and `Millrace-Delay-Seconds`.
+pub(super) struct PublishHeaders {
+    /// Derived from `Idempotency-Key` and `Millrace-Delay-Seconds`.
     pub(super) options: Options,
-    /// The trace that the request belongs to.
     pub(super) trace: Option<Trace>,
 }
 
-impl Instructions {
-    /// Reads the headers of `call`, whose body is `body`.
+impl PublishHeaders {
+    /// Parses the headers of `call`. The idempotency key is scoped to `resource_path`, the path of
+    /// the topic or queue.
     ///
     /// # Errors
     /// 400 `invalid_header`.
-    pub(super) fn read(call: &Call, place: &str, body: &Bytes) -> Result<Self, Failure> {
+    pub(super) fn read(call: &Call, resource_path: &str, body: &Bytes) -> Result<Self, Failure> {
         let headers = &call.head.headers;
-        let digested = |key: &str| digest::of([place, "\n", key].concat().as_bytes()).0;
-        let key = idempotency_key(headers)?.map(digested);
+        let scoped_digest =
+            |key: &str| digest::of([resource_path, "\n", key].concat().as_bytes()).0;
+        let key = idempotency_key(headers)?.map(scoped_digest);
         Ok(Self {
             options: Options {
                 deduplication: key.map(|key| deduplication(&key, headers, body)),
@@ -48,16 +48,17 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
     };
     let text = value.to_str().unwrap_or("");
     if !(1..=limit::IDEMPOTENCY_KEY_BYTES_MAX).contains(&text.len()) {
-        let most = limit::IDEMPOTENCY_KEY_BYTES_MAX;
-        return Err(invalid(
+        let max = limit::IDEMPOTENCY_KEY_BYTES_MAX;
+        return Err(invalid_header(
             &NAME,
-            &format!("must be 1 to {most} visible ASCII characters"),
+            &format!("must be 1 to {max} visible ASCII characters"),
         ));
     }
     Ok(Some(text))
 }
 
-/// Digests of the key, and of the request's `Content-Type`, `ce-` headers and body.
+/// Combines the digest of the key with a digest of the request's `Content-Type`, `ce-` headers and
+/// body, so that reuse of the key for a different request is detected.
 fn deduplication(key: &[u8; 32], headers: &HeaderMap, body: &Bytes) -> DeduplicationKey {
     let mut request = digest::Digester::default();
     let mut parts: Vec<_> = headers
@@ -84,20 +85,20 @@ fn delay_ms(headers: &HeaderMap) -> Result<Option<u64>, Failure> {
         return Ok(None);
     };
     let text = value.to_str().unwrap_or("");
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let seconds = text.parse::<u64>().ok().filter(|_| digits);
+    let is_digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let seconds = text.parse::<u64>().ok().filter(|_| is_digits);
     match seconds {
         Some(seconds) if seconds <= limit::DURATION_SECONDS_MAX => Ok(Some(seconds * 1_000)),
         _ => {
-            let most = limit::DURATION_SECONDS_MAX;
-            Err(invalid(
+            let max = limit::DURATION_SECONDS_MAX;
+            Err(invalid_header(
                 &NAME,
-                &format!("must be a whole number, 0 to {most}"),
+                &format!("must be a whole number, 0 to {max}"),
             ))
         }
     }
 }
 
-fn invalid(name: &HeaderName, detail: &str) -> Failure {
+fn invalid_header(name: &HeaderName, detail: &str) -> Failure {
     Failure::new("invalid_header", format!("{name} {detail}")).at(name.as_str())
 }

@@ -1,5 +1,8 @@
 //! Decodes the events of a publish or send: any mode of the CloudEvents HTTP binding, or a plain
 //! body.
+//!
+//! Invariant: the stored form of an accepted event parses back to the same event. An invalid event
+//! in a batch never affects the other events.
 
 pub(super) mod batch;
 mod binary;
@@ -19,76 +22,75 @@ use millrace_service::{Incoming, Options, Refused, ServiceError};
 use crate::http::call::Call;
 use crate::http::json;
 use crate::problem::Failure;
-use headers::Instructions;
+use headers::PublishHeaders;
 
 /// All events of a request, in order.
 pub(crate) struct Decoded {
     pub(crate) events: Vec<Result<Incoming, Refused>>,
-    /// Whether the request was a batch: then each event has its own result.
+    /// Whether the request was a batch, whose response has a result for each event.
     pub(crate) is_batch: bool,
     pub(crate) options: Options,
 }
 
-/// How the events of a request are written.
+/// The CloudEvents content mode of a request, or `Plain` for a body without attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum Mode {
     Batch,
     Structured,
     Binary,
     Plain,
 }
 
-/// Reads the events of a request. `place` is the path of the topic or queue: the `source` of a
-/// plain body.
+/// Reads and decodes the body. `resource_path` is the path of the topic or queue, and becomes the
+/// `source` of a plain body.
 ///
 /// # Errors
-/// When nothing of the request can be taken. What is wrong with one event of a batch is told by its
-/// result.
-pub(crate) async fn read(call: &mut Call, place: &str) -> Result<Decoded, Failure> {
-    let form = form(call)?;
-    let code = match form {
-        Form::Batch => "batch_too_large",
+/// Fails only if the whole request is invalid. An invalid event is reported in its own result.
+pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded, Failure> {
+    let mode = mode(call)?;
+    let code = match mode {
+        Mode::Batch => "batch_too_large",
         _ => "message_too_large",
     };
     let bytes_max = call.gateway.config().request_bytes_max;
     let body = call.read_body(bytes_max, code).await?;
-    let instructions = Instructions::read(call, place, &body)?;
-    let finish = |event: Result<Event, Refused>| Ok(traced(event?, &instructions));
-    let events = match form {
-        Form::Batch => {
+    let publish_headers = PublishHeaders::read(call, resource_path, &body)?;
+    let finish = |event: Result<Event, Refused>| Ok(with_trace(event?, &publish_headers));
+    let events = match mode {
+        Mode::Batch => {
             let body = json::to_utf8(call, body, bytes_max, code)?;
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
             events.into_iter().map(finish).collect()
         }
-        Form::Structured => vec![finish(structured(json::to_utf8(
+        Mode::Structured => vec![finish(structured(json::to_utf8(
             call, body, bytes_max, code,
         )?))],
-        Form::Binary => {
+        Mode::Binary => {
             let event = binary::read(&call.head.headers, body, call.gateway.config().ce_headers);
             vec![finish(event.map_err(Refused::from))]
         }
-        Form::Plain => {
-            let event = plain::read(call, place, &instructions, body);
+        Mode::Plain => {
+            let event = plain::read(call, resource_path, &publish_headers, body);
             vec![finish(event.map_err(Refused::from))]
         }
     };
     Ok(Decoded {
         events,
-        is_batch: form == Form::Batch,
-        options: instructions.options,
+        is_batch: mode == Mode::Batch,
+        options: publish_headers.options,
     })
 }
 
 /// Adds the request's trace to the event. The trace does not count as part of the published event.
-fn traced(event: Event, instructions: &Instructions) -> Incoming {
+fn with_trace(event: Event, publish_headers: &PublishHeaders) -> Incoming {
     let mut incoming = Incoming::new(event);
-    if let Some(trace) = &instructions.trace {
-        trace.hand_on(&mut incoming.event);
+    if let Some(trace) = &publish_headers.trace {
+        trace.add_to(&mut incoming.event);
     }
     incoming
 }
 
-fn form(call: &Call) -> Result<Form, Failure> {
+fn mode(call: &Call) -> Result<Mode, Failure> {
     let content_type = match call.head.headers.get(CONTENT_TYPE) {
         Some(value) => value.to_str().map_err(|_| bad_content_type())?,
         None => "",
@@ -98,9 +100,9 @@ fn form(call: &Call) -> Result<Form, Failure> {
     const FAMILY: &str = "application/cloudevents";
     let family = essence.get(..FAMILY.len());
     if is("application/cloudevents+json") {
-        Ok(Form::Structured)
+        Ok(Mode::Structured)
     } else if is("application/cloudevents-batch+json") {
-        Ok(Form::Batch)
+        Ok(Mode::Batch)
     } else if family.is_some_and(|family| family.eq_ignore_ascii_case(FAMILY)) {
         Err(Failure::new(
             "unsupported_media_type",
@@ -113,9 +115,9 @@ fn form(call: &Call) -> Result<Form, Failure> {
         .keys()
         .any(|name| name.as_str().starts_with("ce-"))
     {
-        Ok(Form::Binary)
+        Ok(Mode::Binary)
     } else {
-        Ok(Form::Plain)
+        Ok(Mode::Plain)
     }
 }
 
@@ -124,9 +126,9 @@ fn bad_content_type() -> Failure {
     Failure::new("invalid_header", detail).at("content-type")
 }
 
-/// One event of the JSON format.
+/// Decodes one event in the CloudEvents JSON format.
 pub(crate) fn structured(text: Bytes) -> Result<Event, Refused> {
-    // The event itself is a level around its data.
+    // The event object adds one level of nesting around its data.
     if depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
         return Err(data::too_deep("/data").into());
     }

@@ -1,4 +1,4 @@
-//! A plain body: the broker fills what a CloudEvent must have.
+//! Wraps a body without attributes in a CloudEvent, whose required attributes the broker sets.
 
 use bytes::Bytes;
 use millrace_model::event::media_type;
@@ -7,48 +7,51 @@ use millrace_service::ServiceError;
 use uuid::Uuid;
 
 use super::binary::content_type;
-use super::{Instructions, data};
+use super::{PublishHeaders, data};
 use crate::http::call::Call;
 use crate::http::rfc3339;
 
 /// The `type` of an event that came as a plain body (`docs/reference/api.md`, Events).
-const KIND: &str = "millrace.message";
+const DEFAULT_TYPE: &str = "millrace.message";
 
-/// The media type of a body that names none (RFC 9110, 8.3).
-const UNKNOWN: &str = "application/octet-stream";
+/// The media type of a body without `Content-Type` (RFC 9110, 8.3).
+const DEFAULT_MEDIA_TYPE: &str = "application/octet-stream";
 
-/// An event around `body`. `place` is its source.
+/// Creates the event for a plain body, with `resource_path` as its source.
 ///
 /// # Errors
 /// 400 `invalid_data`.
 pub(super) fn read(
     call: &Call,
-    place: &str,
-    instructions: &Instructions,
+    resource_path: &str,
+    publish_headers: &PublishHeaders,
     body: Bytes,
 ) -> Result<Event, ServiceError> {
     let now = call.service().context().clock().now();
-    let id = text_of(match instructions.options.deduplication {
+    let id = format_uuid(match publish_headers.options.deduplication {
         // A retry must get the id of the first attempt.
         Some(digests) => uuid::Builder::from_custom_bytes(digests.key).into_uuid(),
         None => call.service().context().entropy().uuid(now),
     });
-    let mut event = around(media_type(call), body, now)?;
-    (event.id, event.source, event.kind) = (id, place.to_owned(), KIND.to_owned());
+    let mut event = wrap(media_type(call), body, now)?;
+    event.id = id;
+    event.source = resource_path.to_owned();
+    event.kind = DEFAULT_TYPE.to_owned();
     Ok(event)
 }
 
-/// The media type of a request. A malformed one says nothing; the body is kept as it is.
+/// Returns the media type of a request. A malformed media type is ignored, so the body is stored as
+/// bytes.
 pub(crate) fn media_type(call: &Call) -> Option<String> {
     content_type(&call.head.headers)
         .filter(|text| text.len() <= limit::ATTRIBUTE_BYTES_MAX && media_type::is_valid(text))
 }
 
-/// An event with `body` as its data, and no id, source or type yet.
+/// Creates an event with `body` as its data. The caller sets the id, source and type.
 ///
 /// # Errors
 /// 400 `invalid_data`.
-pub(crate) fn around(
+pub(crate) fn wrap(
     content_type: Option<String>,
     body: Bytes,
     now: Timestamp,
@@ -56,7 +59,7 @@ pub(crate) fn around(
     let data = data::read(content_type.as_deref(), body)?;
     let content_type = match data {
         Data::None => content_type,
-        _ => content_type.or_else(|| Some(UNKNOWN.to_owned())),
+        _ => content_type.or_else(|| Some(DEFAULT_MEDIA_TYPE.to_owned())),
     };
     Ok(Event {
         time: Some(rfc3339::text(now)),
@@ -66,7 +69,7 @@ pub(crate) fn around(
     })
 }
 
-fn text_of(id: Uuid) -> String {
+fn format_uuid(id: Uuid) -> String {
     let mut text = Uuid::encode_buffer();
     id.hyphenated().encode_lower(&mut text).to_owned()
 }

@@ -1,4 +1,4 @@
-//! Whatever the intake stores reads back as the event that it took.
+//! Property tests: the stored form of a decoded event parses back to the same event.
 #![allow(clippy::unwrap_used, clippy::needless_pass_by_value)]
 
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use millrace_model::{Event, limit};
 use proptest::prelude::*;
 
 use super::trace::Trace;
-use super::{Instructions, Refused, batch, binary, json, structured, traced};
+use super::{PublishHeaders, Refused, batch, binary, json, structured, with_trace};
 use crate::http::config::HeaderEncoding;
 
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -19,29 +19,29 @@ fn trace() -> Option<Trace> {
     Trace::read(&headers)
 }
 
-/// Takes an event, and reads back what is stored of it.
-fn reads_back(event: Result<Event, Refused>, is_traced: bool) -> Result<(), TestCaseError> {
+/// Asserts that the event was accepted, and that its stored form parses back to it.
+fn assert_round_trip(event: Result<Event, Refused>, is_traced: bool) -> Result<(), TestCaseError> {
     let event = event.map_err(|refused| TestCaseError::fail(format!("{refused:?}")))?;
-    let instructions = Instructions {
+    let publish_headers = PublishHeaders {
         trace: is_traced.then(trace).flatten(),
-        ..Instructions::default()
+        ..PublishHeaders::default()
     };
-    let mut taken = traced(event, &instructions).event;
-    let stored = taken.stored();
-    let back = Event::from_json(stored.clone());
-    let mut back = back.map_err(|problems| {
+    let mut accepted = with_trace(event, &publish_headers).event;
+    let stored = accepted.stored();
+    let parsed = Event::from_json(stored.clone());
+    let mut parsed = parsed.map_err(|problems| {
         let stored = String::from_utf8_lossy(&stored);
         TestCaseError::fail(format!("{problems:?} of {stored}"))
     })?;
-    (taken.text, back.text) = (None, None);
-    prop_assert_eq!(format!("{back:?}"), format!("{taken:?}"));
+    (accepted.text, parsed.text) = (None, None);
+    prop_assert_eq!(format!("{parsed:?}"), format!("{accepted:?}"));
     if is_traced {
-        prop_assert!(back.extension("traceparent").is_some() || back.extensions.len() > 60);
+        prop_assert!(parsed.extension("traceparent").is_some() || parsed.extensions.len() > 60);
     }
     Ok(())
 }
 
-/// A JSON string in which those characters are escaped whose bit is set.
+/// Quotes `text` as a JSON string, and escapes each character whose bit in `escaped` is set.
 fn quoted(text: &str, escaped: u32) -> String {
     let mut quoted = String::from("\"");
     for (at, character) in text.chars().enumerate() {
@@ -55,7 +55,7 @@ fn quoted(text: &str, escaped: u32) -> String {
     quoted
 }
 
-/// Names of attributes that an event may have, extensions among them.
+/// Generates names of optional attributes and extensions.
 fn name() -> impl Strategy<Value = String> {
     prop_oneof![
         Just("traceparent".to_owned()),
@@ -66,7 +66,7 @@ fn name() -> impl Strategy<Value = String> {
     ]
 }
 
-/// The JSON text of a value that a text attribute may have.
+/// Generates the JSON text of a string attribute's value.
 fn value() -> impl Strategy<Value = String> {
     prop_oneof![
         Just("null".to_owned()),
@@ -74,7 +74,7 @@ fn value() -> impl Strategy<Value = String> {
     ]
 }
 
-/// JSON texts as data.
+/// Generates the JSON text of an event's data.
 fn data() -> impl Strategy<Value = String> {
     prop_oneof![
         "[0-9]{1,30}".prop_map(|digits| format!("1{digits}")),
@@ -84,12 +84,12 @@ fn data() -> impl Strategy<Value = String> {
     ]
 }
 
-/// The text of an event with these members, in an order of its own.
+/// Generates the JSON text of an event, with its members in random order.
 fn event() -> impl Strategy<Value = String> {
-    let own = proptest::collection::btree_map(name(), (value(), any::<u32>()), 0..70);
+    let attributes = proptest::collection::btree_map(name(), (value(), any::<u32>()), 0..70);
     let kind = prop_oneof![Just(""), Just("application/json"), Just("text/plain")];
-    (own, kind, proptest::option::of(data()), any::<u32>()).prop_flat_map(
-        |(own, kind, data, mask)| {
+    (attributes, kind, proptest::option::of(data()), any::<u32>()).prop_flat_map(
+        |(attributes, kind, data, mask)| {
             let required = [
                 ("specversion", "1.0"),
                 ("id", "1"),
@@ -100,8 +100,8 @@ fn event() -> impl Strategy<Value = String> {
                 .iter()
                 .map(|(name, value)| (quoted(name, mask), quoted(value, !mask)))
                 .collect();
-            let own = own.into_iter().take(limit::EXTENSIONS_MAX);
-            members.extend(own.map(|(name, (value, mask))| (quoted(&name, mask), value)));
+            let attributes = attributes.into_iter().take(limit::EXTENSIONS_MAX);
+            members.extend(attributes.map(|(name, (value, mask))| (quoted(&name, mask), value)));
             if !kind.is_empty() {
                 members.push((quoted("datacontenttype", mask), quoted(kind, 0)));
             }
@@ -142,34 +142,34 @@ fn content_type() -> impl Strategy<Value = &'static str> {
 
 proptest! {
     #[test]
-    fn structured_mode(text in event(), traced: bool) {
-        reads_back(structured(text.into()), traced)?;
+    fn structured_mode(text in event(), is_traced: bool) {
+        assert_round_trip(structured(text.into()), is_traced)?;
     }
 
     #[test]
-    fn batch_mode(texts in proptest::collection::vec(event(), 1..4), traced: bool) {
+    fn batch_mode(texts in proptest::collection::vec(event(), 1..4), is_traced: bool) {
         let text = format!("\u{feff}[{}]", texts.join(","));
         for event in batch::read(&json::without_bom(text.into()), 100).unwrap() {
-            reads_back(event, traced)?;
+            assert_round_trip(event, is_traced)?;
         }
     }
 
     #[test]
     fn binary_mode(
-        own in proptest::collection::btree_map(name(), "[ -~]{0,9}x", 0..20),
-        kind in content_type(), body in body(), traced: bool,
+        attributes in proptest::collection::btree_map(name(), "[ -~]{0,9}x", 0..20),
+        kind in content_type(), body in body(), is_traced: bool,
     ) {
         let mut headers = HeaderMap::new();
         for (name, value) in [("specversion", "1.0"), ("id", "1"), ("source", "/s"), ("type", "t")] {
             headers.insert(header(name), HeaderValue::from_static(value));
         }
-        for (name, value) in own {
+        for (name, value) in attributes {
             let value = value.replace(' ', "").replace(['%', '"'], "%25");
             headers.insert(header(&name), value.parse().unwrap());
         }
         headers.insert("content-type", HeaderValue::from_static(kind));
         let event = binary::read(&headers, Bytes::from(body), HeaderEncoding::Percent);
-        reads_back(event.map_err(Refused::from), traced)?;
+        assert_round_trip(event.map_err(Refused::from), is_traced)?;
     }
 }
 

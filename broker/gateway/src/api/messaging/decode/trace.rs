@@ -1,5 +1,5 @@
-//! The trace that a request belongs to (W3C Trace Context), which its events carry on as the
-//! attributes of the CloudEvents extension for distributed tracing.
+//! Copies the W3C Trace Context headers of a request to its events, as the attributes of the
+//! CloudEvents distributed tracing extension.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use serde::de::IgnoredAny;
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
-/// Length of a `traceparent` of version 00, in bytes; later ones may have more fields behind.
+/// The length of a version 00 `traceparent`, in bytes. Later versions may append fields.
 const PARENT_BYTES: usize = 55;
 
-/// Most members of a `tracestate`.
+/// Maximum number of members in a `tracestate`.
 const STATE_MEMBERS_MAX: usize = 32;
 
-/// Longest key, and longest value, of a member of a `tracestate`, in bytes.
+/// Maximum length of the key, and of the value, of a `tracestate` member, in bytes.
 const STATE_PART_BYTES_MAX: usize = 256;
 
-/// The trace of a request.
+/// The valid `traceparent` and `tracestate` of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
     parent: String,
@@ -28,34 +28,38 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// The trace that the headers name. `None` if `traceparent` is missing or malformed;
-    /// `tracestate` is ignored then.
+    /// Parses the trace headers. Returns `None`, even if there is a `tracestate`, when
+    /// `traceparent` is missing, repeated or malformed.
     pub(super) fn read(headers: &HeaderMap) -> Option<Self> {
         let mut parents = headers.get_all(TRACEPARENT).iter();
         let (Some(parent), None) = (parents.next(), parents.next()) else {
             return None;
         };
-        let parent = parent.to_str().ok().filter(|text| is_parent(text))?;
+        let parent = parent.to_str().ok().filter(|text| is_traceparent(text))?;
         Some(Self {
             parent: parent.to_owned(),
             state: state(headers),
         })
     }
 
-    /// Adds the trace to an event that has none of its own.
-    pub(super) fn hand_on(&self, event: &mut Event) {
+    /// Adds the trace to an event, unless the event has a `traceparent` or too many extensions.
+    pub(super) fn add_to(&self, event: &mut Event) {
         let has_own = |name: &HeaderName| event.extension(name.as_str()).is_some();
         let added = self.attributes();
         let added: Vec<_> = added.filter(|(name, _)| !has_own(name)).collect();
-        let has_room = event.extensions.len() + added.len() <= limit::EXTENSIONS_MAX;
-        if has_own(&TRACEPARENT) || !has_room {
+        let fits = event.extensions.len() + added.len() <= limit::EXTENSIONS_MAX;
+        if has_own(&TRACEPARENT) || !fits {
             return;
         }
-        let is_free = |text: &[u8]| !added.iter().any(|(name, _)| mentions(text, name.as_str()));
-        let text = event.text.take().filter(|text| is_free(text));
+        let can_splice = |text: &[u8]| {
+            !added
+                .iter()
+                .any(|(name, _)| may_have_member(text, name.as_str()))
+        };
+        let text = event.text.take().filter(|text| can_splice(text));
         event.text = text.map(|text| {
-            // The text is an object with members (it was parsed), so more fit before its last
-            // brace.
+            // The text was parsed as a non-empty object, so members can be inserted before its
+            // closing brace.
             let mut spliced = text.strip_suffix(b"}").unwrap_or(&text).to_vec();
             for (name, value) in &added {
                 let value = serde_json::Value::from(value.as_str());
@@ -76,8 +80,9 @@ impl Trace {
     }
 }
 
-/// Whether a text is a `traceparent`: of version 00, or of a later one that begins in the same way.
-fn is_parent(text: &str) -> bool {
+/// Whether `text` is a valid `traceparent` of version 00, or of a later version with the same
+/// leading fields.
+fn is_traceparent(text: &str) -> bool {
     let bytes = text.as_bytes();
     let Some((known, more)) = bytes.split_at_checked(PARENT_BYTES) else {
         return false;
@@ -95,14 +100,15 @@ fn is_parent(text: &str) -> bool {
     let has_ids = [trace, parent]
         .iter()
         .all(|id| id.iter().any(|it| *it != b'0'));
-    let may_go_on = match more {
+    let is_valid_version = match more {
         [] => version != b"ff",
         [first, ..] => *first == b'-' && version != b"00" && version != b"ff",
     };
-    has_ids && may_go_on && bytes.len() <= limit::ATTRIBUTE_BYTES_MAX
+    has_ids && is_valid_version && bytes.len() <= limit::ATTRIBUTE_BYTES_MAX
 }
 
-/// The `tracestate` of a request: the members of all its headers in order, if each is well-formed.
+/// Joins all `tracestate` headers in order. Returns `None` if any member is malformed, or a limit
+/// is exceeded.
 fn state(headers: &HeaderMap) -> Option<String> {
     let values = headers
         .get_all(TRACESTATE)
@@ -113,13 +119,13 @@ fn state(headers: &HeaderMap) -> Option<String> {
         .split(',')
         .map(|member| member.trim_matches([' ', '\t']));
     let members: Vec<_> = members.filter(|member| !member.is_empty()).collect();
-    let is_sound = members.len() <= STATE_MEMBERS_MAX && members.iter().all(|it| is_member(it));
+    let is_valid = members.len() <= STATE_MEMBERS_MAX && members.iter().all(|it| is_member(it));
     let state = members.join(",");
     let fits = (1..=limit::ATTRIBUTE_BYTES_MAX).contains(&state.len());
-    (is_sound && fits).then_some(state)
+    (is_valid && fits).then_some(state)
 }
 
-/// Whether a text is `key=value`.
+/// Whether `text` is a valid `key=value` member of a `tracestate`.
 fn is_member(text: &str) -> bool {
     let Some((key, value)) = text.split_once('=') else {
         return false;
@@ -127,19 +133,19 @@ fn is_member(text: &str) -> bool {
     let is_key =
         |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'*' | b'/' | b'@');
     let is_value = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'=';
-    let begins =
+    let has_valid_start =
         key.starts_with(|first: char| first.is_ascii_lowercase() || first.is_ascii_digit());
-    let fit = [key, value]
+    let fits = [key, value]
         .iter()
         .all(|part| part.len() <= STATE_PART_BYTES_MAX);
-    begins && fit && key.bytes().all(is_key) && value.bytes().all(is_value)
+    has_valid_start && fits && key.bytes().all(is_key) && value.bytes().all(is_value)
 }
 
 /// Whether the JSON text may have a member of that name, even a null one. If so, the caller must
 /// serialize the event again instead of appending the member.
-fn mentions(text: &[u8], name: &str) -> bool {
+fn may_have_member(text: &[u8], name: &str) -> bool {
     let is_written = text.windows(name.len()).any(|part| part == name.as_bytes());
-    // A name may be written with escapes, which few events have at all.
+    // The name may also be spelled with escapes. Few events have any, so parsing is rare.
     is_written || (text.contains(&b'\\') && has_member(text, name))
 }
 
@@ -166,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn parents_are_kept_or_dropped_as_trace_context_has_it() {
+    fn only_valid_traceparents_are_kept() {
         let zeros = "0".repeat(32);
         for (parent, is_kept) in [
             (format!("00-{TRACE}-00f067aa0ba902b7-01"), true),
@@ -214,14 +220,14 @@ mod tests {
             (&[&many], None),
             (&[""], None),
         ];
-        for (states, want) in cases {
+        for (states, expected) in cases {
             let states = states.iter().map(|state| (TRACESTATE, *state));
             let pairs: Vec<_> = [(TRACEPARENT, &*parent)]
                 .into_iter()
                 .chain(states)
                 .collect();
             let trace = read(&pairs).expect("a trace");
-            assert_eq!(trace.state.as_deref(), want, "{pairs:?}");
+            assert_eq!(trace.state.as_deref(), expected, "{pairs:?}");
         }
         assert_eq!(
             read(&[(TRACESTATE, "a=1")]),

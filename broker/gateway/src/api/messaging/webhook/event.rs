@@ -1,4 +1,4 @@
-//! The event of a verified delivery.
+//! Converts a verified webhook delivery to a CloudEvent, by the conventions of its sender.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -11,42 +11,48 @@ use millrace_service::ServiceError;
 use percent_encoding::percent_decode;
 use serde_json::Value;
 
-use super::signature::{Signed, header, standard_header};
+use super::signature::{Signature, header, standard_header};
 use crate::api::messaging::decode::plain;
 use crate::http::call::Call;
 use crate::secrets::webhook_keys;
 
 /// The `type` of a delivery that names none.
-const KIND: &str = "millrace.webhook";
+const DEFAULT_TYPE: &str = "millrace.webhook";
 
 const JSON: &str = "application/json";
 
 /// The parts of a delivery that can hold an attribute.
 struct Delivery<'d> {
     headers: &'d HeaderMap,
-    /// Its numbers are [`lossless`] literals, so that long ids stay apart.
+    /// The JSON body. Its numbers are [`lossless`] literals, so that long ids are not rounded.
     data: Value,
 }
 
-/// Makes the event of a delivery to a topic that has a webhook. Also returns the other ids that an
-/// earlier attempt may have got.
+/// The event of a delivery.
+pub(super) struct DeliveryEvent {
+    pub(super) event: Event,
+    /// Other ids under which an earlier attempt of the same delivery may have been published.
+    pub(super) other_ids: Vec<String>,
+}
+
+/// Builds the event of a delivery. `topic` must have a webhook.
 ///
 /// # Errors
-/// `missing_field`, `invalid_data`, or what is wrong with an attribute.
+/// `missing_field`, `invalid_data`, or the problems of the event's attributes.
 pub(super) fn read(
     call: &Call,
     topic: &Topic,
-    signed: &Signed,
+    signature: &Signature,
     body: &Bytes,
-) -> Result<(Event, Vec<String>), ServiceError> {
+) -> Result<DeliveryEvent, ServiceError> {
     let webhook = topic.settings.config.webhook.as_deref();
     let webhook = webhook.expect("the signature was verified with it");
     let (media_type, data) = match webhook.scheme {
-        WebhookScheme::Github => (Some(JSON.to_owned()), without_form(body)),
+        WebhookScheme::Github => (Some(JSON.to_owned()), extract_payload(body)),
         WebhookScheme::Stripe => (Some(JSON.to_owned()), body.clone()),
         WebhookScheme::Standard | WebhookScheme::Hmac => (plain::media_type(call), body.clone()),
     };
-    let mut event = plain::around(media_type, data, call.service().context().clock().now())?;
+    let mut event = plain::wrap(media_type, data, call.service().context().clock().now())?;
     let data = match &event.data {
         Data::Json(json) => lossless::spelled_value(json),
         _ => None,
@@ -56,10 +62,10 @@ pub(super) fn read(
         data: data.unwrap_or_default(),
     };
     event.source = format!("/topics/{}/webhook", topic.name);
-    event.kind = KIND.to_owned();
+    event.kind = DEFAULT_TYPE.to_owned();
     let mut other_ids = Vec::new();
     match (webhook.scheme, &webhook.hmac) {
-        (WebhookScheme::Github, _) => delivery.name_github(&mut event)?,
+        (WebhookScheme::Github, _) => delivery.set_github_attributes(&mut event)?,
         (WebhookScheme::Stripe, _) => {
             event.id = delivery.required("/id")?;
             event.kind = format!("com.stripe.{}", delivery.required("/type")?);
@@ -72,34 +78,38 @@ pub(super) fn read(
             event.kind = delivery.attribute("/type").unwrap_or(event.kind);
         }
         (WebhookScheme::Hmac, hmac) => {
-            let places = hmac.as_ref().map(|it| (&it.id_from, &it.type_from));
-            let (id, kind) = places.unwrap_or((&None, &None));
-            // A sender's handshake or test may have neither.
-            let found = |place: &Option<String>| delivery.attribute(place.as_deref()?);
-            event.id = found(id).unwrap_or_else(|| {
-                other_ids = default_ids(call, webhook, signed, body);
+            // A sender's handshake or test delivery may lack both the id and the type.
+            let id_from = hmac.as_ref().and_then(|it| it.id_from.as_deref());
+            let type_from = hmac.as_ref().and_then(|it| it.type_from.as_deref());
+            let id = id_from.and_then(|it| delivery.attribute(it));
+            event.id = id.unwrap_or_else(|| {
+                other_ids = default_ids(call, webhook, signature, body);
                 other_ids.remove(0)
             });
-            event.kind = found(kind).unwrap_or(event.kind);
+            let kind = type_from.and_then(|it| delivery.attribute(it));
+            event.kind = kind.unwrap_or(event.kind);
         }
     }
     let problems = event.problems();
-    match problems.is_empty() {
-        true => Ok((event, other_ids)),
-        false => Err(ServiceError::Problems(problems)),
+    if !problems.is_empty() {
+        return Err(ServiceError::Problems(problems));
     }
+    Ok(DeliveryEvent { event, other_ids })
 }
 
-/// The id of a delivery that has none, followed by the other forms of that id. It is keyed with
-/// a secret of the webhook, or readers could test a guess of what a plugin has redacted.
+/// Derives ids from the content of a delivery that has no id. The first is the id to use, and the
+/// others are those that earlier attempts may have had.
+///
+/// The digest is keyed with a secret of the webhook. Otherwise a reader could use the id to confirm
+/// a guess of data that a plugin has redacted.
 fn default_ids(
     call: &Call,
     webhook: &IncomingWebhook,
-    signed: &Signed,
+    signature: &Signature,
     body: &[u8],
 ) -> Vec<String> {
     let mut plain = Digester::default();
-    plain.row(signed.start.as_bytes(), body);
+    plain.row(signature.signed_prefix.as_bytes(), body);
     let plain = plain.finish();
     let mut ids = Vec::new();
     if call.service().context().format().has(Feature::KeyedDigests) {
@@ -110,8 +120,8 @@ fn default_ids(
     ids
 }
 
-/// The JSON of a GitHub delivery, which by default comes as the only field of a form.
-fn without_form(body: &Bytes) -> Bytes {
+/// Extracts the JSON of a GitHub delivery, which by default is the only field of a form.
+fn extract_payload(body: &Bytes) -> Bytes {
     let Some(encoded) = body.strip_prefix(b"payload=") else {
         return body.clone();
     };
@@ -120,7 +130,7 @@ fn without_form(body: &Bytes) -> Bytes {
 }
 
 impl Delivery<'_> {
-    fn name_github(&self, event: &mut Event) -> Result<(), ServiceError> {
+    fn set_github_attributes(&self, event: &mut Event) -> Result<(), ServiceError> {
         if !self.data.is_object() {
             let detail = "the body must be a JSON object, or a form with one as its `payload`";
             return Err(ServiceError::problem("", "invalid_data", detail));
@@ -130,31 +140,32 @@ impl Delivery<'_> {
         if let Some(action) = self.attribute("/action") {
             event.kind.extend([".", &action]);
         }
-        let mut places = ["/repository/html_url", "/organization/url"].into_iter();
-        let source = places.find_map(|it| self.attribute(it));
+        let mut locations = ["/repository/html_url", "/organization/url"].into_iter();
+        let source = locations.find_map(|it| self.attribute(it));
         event.source = source.unwrap_or_else(|| "https://github.com".to_owned());
         event.subject = self.attribute("/repository/full_name");
         Ok(())
     }
 
-    /// The value of a header, or at a JSON Pointer, if an attribute can have it.
-    fn attribute(&self, place: &str) -> Option<String> {
-        let text = match self.data.pointer(place) {
+    /// Returns the value at `location`, a header name or a JSON Pointer, if it is valid as an
+    /// attribute.
+    fn attribute(&self, location: &str) -> Option<String> {
+        let text = match self.data.pointer(location) {
             Some(literal @ Value::String(text)) if text.starts_with('\0') => {
                 lossless::text(literal)
             }
             Some(Value::String(text)) => text.clone(),
-            _ if place.starts_with('/') => return None,
-            _ => header(self.headers, place)?.to_owned(),
+            _ if location.starts_with('/') => return None,
+            _ => header(self.headers, location)?.to_owned(),
         };
         let has_size = (1..=limit::ATTRIBUTE_BYTES_MAX).contains(&text.len());
         (has_size && !text.contains(char::is_control)).then_some(text)
     }
 
-    fn required(&self, place: &str) -> Result<String, ServiceError> {
-        self.attribute(place).ok_or_else(|| {
-            let detail = format!("the delivery must have {place}");
-            ServiceError::problem(place, "missing_field", detail)
+    fn required(&self, location: &str) -> Result<String, ServiceError> {
+        self.attribute(location).ok_or_else(|| {
+            let detail = format!("the delivery must have {location}");
+            ServiceError::problem(location, "missing_field", detail)
         })
     }
 }

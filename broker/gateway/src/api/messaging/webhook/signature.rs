@@ -1,4 +1,4 @@
-//! What each scheme signs, and where its signatures are.
+//! Parses and verifies the signature headers of each webhook scheme.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,21 +11,21 @@ use millrace_trust::webhook::{Hash, from_hex, is_signed};
 
 use crate::problem::Failure;
 
-/// What the headers of a request claim.
-pub(super) struct Signed {
+/// The signatures of a request, and the other inputs that are needed to verify them.
+pub(super) struct Signature {
     hash: Hash,
-    /// The signed text before the body.
-    pub(super) start: String,
-    /// One for each secret that the sender has.
+    /// The text that precedes the body in the signed message.
+    pub(super) signed_prefix: String,
+    /// A sender signs with each of its secrets.
     signatures: Vec<Vec<u8>>,
     /// The signed time in seconds, if the scheme has one.
     seconds: Option<u64>,
 }
 
-impl Signed {
+impl Signature {
     /// Returns `None` if a header is missing or malformed.
     pub(super) fn read(webhook: &IncomingWebhook, headers: &HeaderMap) -> Option<Self> {
-        let (start, signatures, time) = match webhook.scheme {
+        let (signed_prefix, signatures, time) = match webhook.scheme {
             WebhookScheme::Github => {
                 let hex = header(headers, "x-hub-signature-256")?.strip_prefix("sha256=")?;
                 (String::new(), vec![from_hex(hex)?], None)
@@ -48,12 +48,12 @@ impl Signed {
                 let signatures = all.filter_map(|it| STANDARD.decode(it).ok()).collect();
                 (format!("{}.{}.", id?, time?), signatures, time)
             }
-            WebhookScheme::Hmac => return Self::of_hmac(webhook.hmac.as_ref()?, headers),
+            WebhookScheme::Hmac => return Self::read_hmac(webhook.hmac.as_ref()?, headers),
         };
-        Self::new(Hash::Sha256, start, signatures, time)
+        Self::new(Hash::Sha256, signed_prefix, signatures, time)
     }
 
-    fn of_hmac(hmac: &WebhookHmac, headers: &HeaderMap) -> Option<Self> {
+    fn read_hmac(hmac: &WebhookHmac, headers: &HeaderMap) -> Option<Self> {
         let time = match &hmac.timestamp_header {
             Some(name) => Some(header(headers, name)?),
             None => None,
@@ -80,13 +80,13 @@ impl Signed {
 
     fn new(
         hash: Hash,
-        start: String,
+        signed_prefix: String,
         signatures: Vec<Vec<u8>>,
         time: Option<&str>,
     ) -> Option<Self> {
         Some(Self {
             hash,
-            start,
+            signed_prefix,
             signatures,
             seconds: time.map(str::parse).transpose().ok()?,
         })
@@ -96,18 +96,18 @@ impl Signed {
         is_signed(
             self.hash,
             keys,
-            &[self.start.as_bytes(), body],
+            &[self.signed_prefix.as_bytes(), body],
             &self.signatures,
         )
     }
 
     /// Refuses a delivery that may have been recorded and replayed.
     pub(super) fn check_age(&self, now: Timestamp) -> Result<(), Failure> {
-        let most = limit::WEBHOOK_AGE_SECONDS_MAX;
+        let max = limit::WEBHOOK_AGE_SECONDS_MAX;
         match self.seconds.map(|it| it.abs_diff(now.0 / 1_000)) {
-            Some(age) if age > most => {
+            Some(age) if age > max => {
                 let detail = format!(
-                    "the signed time is {age} s from the broker's clock, and may be {most} s at most"
+                    "the signed time is {age} s from the broker's clock, and may be {max} s at most"
                 );
                 Err(Failure::new("request_expired", detail))
             }
@@ -116,13 +116,13 @@ impl Signed {
     }
 }
 
-/// A header that is text, and not empty.
+/// Returns the value of a header, unless it is empty or not ASCII.
 pub(super) fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let value = headers.get(name)?.to_str().ok();
     value.filter(|it| !it.is_empty())
 }
 
-/// A header of Standard Webhooks, such as `id`. Svix sends the same under its own name.
+/// Returns a Standard Webhooks header, such as `webhook-id` for `id`. Svix uses the prefix `svix-`.
 pub(super) fn standard_header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let mut prefixes = ["webhook", "svix"].into_iter();
     prefixes.find_map(|prefix| header(headers, &format!("{prefix}-{name}")))

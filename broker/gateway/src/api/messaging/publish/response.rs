@@ -1,9 +1,8 @@
-//! The answer to a publish or send: one result an event, in order.
+//! The response to a publish or send, which has one result per event, in order.
 
 use std::borrow::Cow;
 
 use http::StatusCode;
-use millrace_model::log::outcome::Accepted;
 use millrace_model::router::Explained;
 use millrace_service::{EventResult, Published};
 use serde::Serialize;
@@ -77,43 +76,26 @@ pub(crate) struct SubscriptionResult<'a> {
     reason: Option<Cow<'a, str>>,
 }
 
+/// The kind of resource that the events were sent to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    Topic,
+    Queue,
+}
+
 impl<'a> MessageResult<'a> {
-    fn of((id, event): (Option<&'a str>, &'a EventResult), show: Show) -> Self {
-        let nothing = Self {
+    fn new(id: Option<&'a str>, event: &'a EventResult, target: Target) -> Self {
+        let accepted = event.result.as_ref().ok();
+        let error = event.result.as_ref().err();
+        let deliveries = accepted.map(|it| it.deliveries);
+        Self {
             id,
-            sequence: None,
-            deliveries: None,
-            duplicate: false,
+            sequence: accepted.map(|it| it.sequence),
+            deliveries: deliveries.filter(|_| target == Target::Topic),
+            duplicate: accepted.is_some_and(|it| it.is_duplicate),
             subscriptions: event.explained.iter().map(subscription).collect(),
-            error: None,
-        };
-        match &event.result {
-            Err(denied) => Self {
-                error: Some(Failure::from(denied.clone()).document()),
-                ..nothing
-            },
-            Ok(accepted) => show(nothing, *accepted),
+            error: error.map(|it| Failure::from(it.clone()).document()),
         }
-    }
-}
-
-/// How an accepted event is shown.
-type Show = for<'a> fn(MessageResult<'a>, Accepted) -> MessageResult<'a>;
-
-/// An event of a topic.
-pub(crate) fn of_topic(nothing: MessageResult<'_>, accepted: Accepted) -> MessageResult<'_> {
-    MessageResult {
-        deliveries: Some(accepted.deliveries),
-        ..of_queue(nothing, accepted)
-    }
-}
-
-/// An event of a queue.
-pub(crate) fn of_queue(nothing: MessageResult<'_>, accepted: Accepted) -> MessageResult<'_> {
-    MessageResult {
-        sequence: Some(accepted.sequence),
-        duplicate: accepted.is_duplicate,
-        ..nothing
     }
 }
 
@@ -129,7 +111,7 @@ fn subscription(explained: &Explained) -> SubscriptionResult<'_> {
     }
 }
 
-/// A problem that holds for all events of a batch, with the result of each beside it.
+/// The response to a batch without any accepted event: the first problem, and all results.
 #[derive(Serialize)]
 struct RefusedBatch<'a> {
     #[serde(flatten)]
@@ -137,34 +119,35 @@ struct RefusedBatch<'a> {
     messages: &'a [MessageResult<'a>],
 }
 
-/// The answer: 200 when any event was accepted, else the first problem's status.
+/// Builds the response. Its status is 200 if any event was accepted, and otherwise that of the
+/// first problem.
 ///
 /// # Errors
-/// The problem of a single event.
+/// The event's problem, if the request is not a batch and its event was refused.
 pub(crate) fn respond(
     published: &Published,
     is_batch: bool,
-    show: Show,
+    target: Target,
 ) -> Result<Response, Failure> {
     let mut events = published.events();
     let first_failure = events.find_map(|(_, event)| event.result.as_ref().err().cloned());
     let first_failure = first_failure.map(Failure::from);
-    let (false, Some(failure)) = (is_batch, &first_failure) else {
-        let messages = published
-            .events()
-            .map(|event| MessageResult::of(event, show));
-        let messages: Vec<_> = messages.collect();
-        let any_accepted = published.events().any(|(_, event)| event.result.is_ok());
-        return Ok(match &first_failure {
-            Some(failure) if !any_accepted => refused_batch(failure, &messages),
-            _ => json::answer(StatusCode::OK, &PublishAnswer { messages }),
-        });
-    };
-    Err(failure.clone())
+    if !is_batch && let Some(failure) = first_failure {
+        return Err(failure);
+    }
+    let messages: Vec<_> = published
+        .events()
+        .map(|(id, event)| MessageResult::new(id, event, target))
+        .collect();
+    let any_accepted = published.events().any(|(_, event)| event.result.is_ok());
+    Ok(match &first_failure {
+        Some(failure) if !any_accepted => refused_batch(failure, &messages),
+        _ => json::response(StatusCode::OK, &PublishAnswer { messages }),
+    })
 }
 
 fn refused_batch(failure: &Failure, messages: &[MessageResult<'_>]) -> Response {
     let problem = failure.document();
     let document = serde_json::to_vec(&RefusedBatch { problem, messages });
-    failure.response_with(document.expect("answers have string keys only"))
+    failure.response_with(document.expect("responses have string keys only"))
 }

@@ -1,17 +1,22 @@
-//! What serde says about a wrong value, in words for people who do not write Rust.
+//! Rewrites serde's error messages in terms of JSON instead of Rust types.
 
-/// The sentence, or as it was when it is of an unknown form.
-pub(super) fn plain(sentence: &str) -> String {
-    let rest = |start| sentence.strip_prefix(start);
-    let said = rest("invalid type: ")
+/// Rewrites a serde error message. A message of an unknown form is returned unchanged.
+pub(super) fn rewrite(message: &str) -> String {
+    let rest = |start| message.strip_prefix(start);
+    let mismatch = rest("invalid type: ")
         .or_else(|| rest("invalid value: "))
         .and_then(|rest| rest.rsplit_once(", expected "));
-    if let Some((found, wanted)) = said {
-        let wanted = kind(wanted);
-        // A secret that lacks its brackets must not come back in the refusal.
-        let is_bare = found.starts_with("string ") && ["an array", "an object"].contains(&&*wanted);
-        let found = if is_bare { "a string" } else { value(found) };
-        return format!("must be {wanted}, not {found}");
+    if let Some((found, expected)) = mismatch {
+        let expected = describe_type(expected);
+        // The string may be a secret that should have been in an array, so it is not quoted.
+        let may_be_secret =
+            found.starts_with("string ") && ["an array", "an object"].contains(&&*expected);
+        let found = if may_be_secret {
+            "a string"
+        } else {
+            describe_value(found)
+        };
+        return format!("must be {expected}, not {found}");
     }
     let choice = rest("unknown variant ").and_then(|rest| rest.split_once(", expected "));
     if let Some((found, known)) = choice {
@@ -24,9 +29,9 @@ pub(super) fn plain(sentence: &str) -> String {
             None => format!("unknown field {found}: no fields are allowed"),
         };
     }
-    match sentence {
+    match message {
         "expected value" => "must be a string, or an object with one field".to_owned(),
-        _ => sentence.to_owned(),
+        _ => message.to_owned(),
     }
 }
 
@@ -34,10 +39,10 @@ fn one_of(names: &str) -> &str {
     names.strip_prefix("one of ").unwrap_or(names)
 }
 
-/// What a type of Rust is in JSON.
-fn kind(wanted: &str) -> String {
-    let range = |least: &str, most: &str| format!("a whole number from {least} to {most}");
-    match wanted {
+/// Describes an expected Rust type in terms of JSON.
+fn describe_type(expected: &str) -> String {
+    let range = |min: &str, max: &str| format!("a whole number from {min} to {max}");
+    match expected {
         "a sequence" => "an array".to_owned(),
         "a map" => "an object".to_owned(),
         "a boolean" => "true or false".to_owned(),
@@ -47,19 +52,19 @@ fn kind(wanted: &str) -> String {
         "u64" | "usize" => "a whole number from 0".to_owned(),
         "i8" | "i16" | "i32" | "i64" => "a whole number".to_owned(),
         "f32" | "f64" => "a number".to_owned(),
-        _ if is_object(wanted) => "an object".to_owned(),
+        _ if is_object(expected) => "an object".to_owned(),
         other => other.to_owned(),
     }
 }
 
-fn is_object(wanted: &str) -> bool {
+fn is_object(expected: &str) -> bool {
     ["struct ", "newtype variant", "struct variant"]
         .iter()
-        .any(|start| wanted.starts_with(start))
+        .any(|start| expected.starts_with(start))
 }
 
-/// The value that was found, in the words of JSON.
-fn value(found: &str) -> &str {
+/// Describes the value that serde found in terms of JSON.
+fn describe_value(found: &str) -> &str {
     match found {
         "sequence" => "an array",
         "map" => "an object",
@@ -77,8 +82,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_of_rust_are_not_named() {
-        for (serde, ours) in [
+    fn rust_types_are_not_named() {
+        for (serde, rewritten) in [
             (
                 r#"invalid type: string "x", expected struct FilterConfig"#,
                 "must be an object, not a string",
@@ -125,13 +130,13 @@ mod tests {
             ),
             ("missing field `to`", "missing field `to`"),
         ] {
-            assert_eq!(plain(serde), ours, "{serde}");
+            assert_eq!(rewrite(serde), rewritten, "{serde}");
         }
     }
 
     #[test]
     fn commas_in_a_text_belong_to_the_text() {
-        let said = plain(r#"invalid type: string "a, expected b", expected a boolean"#);
-        assert_eq!(said, r#"must be true or false, not "a, expected b""#);
+        let rewritten = rewrite(r#"invalid type: string "a, expected b", expected a boolean"#);
+        assert_eq!(rewritten, r#"must be true or false, not "a, expected b""#);
     }
 }
