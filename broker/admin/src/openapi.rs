@@ -2,6 +2,7 @@
 //! types that they take and give.
 
 mod generators;
+mod nullable;
 mod operation;
 mod summary;
 
@@ -113,6 +114,7 @@ fn schemas(routes: &[Route]) -> BTreeMap<String, RefOr<Schema>> {
         .iter()
         .flat_map(shapes)
         .for_each(|shape| shape.collect(&mut schemas));
+    nullable::restrict(&mut schemas);
     json::deprecated::describe(&mut schemas);
     if let Some(canary) = schemas.get_mut("Canary") {
         require_one_version(canary);

@@ -62,7 +62,6 @@ pub struct ProblemDocument {
     code: String,
     /// The location: a JSON Pointer into the request body, or the name of a header or parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pointer: Option<String>,
     /// The individual problems.
     #[serde(skip_serializing_if = "Vec::is_empty")]

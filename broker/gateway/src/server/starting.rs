@@ -93,7 +93,9 @@ async fn accept(
             _ = stopped.changed() => break,
             Some(done) = clients.join_next() => listener.waiting.extend(done.ok().flatten()),
             accepted = listener.socket.accept(), if has_capacity => match accepted {
-                Ok((stream, _)) => drop(clients.spawn(serve_if_probe(stream, tls.clone(), stopped.clone()))),
+                Ok((stream, _)) => {
+                    clients.spawn(serve_if_probe(stream, tls.clone(), stopped.clone()));
+                }
                 // Probably a lack of file descriptors, which a retry at once would not cure.
                 Err(_) => sleep(Duration::from_millis(50)).await,
             },

@@ -23,11 +23,11 @@ pub struct Guard {
     /// Maximum ratio of the new version's 99th-percentile instruction count to that of the current
     /// version. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<f64>, nullable = false, minimum = 0)]
+    #[schema(value_type = Option<f64>, minimum = 0)]
     pub fuel_p99_ratio: Option<Decimal>,
     /// Maximum percentage of events with different destinations or outputs. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<f64>, nullable = false, minimum = 0, maximum = 100)]
+    #[schema(value_type = Option<f64>, minimum = 0, maximum = 100)]
     pub drift_percent: Option<Decimal>,
     /// Number of events to compare before the guard is evaluated.
     #[serde(deserialize_with = "crate::whole::number")]
@@ -39,7 +39,7 @@ pub struct Guard {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 604_800)]
+    #[schema(minimum = 1, maximum = 604_800)]
     pub seconds: Option<u32>,
 }
 

@@ -18,11 +18,9 @@ pub struct Permissions {
     /// The event attributes that it reads; absent until it has a configuration, which determines
     /// them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub attributes: Option<Vec<String>>,
     /// Whether it reads event data; absent until it has a configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub data: Option<bool>,
     /// Whether it can migrate the state of another version.
     pub migrates: bool,

@@ -16,7 +16,6 @@ pub struct ScheduleConfig {
     /// * MON-FRI`. An optional leading sixth field is the second, and a trailing seventh the year.
     /// At most 1,024 bytes. Specify either this or `every_seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub cron: Option<String>,
     /// Interval between events, in seconds, aligned to the Unix epoch: 3600 publishes an event at
     /// each full hour.
@@ -25,7 +24,7 @@ pub struct ScheduleConfig {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(minimum = 1, maximum = 3_162_240_000_u64, nullable = false)]
+    #[schema(minimum = 1, maximum = 3_162_240_000_u64)]
     pub every_seconds: Option<u64>,
     /// The time zone of `cron`, such as `Europe/Berlin`.
     #[serde(default = "utc")]

@@ -28,11 +28,10 @@ pub struct IncomingWebhook {
     /// The secrets as the sender shows them: one, or two during rotation. Write-only; omit to keep
     /// the stored ones. Without a secret, every request is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, min_items = 1, max_items = 2)]
+    #[schema(min_items = 1, max_items = 2)]
     pub secrets: Option<Vec<WebhookSecret>>,
     /// The details of the scheme `hmac`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub hmac: Option<WebhookHmac>,
 }
 
@@ -58,7 +57,6 @@ pub struct WebhookHmac {
     pub header: String,
     /// The text before the signature in that header, such as `sha256=`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub prefix: Option<String>,
     /// The hash function.
     #[serde(default)]
@@ -68,20 +66,16 @@ pub struct WebhookHmac {
     pub encoding: HmacEncoding,
     /// The signed text, such as `v0:{timestamp}:{body}`. It ends with `{body}`, the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub message: Option<String>,
     /// The header with `{timestamp}`, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp_header: Option<String>,
     /// The header, or the JSON Pointer into the body, with the event's `id`. Default: a keyed hash
     /// of the signed text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub id_from: Option<String>,
     /// The header, or the JSON Pointer into the body, with the event's `type`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub type_from: Option<String>,
 }
 

@@ -38,14 +38,14 @@ pub struct Start {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 0)]
+    #[schema(minimum = 0)]
     pub sequence: Option<u64>,
     /// The first event that was accepted at this time or later.
     #[serde(
         with = "crate::time::text::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
+    #[schema(value_type = Option<String>, format = DateTime)]
     pub time: Option<Timestamp>,
 }
 

@@ -33,11 +33,11 @@ pub struct Notification {
     /// The URL of the certificate for checking signatures: `SigningCertURL`. Without it
     /// notifications have no fields for a signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_length = 2_048)]
+    #[schema(max_length = 2_048)]
     pub signing_cert_url: Option<String>,
     /// The URL at which consumers can unsubscribe: `UnsubscribeURL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_length = 2_048)]
+    #[schema(max_length = 2_048)]
     pub unsubscribe_url: Option<String>,
     /// Whether the consumer has yet to confirm the subscription. No events are delivered until
     /// then.
@@ -52,7 +52,6 @@ pub struct Notification {
     /// The queue for events that arrive while the subscription's queue is missing. Without it, they
     /// are dropped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub dead_letter: Option<Name>,
 }
 

@@ -97,17 +97,14 @@ impl Backtest {
 pub struct BacktestReport {
     /// The plugin version of the subscription, as `name@version`; absent when it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from: Option<String>,
     /// The version that was compared with it: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     pub to: String,
     /// The number of the current version. Absent before format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from_version: Option<u64>,
     /// The number of the other version, if it is a kept one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub to_version: Option<u64>,
     /// The first sequence of the range.
     pub from_sequence: u64,
@@ -145,11 +142,9 @@ pub struct BacktestReport {
     pub costs: Costs,
     /// What a redo with the candidate would do. Absent where there can be no such redo.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub redo: Option<RedoForecast>,
     /// The temporary states of the versions; absent unless one of them is stateful.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub state: Option<BacktestState>,
 }
 
@@ -164,7 +159,6 @@ pub struct BacktestState {
     pub bytes: Both,
     /// The timers of the versions; absent if they set none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timers: Option<BacktestTimers>,
 }
 

@@ -127,7 +127,6 @@ pub struct PluginReason {
     pub detail: String,
     /// A JSON Pointer into the event, if an admission plugin reported one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub pointer: Option<String>,
 }
 

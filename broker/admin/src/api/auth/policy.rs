@@ -35,7 +35,6 @@ pub(crate) struct ConvertBody {
     /// Your account number in the policy; resources of other accounts keep their number. Defaults
     /// to the only number that is not another account of this broker.
     #[serde(default)]
-    #[schema(nullable = false)]
     own_account: Option<String>,
 }
 

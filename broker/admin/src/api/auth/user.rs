@@ -79,17 +79,15 @@ pub(crate) struct KeyView<'a> {
     id: u64,
     /// The access key id for signing requests. Other keys have a token instead.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     access_key_id: Option<String>,
     #[schema(format = DateTime)]
     created_at: String,
     /// When the key expires; never when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     expires_at: Option<String>,
     /// The maximum permissions of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     restriction: Option<&'a PolicyConfig>,
 }
 
@@ -100,10 +98,8 @@ pub(crate) struct NewKeyView<'a> {
     #[serde(flatten)]
     key: KeyView<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     secret_access_key: Option<String>,
 }
 

@@ -46,7 +46,6 @@ pub(crate) struct DryRunBody<'a> {
     #[schema(required = false)]
     plan: bool,
     /// Starts a backtest of a subscription or topic as the requests leave it.
-    #[schema(nullable = false)]
     impact: Option<ImpactRequest>,
 }
 
@@ -82,7 +81,6 @@ pub(crate) struct DryRunResponse {
     results: Vec<DryRunResult>,
     /// The response to `impact`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     impact: Option<Impact>,
 }
 
@@ -93,11 +91,10 @@ pub(crate) struct DryRunResult {
     changed: bool,
     /// The resource after an accepted `PUT`, with its defaults, and without version and times.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Object>, nullable = false)]
+    #[schema(value_type = Option<Object>)]
     after: Option<Box<RawValue>>,
     /// The error that it would get.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     problem: Option<ProblemDocument>,
 }
 

@@ -34,15 +34,13 @@ pub(crate) struct Impact {
     added_permissions: Vec<String>,
     /// The id of the backtest that has started, among those of the subscription or admission.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     backtest: Option<u64>,
     /// When the first event of the backtest was accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     since: Option<String>,
     /// Why no backtest has started.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     problem: Option<ProblemDocument>,
 }
 

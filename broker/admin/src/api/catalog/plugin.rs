@@ -61,7 +61,6 @@ pub(crate) struct StoredView<'a> {
     /// that uses one for admission. Absent if the client may see none, or if this version cannot
     /// replace the one in use.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     present: Option<PresentView<'a>>,
 }
 
@@ -73,7 +72,6 @@ pub(crate) struct PresentView<'a> {
     topic: &'a Name,
     /// Name of the subscription; absent if the plugin admits events to the topic.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     subscription: Option<&'a Name>,
     /// The version in use.
     version: &'a str,
@@ -133,7 +131,6 @@ pub(crate) struct ListView<'a> {
     items: Vec<Box<RawValue>>,
     /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<String>,
     /// The versions that need no upload, except those that the account has replaced. Only the first
     /// page has them.

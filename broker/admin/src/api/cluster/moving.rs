@@ -16,14 +16,12 @@ use crate::api::reply::Reply;
 #[serde(deny_unknown_fields)]
 pub(crate) struct MoveBody {
     /// The queue.
-    #[schema(nullable = false)]
     queue: Option<Name>,
     /// The partition of the queue, from 0. Default: 0.
-    #[schema(nullable = false, minimum = 0, maximum = 31)]
+    #[schema(minimum = 0, maximum = 31)]
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     partition: Option<u32>,
     /// The topic, instead of a queue.
-    #[schema(nullable = false)]
     topic: Option<Name>,
     /// The data group, from 1.
     #[schema(minimum = 1)]

@@ -24,19 +24,15 @@ pub(crate) struct CursorView<'a> {
     missed: u64,
     /// The replay in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     replay: Option<ReplayView>,
     /// Number of keys that the next plugin version has written, during a state migration.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     migrated_keys: Option<u64>,
     /// The timers of its plugin; absent if none is pending, and in the response to a replay.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     timers: Option<TimersView>,
     /// Why the next event or timer could not be processed; it will be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
 }
 
@@ -83,7 +79,6 @@ pub(crate) struct ObstacleView<'a> {
     detail: &'a str,
     /// The plugin version that failed, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugin: Option<&'a str>,
 }
 

@@ -32,11 +32,9 @@ pub(crate) struct ParkedView<'a> {
     reason: &'a str,
     /// The plugin version that failed, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugin: Option<&'a str>,
     /// WebAssembly instructions that the plugin used for the event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     fuel: Option<u64>,
     /// The event.
     #[schema(value_type = millrace_gateway::http::shape::CloudEvent)]
@@ -82,7 +80,6 @@ pub(crate) struct ParkedPurgeAnswer {
     purged: u64,
     /// The last sequence examined, to pass as `after` in the next purge; absent when none remain.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<u64>,
 }
 
@@ -129,7 +126,6 @@ pub(crate) struct ParkedRedriveAnswer {
     parked: u64,
     /// The last sequence examined, if more may follow; pass it as `after` in the next redrive.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<u64>,
 }
 

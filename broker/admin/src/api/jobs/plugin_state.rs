@@ -42,23 +42,22 @@ pub(crate) struct PluginStateItem<'a> {
     key: Cow<'a, str>,
     /// The value, if it is text.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     value: Option<Cow<'a, str>>,
     /// Any other value, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     value_base64: Option<String>,
     /// The value is expired for events accepted at or after this time.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     expires_at: Option<String>,
     /// Makes the item a timer, which fires at this time.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     due_at: Option<String>,
     /// The extension attributes of a timer's event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>, nullable = false)]
+    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
     attributes: Option<Attributes>,
     /// Identifies the stages of the versions that have set a timer. An import refuses it unless one
     /// of the subscription's versions fits them. Without it, the version in force takes the timer.
@@ -74,7 +73,6 @@ pub(crate) struct PluginStateView<'a> {
     items: Vec<PluginStateItem<'a>>,
     /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<&'a str>,
     /// Total number of keys.
     keys: u64,
@@ -82,7 +80,6 @@ pub(crate) struct PluginStateView<'a> {
     bytes: u64,
     /// The timers; absent if none is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     timers: Option<TimersView>,
 }
 
@@ -109,7 +106,6 @@ pub(crate) struct PluginStateBody {
     /// Makes the request a part of an import. The items of all parts replace the state together,
     /// with the last part. A state that is not empty needs `reset` in each part.
     #[serde(default)]
-    #[schema(nullable = false)]
     import: Option<ImportPart>,
 }
 

@@ -42,20 +42,17 @@ pub(crate) struct RedriveView {
     total: u64,
     /// The target queue, if not the source queues of the dead letters.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     to: Option<Name>,
     /// Maximum number of messages per second.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     per_second: Option<u32>,
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     ended_at: Option<String>,
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'static str>,
 }
 

@@ -76,7 +76,7 @@ pub(crate) struct EpisodeView {
     from: String,
     /// When it would have ended; absent if it would fire now.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     to: Option<String>,
     /// The value furthest past the threshold.
     #[schema(value_type = f64)]

@@ -38,7 +38,6 @@ pub(crate) struct LetterCounts {
     items: Vec<CauseCount>,
     /// The highest sequence that was counted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     last_sequence: Option<u64>,
     #[serde(flatten)]
     scan: ScanView,

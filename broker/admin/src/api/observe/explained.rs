@@ -13,34 +13,27 @@ use crate::api::observe::plugin_log::LineView;
 pub(crate) struct DecisionView<'a> {
     /// The topic, if it differs from the one published to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic: Option<&'a str>,
     /// The subscription; absent if it was changed or deleted too long ago.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     name: Option<&'a str>,
     /// `delivered`, `filtered`, `dropped` or `parked`; `waiting` if a subscription that runs from
     /// events has not reached it yet, and `skipped` if a replay moved its cursor past it.
     outcome: &'static str,
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugin: Option<&'a str>,
     /// Eight hex digits that identify its configuration, as in the deployment history.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     config_digest: Option<&'a str>,
     /// WebAssembly instructions that the plugin used for the event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     fuel: Option<u64>,
     /// Total bytes of the edited events that the plugin produced.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     edited_bytes: Option<u32>,
     /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'a str>,
     /// Where the event was delivered.
     to: Vec<PlaceView<'a>>,
@@ -55,23 +48,18 @@ pub(crate) struct DecisionView<'a> {
 pub(crate) struct PlaceView<'a> {
     /// The queue.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     queue: Option<&'a str>,
     /// The topic, whose subscriptions are also listed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic: Option<&'a str>,
     /// The sequence of the message in the queue, or of the event in the parked list.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     sequence: Option<u64>,
     /// `ready`, `delayed`, `leased`, `parked`, `gone`, or `carried` to another data group.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     state: Option<&'static str>,
     /// Where a message that is `gone` or `carried` is now, if it was found.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     found: Option<FoundView<'a>>,
     /// Set if a queue that could have it was too long or unavailable, or you may not peek at it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -88,7 +76,6 @@ pub(crate) struct FoundView<'a> {
     state: &'static str,
     /// Why it is a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     dead_letter: Option<DeadLetterView<'a>>,
 }
 

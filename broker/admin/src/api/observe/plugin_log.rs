@@ -69,15 +69,12 @@ pub(crate) struct LineView<'a> {
     node: u64,
     /// The topic of the subscription for which the plugin ran.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic: Option<&'a str>,
     /// The subscription.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     subscription: Option<&'a str>,
     /// The `id` of the event, if the plugin was called with one event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     event: Option<&'a str>,
     /// Number of events in the call; 0 during initialization.
     events: u32,

@@ -17,7 +17,6 @@ pub(crate) struct PushAttempts {
     items: Vec<AttemptView>,
     /// Since when all attempts have failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     failing_since: Option<String>,
     /// The nodes whose attempts are missing, because they did not respond.
     missing_nodes: Vec<u64>,
@@ -34,23 +33,18 @@ pub(crate) struct AttemptView {
     duration_ms: u64,
     /// The sequence of its first message; absent for a handshake or missing keys.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     sequence: Option<u64>,
     /// Which attempt it was for that message.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     attempt: Option<u32>,
     /// The HTTP status of the response.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     status: Option<u16>,
     /// Why there is no status.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     error: Option<String>,
     /// The first 256 bytes of an error response, unless the queue has custom headers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     response: Option<String>,
 }
 

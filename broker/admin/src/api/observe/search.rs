@@ -123,7 +123,6 @@ pub(crate) struct ScanView {
     remaining: u64,
     /// Pass it as `after` to continue, even if nothing has matched. Absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<String>,
 }
 

@@ -30,11 +30,10 @@ pub(crate) struct BacktestView<'a> {
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     ended_at: Option<String>,
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
     /// The findings so far.
     report: &'a BacktestReport,

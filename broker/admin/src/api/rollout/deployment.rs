@@ -58,11 +58,9 @@ pub(crate) struct DeploymentView<'a> {
     id: u64,
     /// The number of the version that is deployed. Absent before format 5.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     version: Option<u64>,
     /// The number of the version that was in force before it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     previous_version: Option<u64>,
     /// When it was created.
     #[schema(format = DateTime)]
@@ -70,19 +68,15 @@ pub(crate) struct DeploymentView<'a> {
     /// Who created it: a user, an identity provider's subject, `operator` or `broker`. Absent if
     /// the request required no token.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     by: Option<&'a str>,
     /// The reason given.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'a str>,
     /// The previous plugin; absent if there was none, or a pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     from: Option<&'a PluginBinding>,
     /// The previous pipeline, if it had several stages.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     from_plugins: Option<&'a [PluginBinding]>,
     /// Set on a first deployment that replaced no plugin, and can be rolled back to that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -90,19 +84,15 @@ pub(crate) struct DeploymentView<'a> {
     follows_no_plugin: bool,
     /// The plugin that is deployed; absent for no plugin, or a pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     to: Option<&'a PluginBinding>,
     /// The pipeline that is deployed, if it has several stages.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugins: Option<&'a [PluginBinding]>,
     /// The destinations of the deployed version, if it changes them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     destinations: Option<&'a Destinations>,
     /// Eight hex digits that identify the deployed configuration, as in explanations.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     config_digest: Option<String>,
     /// How it replaces the previous plugin.
     mode: Mode,
@@ -110,7 +100,6 @@ pub(crate) struct DeploymentView<'a> {
     share_percent: u8,
     /// The conditions for an automatic rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     guard: Option<&'a Guard>,
     /// Set if the previous version handles the events on which this one fails.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -124,16 +113,13 @@ pub(crate) struct DeploymentView<'a> {
     state: State,
     /// How it ended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     ended: Option<EndView<'a>>,
     /// The first event it applied to; absent if the topic no longer retains that event, or the
     /// subscription runs from events.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     from_sequence: Option<u64>,
     /// The last event it applied to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     to_sequence: Option<u64>,
     /// What happened to the previous plugin's state.
     #[serde(skip_serializing_if = "OldState::is_kept")]
@@ -141,11 +127,9 @@ pub(crate) struct DeploymentView<'a> {
     old_state: OldState,
     /// A comparison of both versions on the same events, summed over all nodes since they started.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     score: Option<Figures>,
     /// The plugin's permissions; only in the response that creates the deployment.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     permissions: Option<&'a Permissions>,
     /// Set in the response to a request that changed nothing, whose `reason` is not recorded.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -161,11 +145,9 @@ pub(crate) struct EndView<'a> {
     at: String,
     /// Who ended it, in the same form as a deployment's `by`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     by: Option<&'a str>,
     /// The reason given.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'a str>,
 }
 

@@ -93,7 +93,6 @@ pub(crate) struct RedoView<'a> {
     plugin: String,
     /// Its number, if it is a kept version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     version: Option<u64>,
     /// Set if it leaves the `consumed` events unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -101,7 +100,6 @@ pub(crate) struct RedoView<'a> {
     waiting_only: bool,
     /// The events whose wrong messages a consumer had received. Absent before format 5.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     consumed: Option<Consumed>,
     /// The sequence of the first event.
     from: u64,
@@ -123,7 +121,6 @@ pub(crate) struct RedoView<'a> {
     failed: u64,
     /// Why it failed on the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     failure: Option<ObstacleView<'a>>,
     /// Number of events left unchanged because they are routed to a topic or have more than 1,000
     /// deliveries.
@@ -132,12 +129,11 @@ pub(crate) struct RedoView<'a> {
     gone: u64,
     /// Why the next event could not be processed, or why the redo failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     ended_at: Option<String>,
 }
 
@@ -147,7 +143,6 @@ pub(crate) struct RedoView<'a> {
 pub(crate) struct RedoQueueView<'a> {
     /// The queue; absent when it was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     queue: Option<&'a str>,
     /// Incorrect messages that were still waiting and were retracted.
     recalled: u64,

@@ -28,7 +28,6 @@ pub(crate) struct TrialAnswer<'a> {
 pub(crate) struct TrialResultView<'a> {
     /// The name of the case.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     name: Option<&'a str>,
     /// The `id` of the event.
     event: &'a str,
@@ -36,13 +35,11 @@ pub(crate) struct TrialResultView<'a> {
     answer: &'a PluginAnswer,
     /// The result when the event was passed alone, if it differs. Such a plugin cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     alone: Option<&'a PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     fuel: u64,
     /// Whether the result is as expected; absent if the case has no expectation.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     is_expected: Option<bool>,
 }
 

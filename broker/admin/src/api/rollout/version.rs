@@ -21,7 +21,6 @@ pub(crate) struct VersionsView<'a> {
     items: Vec<VersionView<'a>>,
     /// The pending timers; absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     timers: Option<TimersView>,
 }
 
@@ -36,17 +35,15 @@ struct VersionView<'a> {
     share_percent: u8,
     /// The filter; absent if it takes all events.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     filter: Option<&'a FilterConfig>,
     /// The stages, in order.
     plugins: &'a [PluginBinding],
     /// The destinations; absent for an admission.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     to: Option<&'a Destinations>,
     /// When it was last deployed; absent if no deployment in the history did that.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     deployed_at: Option<String>,
     /// Pending and parked timers that it will fire.
     timers: u64,

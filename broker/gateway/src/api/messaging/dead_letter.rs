@@ -18,13 +18,12 @@ pub struct DeadLetterView<'a> {
     reason: DeadLetterReason,
     /// The reason that the consumer gave when it rejected the message.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     detail: Option<&'a str>,
     /// Its receive count in the source queue.
     receives: u32,
     /// When it was first received, if ever.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     first_received_at: Option<String>,
     /// When it became a dead letter.
     #[schema(format = DateTime)]

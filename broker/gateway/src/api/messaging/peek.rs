@@ -38,19 +38,18 @@ pub struct PeekedMessage<'a> {
     receive_count: u32,
     /// When it was first received.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     first_received_at: Option<String>,
     /// When its lease or delay ends.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     visible_at: Option<String>,
     /// Its origin, if it is a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     dead_letter: Option<DeadLetterView<'a>>,
     /// The `queue` of `dead_letter`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, deprecated)]
+    #[schema(deprecated)]
     dead_letter_source: Option<&'a str>,
     /// The event.
     #[schema(value_type = crate::http::shape::CloudEvent)]

@@ -70,10 +70,10 @@ pub(crate) struct ReceiveAnswer {
     /// The messages; empty if none arrived in time.
     messages: Vec<ReceivedMessage>,
     /// Number of messages acknowledged; only with `ack`.
-    #[schema(required = false, nullable = false)]
+    #[schema(required = false)]
     acked: Option<u32>,
     /// The receipts of `ack` that failed; only with `ack`.
-    #[schema(required = false, nullable = false)]
+    #[schema(required = false)]
     failed: Option<Vec<FailedReceipt<'static>>>,
 }
 
@@ -97,10 +97,10 @@ pub(crate) struct ReceivedMessage {
     #[schema(format = DateTime)]
     visible_at: String,
     /// Its origin, if it is a dead letter.
-    #[schema(required = false, nullable = false)]
+    #[schema(required = false)]
     dead_letter: Option<DeadLetterView<'static>>,
     /// The `queue` of `dead_letter`.
-    #[schema(required = false, nullable = false, deprecated)]
+    #[schema(required = false, deprecated)]
     dead_letter_source: Option<String>,
     /// The event.
     event: crate::http::shape::CloudEvent,

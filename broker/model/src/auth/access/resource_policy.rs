@@ -62,7 +62,6 @@ pub struct ResourceStatement {
     pub not_from: Vec<IpNet>,
     /// `true`: the statement applies only to requests over TLS. `false`: only to those without.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub tls: Option<bool>,
 }
 

@@ -32,49 +32,49 @@ pub struct AccountLimits {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 0)]
+    #[schema(minimum = 0)]
     pub topics: Option<u64>,
     /// Maximum number of queues.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 0)]
+    #[schema(minimum = 0)]
     pub queues: Option<u64>,
     /// Maximum number of subscriptions across all topics.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 0)]
+    #[schema(minimum = 0)]
     pub subscriptions: Option<u64>,
     /// Maximum user requests per second, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub requests_per_second: Option<u32>,
     /// Maximum bytes per second of events that users publish and send, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
+    #[schema(minimum = 1, maximum = 100_000_000)]
     pub bytes_per_second: Option<u32>,
     /// Maximum concurrent user requests per node, including long polls and streams.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub requests_in_flight: Option<u32>,
     /// Maximum open user connections, per node.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub connections: Option<u32>,
     /// Maximum bytes of queued messages and retained events. Each node measures once a second, so
     /// up to a second of events can exceed the limit.
@@ -82,7 +82,7 @@ pub struct AccountLimits {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 0)]
+    #[schema(minimum = 0)]
     pub stored_bytes: Option<u64>,
 }
 

@@ -15,28 +15,28 @@ pub struct RequestLimits {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub requests_per_second: Option<u32>,
     /// Maximum bytes per second of published and sent events.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
+    #[schema(minimum = 1, maximum = 100_000_000)]
     pub bytes_per_second: Option<u32>,
     /// Maximum concurrent requests. Long polls and streams count until they end.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub requests_in_flight: Option<u32>,
     /// Maximum open connections. A connection counts from its first request.
     #[serde(
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub connections: Option<u32>,
 }
 

@@ -22,23 +22,18 @@ use crate::problem::Problem;
 pub struct NotifierConfig {
     /// Posts each notification to an HTTP endpoint as a CloudEvent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub webhook: Option<Webhook>,
     /// Posts a text message to Slack or a compatible service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub slack: Option<Slack>,
     /// Sends an email.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub email: Option<Email>,
     /// Publishes each notification to a topic as an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<Name>,
     /// Sends each notification to a queue as an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub queue: Option<Name>,
     /// Whether each node notifies it directly after 30 seconds without reaching a majority of the
     /// replicas of group 0, when alarms cannot fire.
@@ -52,7 +47,7 @@ pub struct NotifierConfig {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(minimum = 10, maximum = 86_400, nullable = false)]
+    #[schema(minimum = 10, maximum = 86_400)]
     pub heartbeat_seconds: Option<u64>,
 }
 
@@ -66,7 +61,7 @@ pub struct Webhook {
     /// Signing keys for the requests (Standard Webhooks): one, or two during rotation. Write-only;
     /// omit to keep the stored keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_items = 2, nullable = false)]
+    #[schema(max_items = 2)]
     pub secrets: Option<Vec<Secret>>,
 }
 
@@ -77,7 +72,6 @@ pub struct Slack {
     /// The webhook URL, which grants write access to the channel. Write-only; omit to keep the
     /// stored URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub url: Option<HiddenUrl>,
 }
 

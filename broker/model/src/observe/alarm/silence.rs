@@ -26,7 +26,7 @@ pub struct SilenceConfig {
         with = "crate::time::text::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
+    #[schema(value_type = Option<String>, format = DateTime)]
     pub from: Option<Timestamp>,
     /// When the silence ends. Suppressed notifications of alarms that are still firing are sent
     /// then.

@@ -42,7 +42,6 @@ pub(crate) struct NotifierTest {
     told: bool,
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<String>,
 }
 

@@ -76,15 +76,15 @@ pub(crate) struct StateView<'a> {
     metric: &'a str,
     /// The value of the last period; for a firing alarm, the last value notified.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<f64>, nullable = false)]
+    #[schema(value_type = Option<f64>)]
     value: Option<Value>,
     /// When it started firing.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     since: Option<String>,
     /// The time of the last notification.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     notified_at: Option<String>,
 }
 
@@ -113,7 +113,6 @@ pub(crate) struct StatesPage<'a> {
     items: Vec<StateView<'a>>,
     /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<String>,
     /// Whether objects were omitted: all rules together evaluate at most a million.
     partial: bool,
@@ -190,7 +189,6 @@ pub(crate) struct SeenView<'a> {
     since: String,
     /// The diagnosis, for a queue.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     diagnosis: Option<&'a str>,
 }
 
@@ -216,11 +214,10 @@ pub(crate) struct TellingView<'a> {
     state: TellingState,
     /// When it was delivered or abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
+    #[schema(format = DateTime)]
     at: Option<String>,
     /// Why it was abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'a str>,
 }
 

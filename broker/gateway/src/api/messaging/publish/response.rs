@@ -24,15 +24,12 @@ pub(crate) struct PublishAnswer<'a> {
 pub(crate) struct MessageResult<'a> {
     /// The event's id, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     id: Option<&'a str>,
     /// Its sequence in the topic or queue.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     sequence: Option<u64>,
     /// Number of queue entries created; only for topics.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     deliveries: Option<u32>,
     /// Whether the event is a duplicate, by its `deduplicationid` or its data. If so, the numbers
     /// are those of the original.
@@ -45,7 +42,6 @@ pub(crate) struct MessageResult<'a> {
     subscriptions: Vec<SubscriptionResult<'a>>,
     /// Why it was refused.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     error: Option<ProblemDocument>,
 }
 
@@ -54,7 +50,6 @@ pub(crate) struct MessageResult<'a> {
 pub(crate) struct SubscriptionResult<'a> {
     /// The topic, if it differs from the one published to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic: Option<&'a str>,
     /// The subscription.
     name: &'a str,
@@ -64,15 +59,12 @@ pub(crate) struct SubscriptionResult<'a> {
     to: &'a [String],
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugin: Option<&'a str>,
     /// Eight hex digits that identify its configuration, as in the deployment history.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     config_digest: Option<&'a str>,
     /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<Cow<'a, str>>,
 }
 
