@@ -105,33 +105,6 @@ fn topics_chain_to_eight_hops_and_no_further_and_never_in_a_circle() {
 }
 
 #[test]
-fn a_topic_refuses_data_that_breaks_its_schema_and_says_where() {
-    let broker = Broker::start();
-    let client = broker.client();
-    let schema = json!({
-        "type": "object", "required": ["total"],
-        "properties": {"total": {"type": "number", "minimum": 0}},
-    });
-    client
-        .put("/v1/topics/strict", &json!({"schema": schema}))
-        .expect(201);
-    client
-        .put(
-            "/v1/topics/warn",
-            &json!({"schema": schema, "schema_mode": "warn"}),
-        )
-        .expect(201);
-    publish(&client, "strict", &json!({"total": 1}));
-    let answer = client.post("/v1/topics/strict/messages", &json!({"total": -1}));
-    let problem = answer.refused(422, "schema_violation");
-    let pointer = problem["errors"][0]["pointer"].as_str().expect("a pointer");
-    assert!(pointer.ends_with("/total"), "{problem}");
-    publish(&client, "warn", &json!({"total": -1}));
-    let broken = client.put("/v1/topics/broken", &json!({"schema": {"type": "strnig"}}));
-    assert!((400..500).contains(&broken.status), "{}", broken.text());
-}
-
-#[test]
 fn a_topic_with_subscriptions_is_deleted_only_with_cascade() {
     let broker = Broker::start();
     let client = broker.client();

@@ -16,46 +16,6 @@ fn post(client: &Client, path: &str, events: &Value, key: Option<&str>) -> Answe
 }
 
 #[test]
-fn a_bad_event_does_not_hurt_its_neighbours() {
-    let broker = Broker::start();
-    let client = broker.client();
-    topic(&client, "t");
-    queue(&client, "q");
-    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
-    let no_type = json!({"specversion": "1.0", "id": "2", "source": "/s"});
-    let old = json!({"specversion": "0.3", "id": "3", "source": "/s", "type": "t"});
-    let events = json!([event("1"), no_type, old, 17, event("5")]);
-    let answer = post(&client, "/v1/topics/t/messages", &events, None)
-        .with(200)
-        .json();
-    let results = answer["messages"].as_array().expect("results");
-    assert_eq!(results.len(), 5, "{answer}");
-    for (at, accepted) in [true, false, false, false, true].into_iter().enumerate() {
-        let error = &results[at]["error"];
-        assert_eq!(error.is_null(), accepted, "{at}: {answer}");
-        assert!(accepted || error["code"].is_string(), "{answer}");
-    }
-    assert_eq!(results[0]["id"], "1");
-    assert_eq!(results[4]["deliveries"], 1);
-    assert_eq!(drain(&client, "q"), [json!("1"), json!("5")]);
-}
-
-#[test]
-fn a_batch_with_nothing_right_in_it_is_refused() {
-    let broker = Broker::start();
-    let client = broker.client();
-    queue(&client, "q");
-    let answer = post(
-        &client,
-        "/v1/queues/q/messages",
-        &json!([{"id": "1"}, 2]),
-        None,
-    );
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    assert!(receive(&client, "q", 10).is_empty());
-}
-
-#[test]
 fn a_batch_keeps_its_order_up_to_its_limit() {
     let broker = Broker::start();
     let client = broker.client();

@@ -1,7 +1,7 @@
 //! Bad input, as a table: what is sent, and the status and code that it gets. After all of it the
 //! next request is served as if nothing had been.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::rig::{BATCH, EVENT, JSON, Node};
 
@@ -32,6 +32,16 @@ const EVENTS: &[Case] = &[
     ("POST", TOPIC, EVENT, b"", 400, "malformed_json"),
     ("POST", TOPIC, EVENT, b"{", 400, "malformed_json"),
     ("POST", TOPIC, EVENT, b"\xff\xfe", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, br#"{"a":1}}"#, 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"nul", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"\xef\xbb\xbf\xef\xbb\xbf{}", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"{\"a\":\"\x01\"}", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"\xff\xfe\x00", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"{\"id\": \"\xc3\x28\"}", 400, "malformed_json"),
+    ("POST", TOPIC, EVENT, b"\"x\"", 400, "invalid_event"),
+    ("POST", TOPIC, EVENT, b"null", 400, "invalid_event"),
+    ("POST", TOPIC, EVENT, br#"{"specversion":"1.0","id":"1","id":"2","source":"s","type":"t"}"#, 400, "duplicate_attribute"),
+    ("POST", TOPIC, EVENT, br#"{"specversion":"1.0","id":"1","source":"s","type":"t","data":1,"data_base64":"AA=="}"#, 400, "conflicting_data"),
     ("POST", TOPIC, EVENT, b"[]", 400, "invalid_event"),
     ("POST", TOPIC, EVENT, b"{}", 400, "missing_attribute"),
     ("POST", TOPIC, EVENT, br#"{"specversion":"0.3","id":"1","source":"s","type":"t"}"#, 400, "unsupported_specversion"),
@@ -44,11 +54,18 @@ const EVENTS: &[Case] = &[
     ("POST", TOPIC, BATCH, b"{}", 400, "malformed_json"),
     ("POST", TOPIC, BATCH, b"[", 400, "malformed_json"),
     ("POST", TOPIC, BATCH, b"[] []", 400, "malformed_json"),
+    ("POST", TOPIC, BATCH, b"[1,]", 400, "malformed_json"),
+    ("POST", TOPIC, BATCH, b"[{}", 400, "malformed_json"),
+    ("POST", TOPIC, BATCH, b"[]]", 400, "malformed_json"),
+    ("POST", TOPIC, BATCH, b"\xff\xfe\x00", 400, "malformed_json"),
+    ("POST", TOPIC, BATCH, b"{\"id\": \"\xc3\x28\"}", 400, "malformed_json"),
+    ("POST", QUEUE, BATCH, br#"[{"id":"1"},2]"#, 400, "missing_attribute"),
     ("POST", TOPIC, BATCH, b"[]", 400, "empty_batch"),
     ("POST", TOPIC, BATCH, b"[1,2]", 400, "invalid_event"),
     ("POST", TOPIC, &[("content-type", "application/cloudevents+xml")], b"<x/>", 415, "unsupported_media_type"),
     ("POST", TOPIC, &[("content-type", "application/CloudEvents-batch+avro")], b"", 415, "unsupported_media_type"),
     ("POST", TOPIC, &[("content-encoding", "br")], b"x", 415, "unsupported_encoding"),
+    ("POST", QUEUE, &[("content-encoding", "gzip")], b"x", 400, "malformed_encoding"),
     ("POST", TOPIC, &[("idempotency-key", "")], b"x", 400, "invalid_header"),
     ("POST", TOPIC, &[("millrace-delay-seconds", "-1")], b"x", 400, "invalid_header"),
     ("POST", TOPIC, &[("millrace-delay-seconds", "99999999999999999999")], b"x", 400, "invalid_header"),
@@ -63,9 +80,17 @@ const EVENTS: &[Case] = &[
 #[rustfmt::skip]
 const CONFIGURATIONS: &[Case] = &[
     ("PUT", "/v1/queues/.bad", JSON, b"{}", 400, "invalid_name"),
+    ("PUT", "/v1/plugins/check/versions/1", JSON, b"{}", 400, "invalid_name"),
+    ("PUT", "/v1/alarms/%63heck", JSON, b"{}", 400, "invalid_name"),
+    ("PUT", "/v1/policies/%63onvert", JSON, b"{}", 400, "invalid_name"),
     ("PUT", "/v1/queues/q", JSON, b"{", 400, "malformed_json"),
     ("PUT", "/v1/queues/q", JSON, b"\xff", 400, "malformed_json"),
     ("PUT", "/v1/queues/q", JSON, b"[]", 400, "invalid_value"),
+    ("PUT", "/v1/queues/q", JSON, b"null", 400, "invalid_value"),
+    ("PUT", "/v1/queues/q", JSON, br#""{}""#, 400, "invalid_value"),
+    ("PUT", "/v1/queues/q", JSON, br#"{"visibility_seconds":-1}"#, 400, "invalid_value"),
+    ("PUT", "/v1/queues/q", JSON, br#"{"visibility_seconds":"30"}"#, 400, "invalid_value"),
+    ("PUT", "/v1/queues/q", JSON, br#"{"visibility_seconds":1.5}"#, 400, "invalid_value"),
     ("PUT", "/v1/queues/q", FORM, b"{}", 415, "unsupported_media_type"),
     ("PUT", "/v1/queues/q", JSON, br#"{"colour":1}"#, 400, "unknown_field"),
     ("PUT", "/v1/queues/q", JSON, br#"{"visibility_seconds":"x"}"#, 400, "invalid_value"),
@@ -92,6 +117,10 @@ const CONFIGURATIONS: &[Case] = &[
     ("GET", "/v1/topics/orders/events/1000000", NONE, b"", 404, "event_not_kept"),
     ("GET", "/v1/topics/none/events", NONE, b"", 404, "topic_not_found"),
     ("GET", "/v1/queues?limit=0", NONE, b"", 400, "invalid_parameter"),
+    ("GET", "/v1/queues?limit=1001", NONE, b"", 400, "invalid_parameter"),
+    ("GET", "/v1/queues?limit=x", NONE, b"", 400, "invalid_parameter"),
+    ("GET", "/v1/queues?limit=-1", NONE, b"", 400, "invalid_parameter"),
+    ("GET", "/v1/queues?x=1", NONE, b"", 400, "unknown_parameter"),
     ("GET", "/v1/queues?limit=1&limit=2", NONE, b"", 400, "invalid_parameter"),
     ("GET", "/v1/queues?after=%ff", NONE, b"", 400, "invalid_parameter"),
 ];
@@ -99,6 +128,7 @@ const CONFIGURATIONS: &[Case] = &[
 #[rustfmt::skip]
 const VERBS: &[Case] = &[
     ("POST", RECEIVE, JSON, br#"{"max":0}"#, 422, "out_of_range"),
+    ("POST", RECEIVE, JSON, br#"{"max":1001}"#, 422, "out_of_range"),
     ("POST", RECEIVE, JSON, br#"{"max":-1}"#, 400, "invalid_value"),
     ("POST", RECEIVE, JSON, br#"{"wait_seconds":31}"#, 422, "out_of_range"),
     ("POST", RECEIVE, JSON, br#"{"visibility_seconds":99999}"#, 422, "out_of_range"),
@@ -110,6 +140,7 @@ const VERBS: &[Case] = &[
     ("POST", ACK, JSON, br#"{"receipts":["x"],"x":1}"#, 400, "unknown_field"),
     ("POST", "/v1/queues/work/extend", JSON, br#"{"receipts":[]}"#, 400, "missing_field"),
     ("POST", "/v1/queues/work/nack", JSON, br#"{"receipts":[],"delay_seconds":99999999999}"#, 422, "out_of_range"),
+    ("POST", "/v1/queues/work/nack", JSON, br#"{"receipts":["x"],"delay_seconds":-1}"#, 400, "invalid_value"),
     ("POST", "/v1/queues/work/redrive", JSON, br#"{"max":1001}"#, 422, "out_of_range"),
     ("POST", "/v1/queues/work/purge", JSON, br#"{"really":true}"#, 400, "unknown_field"),
     ("GET", "/v1/queues/work/messages?state=gone", NONE, b"", 400, "invalid_parameter"),
@@ -117,6 +148,7 @@ const VERBS: &[Case] = &[
     ("PUT", VERSION, NONE, b"", 422, "invalid_component"),
     ("PUT", VERSION, NONE, b"\0asm\x01\0\0\0", 422, "invalid_component"),
     ("PUT", VERSION, JSON, b"{}", 415, "unsupported_media_type"),
+    ("PUT", VERSION, &[("content-type", "text/plain")], b"x", 415, "unsupported_media_type"),
     ("PUT", "/v1/plugins/p/versions/a%20b", NONE, b"", 400, "invalid_version"),
     ("POST", "/v1/plugins/check", NONE, b"junk", 422, "invalid_component"),
     ("GET", "/v1/plugins/p/versions/1", NONE, b"", 404, "plugin_not_found"),
@@ -124,6 +156,7 @@ const VERBS: &[Case] = &[
     ("GET", "/v1/topics/a/b/c/d", NONE, b"", 404, "not_found"),
     ("PATCH", "/v1/topics/orders", NONE, b"", 405, "method_not_allowed"),
     ("GET", RECEIVE, NONE, b"", 405, "method_not_allowed"),
+    ("PUT", QUEUE, JSON, b"1", 405, "method_not_allowed"),
 ];
 
 #[tokio::test]
@@ -165,6 +198,11 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
         ("ce-specversion", "0.3", "unsupported_specversion"),
         ("ce-id", "", "missing_attribute"),
         ("ce-id", "%", "invalid_attribute"),
+        ("ce-id", "%C3", "invalid_attribute"),
+        ("ce-id", "%FF%FE", "invalid_attribute"),
+        ("ce-subject", "50% off", "invalid_attribute"),
+        ("ce-subject", "\"open", "invalid_attribute"),
+        ("ce-bad_name", "x", "invalid_attribute"),
         ("ce-source", "a b", "invalid_attribute"),
         ("ce-type", "%zz", "invalid_attribute"),
         ("ce-subject", "%ff", "invalid_attribute"),
@@ -212,6 +250,17 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
 #[tokio::test]
 async fn unknown_fields_are_pointed_at() {
     let node = Node::new().with_orders().await;
+    let nested = json!({"dead_letter": {"queue": "work", "max_receives": 1, "x": 1}});
+    let misspelled = json!({"to": {"queue": "work"}, "filtr": {}});
+    for (path, body, pointer) in [
+        ("/v1/queues/q", json!({"colour": 1}), "/colour"),
+        ("/v1/queues/q", nested, "/dead_letter/x"),
+        ("/v1/topics/t", json!({"max_bytes": 1}), "/max_bytes"),
+        (SUBSCRIPTION, misspelled, "/filtr"),
+    ] {
+        let problem = node.put(path, &body).await.refused(400, "unknown_field");
+        assert_eq!(problem["pointer"], pointer, "{problem}");
+    }
     let body = json!({"to": {"queue": "work"}, "filter": {"tags": ["a"], "x/y~z": 1}});
     let answer = node.put(SUBSCRIPTION, &body).await.with(400);
     assert_eq!(
@@ -226,4 +275,118 @@ async fn unknown_fields_are_pointed_at() {
             .as_str()
             .is_some_and(|at| at.starts_with("/to/destinations/us"))
     );
+}
+
+#[tokio::test]
+async fn wrong_attributes_of_a_structured_event_are_refused() {
+    let node = Node::new().with_orders().await;
+    let valid = json!({"specversion": "1.0", "id": "1", "source": "/s", "type": "t"});
+    let send = async |event: &Value| node.call("POST", QUEUE, EVENT, event.to_string()).await;
+    for attribute in ["specversion", "id", "source", "type"] {
+        let mut event = valid.clone();
+        event.as_object_mut().expect("an object").remove(attribute);
+        send(&event).await.fails(400, "missing_attribute");
+    }
+    for (attribute, value, code) in [
+        ("specversion", json!("2.0"), "unsupported_specversion"),
+        ("specversion", json!(1), "invalid_attribute"),
+        ("id", json!(7), "invalid_attribute"),
+        ("source", json!(""), "missing_attribute"),
+        ("type", json!(null), "missing_attribute"),
+        ("time", json!("2026-13-01T00:00:00Z"), "invalid_attribute"),
+        ("data_base64", json!(1), "invalid_data"),
+        ("BadName", json!("x"), "invalid_attribute"),
+        ("bad-name", json!("x"), "invalid_attribute"),
+        ("nested", json!({"a": 1}), "invalid_attribute"),
+        ("fraction", json!(1.5), "invalid_attribute"),
+        ("large", json!("x".repeat(17 * 1024)), "attribute_too_large"),
+    ] {
+        let mut event = valid.clone();
+        event[attribute] = value;
+        send(&event).await.fails(400, code);
+    }
+    let mut event = valid.clone();
+    for number in 0..65 {
+        event[format!("e{number}")] = json!("x");
+    }
+    send(&event).await.fails(400, "too_many_attributes");
+    assert!(node.receive().await.is_empty());
+}
+
+#[tokio::test]
+async fn malformed_and_deeply_nested_bodies_are_refused() {
+    let node = Node::new().with_orders().await;
+    let deep = "[".repeat(100_000);
+    let refused = node.call("POST", QUEUE, EVENT, deep.clone()).await;
+    refused.fails(400, "invalid_data");
+    let (queue, topic) = ("/v1/queues/x", "/v1/topics/x");
+    for body in [deep.as_bytes(), b"\xff\xfe\x00", b"{"] {
+        for (method, path) in [("PUT", queue), ("PUT", topic), ("POST", RECEIVE)] {
+            let refused = node.call(method, path, JSON, body.to_vec()).await;
+            refused.fails(400, "malformed_json");
+        }
+    }
+}
+
+#[tokio::test]
+async fn read_only_members_are_ignored_at_any_depth() {
+    let node = Node::new();
+    for levels in [1, 100_000] {
+        let (open, close) = ("[".repeat(levels), "]".repeat(levels));
+        let body = format!(r#"{{"version":{open}1e999{close}}}"#);
+        let path = format!("/v1/queues/q{levels}");
+        node.call("PUT", &path, JSON, body).await.expect(201);
+    }
+}
+
+#[tokio::test]
+async fn wrong_names_are_refused() {
+    let node = Node::new();
+    let long = "a".repeat(257);
+    for name in [
+        ".a", "a%20b", "a%2Fb", "%C3%A4", &long, "a%00", "a:b", "%FF",
+    ] {
+        for path in [format!("/v1/queues/{name}"), format!("/v1/topics/{name}")] {
+            node.put(&path, &json!({})).await.fails(400, "invalid_name");
+        }
+    }
+}
+
+#[tokio::test]
+async fn values_out_of_range_are_pointed_at() {
+    let node = Node::new();
+    for (field, value) in [
+        ("visibility_seconds", 43_201),
+        ("retention_seconds", 59),
+        ("wait_seconds", 31),
+        ("max_message_bytes", 1024 * 1024 + 1),
+    ] {
+        let refused = node.put("/v1/queues/q", &json!({ field: value })).await;
+        let problem = refused.refused(422, "out_of_range");
+        assert_eq!(problem["pointer"], format!("/{field}"), "{problem}");
+    }
+    node.get("/v1/queues/q").await.fails(404, "queue_not_found");
+}
+
+#[tokio::test]
+async fn wrong_filters_are_pointed_at() {
+    let node = Node::new().with_orders().await;
+    for filter in [
+        json!({}),
+        json!({"tags": ["a"], "keys": ["b"]}),
+        json!({"tags": []}),
+        json!({"keys": []}),
+        json!({"tags": ["a,b"]}),
+        json!({"match": {"a": [{"numeric": ["=>", 1]}]}}),
+        json!({"match": {"a": [{"cidr": "300.0.0.0/8"}]}}),
+        json!({"match": {"a": {"b": 1}}}),
+        json!({"match": []}),
+    ] {
+        let body = json!({"filter": filter, "to": {"queue": "work"}});
+        let refused = node.put(SUBSCRIPTION, &body).await;
+        let problem = refused.json();
+        assert!([400, 422].contains(&refused.status), "{filter}: {problem}");
+        let pointer = problem["pointer"].as_str().unwrap_or_default();
+        assert!(pointer.starts_with("/filter"), "{filter}: {problem}");
+    }
 }

@@ -120,8 +120,12 @@ async fn a_plain_body_gets_id_source_type_and_time() {
     let unknown = published(&[], b"\x00\x01").await;
     assert_eq!(unknown["datacontenttype"], "application/octet-stream");
     assert_eq!(unknown["data_base64"], "AAE=");
-    let nothing = published(&[], b"").await;
-    assert!(nothing.get("data").is_none() && nothing.get("data_base64").is_none());
+    for headers in [&[][..], &[("content-type", "text/plain")]] {
+        let nothing = published(headers, b"").await;
+        assert!(nothing.get("data").is_none() && nothing.get("data_base64").is_none());
+    }
+    let broken = published(&[("content-type", "application/json")], b"{\"a\":").await;
+    assert_eq!(broken["data_base64"], "eyJhIjo=");
 }
 
 #[tokio::test]
@@ -165,19 +169,24 @@ async fn the_requests_trace_is_handed_on_unless_the_event_has_one() {
 async fn a_batch_has_one_result_an_event_in_order() {
     let node = Node::new().with_orders().await;
     let good = |id: &str| json!({"specversion": "1.0", "id": id, "source": "s", "type": "t"});
-    let batch = json!([good("a"), {"specversion": "1.0"}, good("b"), 7]).to_string();
+    let old = json!({"specversion": "0.3", "id": "x", "source": "s", "type": "t"});
+    let batch = json!([good("a"), {"specversion": "1.0"}, good("b"), 7, old]).to_string();
     let answer = node.submit(TOPIC, BATCH, batch).await.json();
     let results = answer["messages"].as_array().expect("results");
-    assert_eq!(results.len(), 4);
+    assert_eq!(results.len(), 5);
     assert_eq!(
         (&results[0]["id"], &results[2]["id"]),
         (&json!("a"), &json!("b"))
     );
     assert_eq!(results[1]["error"]["code"], "missing_attribute");
     assert_eq!(results[3]["error"]["code"], "invalid_event");
-    assert_eq!(node.receive().await.len(), 2);
+    assert_eq!(results[4]["error"]["code"], "unsupported_specversion");
+    assert_eq!(results[2]["deliveries"], 1);
+    let received = node.receive().await;
+    let ids: Vec<_> = received.iter().map(|it| &it["event"]["id"]).collect();
+    assert_eq!(ids, ["a", "b"]);
 
-    let bad = json!([{"specversion": "0.3", "id": "x", "source": "s", "type": "t"}, 7]).to_string();
+    let bad = json!([old, 7]).to_string();
     let refused = node.call("POST", TOPIC, BATCH, bad).await.with(400).json();
     assert_eq!(refused["code"], "unsupported_specversion");
     assert_eq!(refused["messages"][1]["error"]["code"], "invalid_event");
@@ -247,8 +256,8 @@ async fn events_of_a_batch_have_times_and_ids_of_their_own() {
 #[tokio::test]
 async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
     let node = Node::new().with_orders().await;
-    let schema =
-        json!({"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]});
+    let number = json!({"type": "integer", "minimum": 0});
+    let schema = json!({"type": "object", "properties": {"n": number}, "required": ["n"]});
     let topic = json!({"schema": schema});
     node.update("/v1/topics/orders", &topic).await;
     let refused = node
@@ -257,6 +266,8 @@ async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
         .with(422);
     assert_eq!(refused.code(), "schema_violation");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/data/n");
+    let plain = node.post(TOPIC, &json!({"n": -1})).await;
+    plain.fails(422, "schema_violation");
     let not_json = node.call("POST", TOPIC, &[], "text").await.with(422);
     assert_eq!(not_json.json()["pointer"], "/data");
     node.submit(TOPIC, &BINARY, "{\"n\":1}").await;
