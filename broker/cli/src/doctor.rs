@@ -66,7 +66,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     if is_forbidden {
         let text = "the nodes were not checked: that needs `cluster:get`";
         findings.push(Finding::new(finding::Severity::Info, "partial", text, ""));
-        return tell(out, findings, &client);
+        return tell(out, findings);
     }
     let is_down = findings
         .iter()
@@ -86,7 +86,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
             Err(error) => own.push(node::silent(node, &error)),
         }
     }
-    own.extend(node::judge(&seen));
+    own.extend(node::judge(&seen, &nodes[0].hints));
     own.retain(|it| {
         let is_listed = findings.iter().any(|listed| listed.code == it.code);
         match it.code.as_str() {
@@ -124,14 +124,11 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
             "",
         ));
     }
-    tell(out, findings, &nodes[0])
+    tell(out, findings)
 }
 
 /// Prints the findings, the worst first. With any that asks for action, the command fails.
-fn tell(out: Output, mut findings: Vec<Finding>, client: &Client) -> Result<()> {
-    for finding in &mut findings {
-        finding.fix = client.hints.complete(&finding.fix);
-    }
+fn tell(out: Output, mut findings: Vec<Finding>) -> Result<()> {
     findings.sort_by_key(|finding| finding.severity);
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     let text = match lines.as_slice() {

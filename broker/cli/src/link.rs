@@ -16,6 +16,7 @@ use crate::failure::Usage;
 use crate::output::{self, Output, wrapped};
 use crate::queue::push::read_ca;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
+use crate::response::decode;
 use crate::stages::{self, PluginOptions};
 use crate::subscription::{Destination, FilterArgs, OnFailure};
 
@@ -305,7 +306,8 @@ fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
         .chain(incidents.map(|it| ("incident", it)));
     let lines = Vec::from_iter(causes.map(|(kind, cause)| {
         let text = |field: &str| cause[field].as_str().unwrap_or_default();
-        let detail = hints.complete(text("detail"));
+        let commands: Vec<String> = decode(&cause["commands"]).unwrap_or_default();
+        let detail = hints.complete_advice(text("detail"), &commands);
         wrapped(&format!("{kind} {}: {detail}", text("code")), "")
     }));
     link["counters"] = counters.into();

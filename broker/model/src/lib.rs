@@ -37,6 +37,7 @@ pub mod rollout;
 pub mod scope;
 
 pub use base::account::Account;
+pub use base::advice::{Advice, CliCommand};
 pub use base::fault::Fault;
 pub use base::future::BoxFuture;
 pub use base::id::{

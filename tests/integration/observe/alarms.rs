@@ -357,6 +357,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
     );
     let event: Value = serde_json::from_str(&well.posted()[0].body).expect("JSON");
     assert_eq!(event["type"], "millrace.alarm.test");
+    assert_eq!(event["data"]["note"], "This is a test notification.");
     // The URL of Slack is a secret.
     let slack = Endpoint::answering(200);
     let config = json!({"slack": {"url": slack.url()}});
@@ -444,4 +445,23 @@ fn every_broker_watches_its_queues() {
         let states = client.get("/v1/alarm-states?alarm=gone").with(200).json();
         states["items"][0]["object"] == "gone"
     });
+}
+
+#[test]
+fn a_built_in_note_is_unchanged_in_its_current_and_its_released_wording() {
+    let broker = Broker::start();
+    let (client, path) = (broker.client(), "/v1/alarms/queue-full");
+    let shown = client.get(path).with(200).json();
+    let current = shown["note"].as_str().expect("a note");
+    assert!(current.starts_with("The queue is nearly full."), "{shown}");
+    let put = |note: &str| {
+        let mut alarm = shown.clone();
+        alarm["note"] = json!(note);
+        client.put(path, &alarm).with(200).json()
+    };
+    let released = "At 1 the queue refuses messages. Add consumers, or raise its limit.";
+    assert_eq!(shown["version"], 0);
+    assert_eq!(put(current), shown);
+    assert_eq!(put(released), shown);
+    assert_eq!(put("Call Ann.")["note"], "Call Ann.");
 }

@@ -1,20 +1,6 @@
 //! Commands that are printed for the user to copy. They must reach the same broker and account as
 //! the command that prints them.
 
-/// The commands in the advice of a diagnosis that take connection flags.
-const CLIENT_COMMANDS: [&str; 10] = [
-    "alarm",
-    "cluster",
-    "doctor",
-    "link",
-    "parked",
-    "plugin",
-    "queue",
-    "subscription",
-    "top",
-    "topic",
-];
-
 /// The connection flags of the running command, with their values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hints(pub(crate) Vec<(&'static str, String)>);
@@ -33,17 +19,19 @@ impl Hints {
         line
     }
 
-    /// Adds the flags to each command in backticks.
-    pub(crate) fn complete(&self, advice: &str) -> String {
-        let parts = advice.split('`').map(|part| {
-            let rest = part.strip_prefix("millrace ").unwrap_or_default();
-            if !CLIENT_COMMANDS.contains(&rest.split(' ').next().unwrap_or_default()) {
-                return part.to_owned();
-            }
-            let (head, operands) = part.split_at(part.find(" -- ").unwrap_or(part.len()));
-            format!("{head}{}{operands}", self.flags_missing_in(head))
-        });
-        parts.collect::<Vec<_>>().join("`")
+    /// Adds the flags to a command line from the broker.
+    pub(crate) fn complete(&self, command: &str) -> String {
+        let (head, operands) = command.split_at(command.find(" -- ").unwrap_or(command.len()));
+        format!("{head}{}{operands}", self.flags_missing_in(head))
+    }
+
+    /// Adds the flags to the `commands` in `text`. Both come from a response; brokers up to release
+    /// 0.3.0 list no commands.
+    pub(crate) fn complete_advice(&self, text: &str, commands: &[String]) -> String {
+        commands.iter().fold(text.to_owned(), |text, command| {
+            let completed = self.complete(command);
+            text.replace(&format!("`{command}`"), &format!("`{completed}`"))
+        })
     }
 
     fn flags_missing_in(&self, command: &str) -> String {
@@ -74,8 +62,18 @@ mod tests {
     #[test]
     fn advice_on_a_link_stays_in_its_account() {
         let hints = Hints(vec![("--account", "111111111111".to_owned())]);
-        let completed = "Run `millrace link update l --account 111111111111`.";
-        assert_eq!(hints.complete("Run `millrace link update l`."), completed);
+        let completed = "millrace link update l --account 111111111111";
+        assert_eq!(hints.complete("millrace link update l"), completed);
         assert_eq!(hints.complete(completed), completed);
+    }
+
+    #[test]
+    fn only_the_listed_commands_get_flags() {
+        let hints = Hints(vec![("--profile", "p".to_owned())]);
+        let text = "Run `millrace queue peek -- -q` or `millrace top`.";
+        assert_eq!(
+            hints.complete_advice(text, &["millrace queue peek -- -q".to_owned()]),
+            "Run `millrace queue peek --profile p -- -q` or `millrace top`."
+        );
     }
 }

@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::finding::{Finding, Severity};
 use super::older;
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Hints};
 use crate::failure::Problem;
 use crate::output::count;
 use crate::response::decode;
@@ -24,6 +24,8 @@ struct ResourceFinding {
     severity: String,
     text: String,
     fix: Option<String>,
+    #[serde(default)]
+    commands: Vec<String>,
 }
 
 /// The findings in the broker's order, or one that says why there are none.
@@ -40,13 +42,18 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
         }
         Err(error) => return vec![Finding::queues_unseen(&error)],
     };
-    let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(convert));
+    let hints = &client.hints;
+    let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(|it| convert(it, hints)));
     if diagnosis.unexamined > 0 {
         let text = format!(
             "not examined: {} that may need attention too",
             count(diagnosis.unexamined, "resource")
         );
-        let fix = "`millrace top` shows the busiest queues, and `millrace queue diagnose` any one.";
+        let fix = format!(
+            "`{}` shows the busiest queues, and `{}` any one.",
+            hints.command("top", &[]),
+            hints.command("queue diagnose", &[])
+        );
         findings.push(Finding::new(Severity::Info, "unexamined", text, fix));
     }
     if diagnosis.partial {
@@ -57,7 +64,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
     findings
 }
 
-fn convert(found: ResourceFinding) -> Finding {
+fn convert(found: ResourceFinding, hints: &Hints) -> Finding {
     let severity = match found.code.as_str() {
         // Release 0.3.0 reports a pause as a warning.
         "subscription_paused" | "link_paused" => Severity::Info,
@@ -69,6 +76,7 @@ fn convert(found: ResourceFinding) -> Finding {
         code,
         text,
         fix,
+        commands,
         ..
     } = found;
     // The other texts name their resource themselves.
@@ -76,5 +84,6 @@ fn convert(found: ResourceFinding) -> Finding {
         "queue" | "subscription" | "plugin" if code != "alarm_fires" => format!("{name}: {text}"),
         _ => text,
     };
-    Finding::new(severity, &code, text, fix.unwrap_or_default())
+    let fix = hints.complete_advice(&fix.unwrap_or_default(), &commands);
+    Finding::new(severity, &code, text, fix)
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::finding::{Finding, Severity};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Hints};
 use crate::failure::Problem;
 use crate::response::decode;
 
@@ -92,8 +92,8 @@ pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
 }
 
 /// What is wrong with these nodes.
-pub(super) fn judge(nodes: &[View]) -> Vec<Finding> {
-    let mut findings: Vec<_> = nodes.iter().flat_map(judge_one).collect();
+pub(super) fn judge(nodes: &[View], hints: &Hints) -> Vec<Finding> {
+    let mut findings: Vec<_> = nodes.iter().flat_map(|it| judge_one(it, hints)).collect();
     let first = nodes.first().map(|node| node.version.as_str());
     if let Some(other) = nodes.iter().find(|node| Some(&*node.version) != first) {
         let first = first.unwrap_or_default();
@@ -107,10 +107,11 @@ pub(super) fn judge(nodes: &[View]) -> Vec<Finding> {
     findings
 }
 
-fn judge_one(node: &View) -> Vec<Finding> {
+fn judge_one(node: &View, hints: &Hints) -> Vec<Finding> {
     let name = &node.name;
     let not_ready = node.reasons.iter().map(|reason| {
-        let fix = "`millrace cluster status` shows the state of each group.";
+        let status = hints.command("cluster status", &[]);
+        let fix = format!("`{status}` shows the state of each group.");
         Finding::new(Severity::Bad, "not_ready", format!("{name}: {reason}"), fix)
     });
     let clock = (node.offset.abs() as f64 > CLOCK_OFFSET_MAX).then(|| {
@@ -121,7 +122,7 @@ fn judge_one(node: &View) -> Vec<Finding> {
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
         Finding::new(Severity::Warn, "clock_offset", text, fix)
     });
-    let findings = not_ready.chain(clock).chain(measured(node));
+    let findings = not_ready.chain(clock).chain(measured(node, hints));
     findings.chain(storage(node)).collect()
 }
 
@@ -151,7 +152,7 @@ fn storage(node: &View) -> Vec<Finding> {
 }
 
 /// What the metrics of a node say.
-fn measured(node: &View) -> Vec<Finding> {
+fn measured(node: &View, hints: &Hints) -> Vec<Finding> {
     let name = &node.name;
     let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
     let problems = |code| metric(&format!("millrace_http_problems_total{{code=\"{code}\"}}"));
@@ -196,9 +197,9 @@ fn measured(node: &View) -> Vec<Finding> {
     }
     if problems("internal") > 0.0 {
         let text = "has had internal errors since it started";
-        let fix =
-            "See its log. Please report them, and attach the file from `millrace doctor bundle`.";
-        add(Severity::Warn, "bug", text, fix);
+        let bundle = hints.command("doctor bundle", &[]);
+        let fix = format!("See its log. Please report them, and attach the file from `{bundle}`.");
+        add(Severity::Warn, "bug", text, &fix);
     }
     findings
 }
@@ -219,7 +220,7 @@ mod tests {
     use super::*;
 
     fn codes(nodes: &[View]) -> Vec<String> {
-        let findings = judge(nodes).into_iter();
+        let findings = judge(nodes, &Hints::default()).into_iter();
         findings.map(|finding| finding.code).collect()
     }
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::finding::{Finding, Severity};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Hints};
 use crate::response::Pages;
 use crate::trial::Trial;
 use crate::{shipped, stages};
@@ -39,7 +39,10 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
         for kind in ["subscriptions", "links"] {
             let mut pages = Pages::new(Endpoint::of(["v1", kind]));
             while let Ok(Some(page)) = pages.next(client).await {
-                findings.extend(page.iter().filter_map(|it| faulty.finding(kind, it)));
+                findings.extend(
+                    page.iter()
+                        .filter_map(|it| faulty.finding(kind, it, &client.hints)),
+                );
             }
         }
         let Faulty { name, version, .. } = faulty;
@@ -49,7 +52,8 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
         );
         if findings.len() > NAMED_MAX {
             findings.truncate(NAMED_MAX);
-            let fix = "`millrace subscription list` shows their plugins.";
+            let list = client.hints.command("subscription list", &[]);
+            let fix = format!("`{list}` shows their plugins.");
             findings.push(Finding::new(Severity::Info, "plugin_outdated", text, fix));
         }
         all.append(&mut findings);
@@ -77,7 +81,7 @@ impl Faulty {
     }
 
     /// The finding for a subscription or link on whose events this version decides.
-    fn finding(&self, kind: &str, config: &Value) -> Option<Finding> {
+    fn finding(&self, kind: &str, config: &Value, hints: &Hints) -> Option<Finding> {
         let field =
             |holder: &Value, name: &str| holder[name].as_str().unwrap_or_default().to_owned();
         let trial = Trial::of(config);
@@ -93,17 +97,16 @@ impl Faulty {
         let (stages, name) = (Vec::from_iter(stages), field(config, "name"));
         let (subject, fix) = if kind == "links" {
             let flags = stages.join(" --plugin ");
-            let fix = format!("Upgrade it with `millrace link update {name} --plugin {flags}`.");
+            let update = hints.command(&format!("link update {name} --plugin {flags}"), &[]);
+            let fix = format!("Upgrade it with `{update}`.");
             (format!("link {name}"), fix)
         } else {
             let place = format!("{}/{name}", field(config, "topic"));
-            let command = format!(
-                "`millrace plugin backtest {} --on {place}`",
-                stages.join(" ")
-            );
+            let backtest = format!("plugin backtest {} --on {place}", stages.join(" "));
+            let backtest = hints.command(&backtest, &[]);
             let fix = match trial {
                 Some(_) => "End its trial, and run the doctor again.".to_owned(),
-                None => format!("Compare with {command}, then deploy that version."),
+                None => format!("Compare with `{backtest}`, then deploy that version."),
             };
             (format!("subscription {place}"), fix)
         };

@@ -20,8 +20,9 @@ pub(super) struct Plan {
     pub(super) gaps: Vec<Gap>,
     /// The queues that push in both brokers.
     pushing: BTreeSet<String>,
-    /// The links whose names the target uses for links of other topics or queues.
-    foreign_links: BTreeSet<String>,
+    /// The names of the buffers and subscriptions of the target's links that the source lacks, or
+    /// has for another topic or queue.
+    foreign_parts: BTreeSet<String>,
 }
 
 /// A resource that both brokers have, with different settings.
@@ -46,7 +47,7 @@ impl Plan {
             conflicts: Vec::new(),
             gaps: Vec::new(),
             pushing: &pushing(source) & &pushing(target),
-            foreign_links: foreign_links(source, target),
+            foreign_parts: foreign_parts(source, target),
         };
         for (key, digest) in &source.plugins {
             match target.plugins.get(key) {
@@ -87,6 +88,10 @@ impl Plan {
         let fields = wanted.as_object().into_iter().flatten().filter(differs);
         let mut fields: BTreeSet<_> = fields.map(|(field, _)| field.as_str()).collect();
         fields.extend((wanted["kind"] != present["kind"]).then_some("kind"));
+        if kind == "alarms" {
+            // Releases word the notes of built-in alarms differently.
+            fields.remove("note");
+        }
         if !fields.is_empty() {
             self.conflicts.push(Conflict {
                 kind: kind.to_owned(),
@@ -98,8 +103,7 @@ impl Plan {
 
     /// Whether `name` is the buffer or subscription of a link that is another one in the target.
     pub(super) fn is_of_foreign_link(&self, name: &str) -> bool {
-        let link = name.strip_prefix("link.");
-        link.is_some_and(|it| self.foreign_links.contains(it))
+        self.foreign_parts.contains(name)
     }
 
     /// Whether both brokers would push a copied message of this list.
@@ -108,7 +112,7 @@ impl Plan {
     }
 }
 
-fn foreign_links(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
+fn foreign_parts(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
     let links = target.configs.get("links").into_iter().flatten();
     let foreign = links.filter(|(name, present)| {
         let own = source.configs.get("links").and_then(|all| all.get(*name));
@@ -118,7 +122,7 @@ fn foreign_links(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
                 .any(|end| it[end] != present[end])
         })
     });
-    foreign.map(|(name, _)| name.clone()).collect()
+    foreign.map(|(name, _)| format!("link.{name}")).collect()
 }
 
 fn pushing(inventory: &Inventory) -> BTreeSet<String> {

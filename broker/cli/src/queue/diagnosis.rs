@@ -15,9 +15,15 @@ pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<
     let mut answer = client.get(endpoint(name).then("diagnosis")).await?;
     let findings = answer.get_mut("findings").and_then(Value::as_array_mut);
     for finding in findings.into_iter().flatten() {
-        if let Some(Value::String(fix)) = finding.get_mut("fix") {
-            *fix = client.hints.complete(fix);
-        }
+        let Ok(commands) = decode::<Vec<String>>(&finding["commands"]) else {
+            continue;
+        };
+        let fix = finding["fix"].as_str().unwrap_or_default();
+        finding["fix"] = client.hints.complete_advice(fix, &commands).into();
+        finding["commands"] = commands
+            .iter()
+            .map(|it| client.hints.complete(it))
+            .collect();
     }
     let Diagnosis { findings } = decode(&answer)?;
     let told: Vec<_> = findings.iter().map(told).collect();

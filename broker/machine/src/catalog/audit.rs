@@ -19,6 +19,7 @@ impl CatalogState {
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let catalog = &self.catalog;
+        // Loading derives each `owner` from the links again, so this checks the owners too.
         if Self::open(tables, state.revision)?.catalog != *catalog {
             violations.push("the catalog is not what the rows say".to_owned());
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_model::auth::access::Resource;
 use millrace_model::config::link::LinkConfig;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::filter::FilterConfig;
@@ -76,6 +77,10 @@ impl Changing<'_> {
                 (subscription, Cause::default()),
                 Expect::Any,
             )?;
+            if before.is_none() {
+                let link = Arc::clone(&change.catalog.links[name]);
+                Arc::make_mut(change.catalog).assign_owner(&link);
+            }
             Ok(outcome)
         })
     }
@@ -109,16 +114,16 @@ impl Changing<'_> {
     /// Refuses to change the subscription or the buffer of a link directly.
     pub(super) fn check_unmanaged(&self, command: &CatalogCommand) -> Result<(), Refusal> {
         use CatalogCommand as C;
-        let owner = match command {
+        let resource = match command {
             C::PutQueue { name, .. } | C::DeleteQueue { name, .. } => {
-                self.catalog.buffer_owner(name.as_str())
+                Resource::Queue(name.as_str())
             }
             C::PutSubscription { topic, name, .. } | C::DeleteSubscription { topic, name, .. } => {
-                self.catalog
-                    .subscription_owner(topic.as_str(), name.as_str())
+                Resource::Subscription(topic.as_str(), name.as_str())
             }
-            _ => None,
+            _ => return Ok(()),
         };
+        let owner = self.catalog.owner(resource);
         owner.map_or(Ok(()), |link| Err(link.reserved()))
     }
 

@@ -65,6 +65,9 @@ impl CatalogState {
             );
             Ok(())
         })?;
+        for link in catalog.links.clone().values() {
+            catalog.assign_owner(link);
+        }
         Ok(Self {
             catalog: Arc::new(catalog),
             news_from: Revision(0),

@@ -74,6 +74,7 @@ impl Changing<'_> {
             moving: before.as_ref().and_then(|before| before.moving),
             left: before.as_ref().map_or_else(Vec::new, |it| it.left.clone()),
             policy: before.as_ref().and_then(|before| before.policy.clone()),
+            owner: before.as_ref().and_then(|before| before.owner.clone()),
             partitioning: before
                 .as_ref()
                 .map(|it| it.partitioning.clone())

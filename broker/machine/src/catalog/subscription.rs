@@ -66,6 +66,7 @@ impl Changing<'_> {
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),
+            owner: before.as_ref().and_then(|before| before.owner.clone()),
             has_filter_of_format_3: before.as_ref().is_some_and(|it| {
                 it.has_filter_of_format_3 && it.settings.config.filter == settings.config.filter
             }),

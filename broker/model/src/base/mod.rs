@@ -1,8 +1,9 @@
-//! Names, ids, encodings, format versions and errors.
+//! Names, ids, encodings, format versions, errors and advice.
 //!
 //! It may use `limit`. Every other folder may use it.
 
 pub mod account;
+pub mod advice;
 pub mod digest;
 pub(crate) mod encoding;
 pub mod fault;

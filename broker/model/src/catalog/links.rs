@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Catalog, Link, Queue, Subscription};
-use crate::config::link::{PREFIX, Parts};
+use crate::auth::access::Resource;
+use crate::config::link::Parts;
 use crate::config::subscription::DestinationRef;
 use crate::{Account, Refusal, base::digest};
 
@@ -33,24 +34,35 @@ impl Link {
 }
 
 impl Catalog {
-    /// The link whose buffer is this queue.
-    #[must_use]
-    pub fn buffer_owner(&self, queue: &str) -> Option<&Arc<Link>> {
-        let (account, own) = Account::split(queue);
-        let name = account.unwrap_or_default().full(own.strip_prefix(PREFIX)?);
-        self.links.get(&*name).filter(|it| it.parts().is_some())
+    /// Sets the `owner` of the subscription and the buffer of `link`. Rows do not store it, so the
+    /// machine calls this after it has put a link, and for each link of a catalog that it loads.
+    pub fn assign_owner(&mut self, link: &Link) {
+        let Some(parts) = link.parts() else { return };
+        let owner = Some(link.name.clone());
+        if let Some(buffer) = self.queues.get_mut(&parts.buffer).map(Arc::make_mut) {
+            for partition in &mut buffer.partitioning.others {
+                Arc::make_mut(partition).owner.clone_from(&owner);
+            }
+            buffer.owner.clone_from(&owner);
+        }
+        if let Some(route) = self.topics.get_mut(&parts.topic).map(Arc::make_mut)
+            && let Some(subscription) = route.subscriptions.get_mut(&parts.subscription)
+        {
+            Arc::make_mut(subscription).owner = owner;
+        }
     }
 
-    /// The link that owns a subscription.
+    /// Looks up the link that owns a queue or subscription.
     #[must_use]
-    pub fn subscription_owner(&self, topic: &str, name: &str) -> Option<&Arc<Link>> {
-        let name = Account::split(topic)
-            .0
-            .unwrap_or_default()
-            .full(name.strip_prefix(PREFIX)?);
-        self.links
-            .get(&*name)
-            .filter(|it| it.parts().is_some_and(|it| it.topic.as_str() == topic))
+    pub fn owner(&self, resource: Resource<'_>) -> Option<&Arc<Link>> {
+        let owner = match resource {
+            Resource::Queue(name) => &self.queues.get(name)?.owner,
+            Resource::Subscription(topic, name) => {
+                &self.topics.get(topic)?.subscriptions.get(name)?.owner
+            }
+            _ => return None,
+        };
+        self.links.get(owner.as_ref()?)
     }
 
     /// The subscription and the buffer of an outbound link.

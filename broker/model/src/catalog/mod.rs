@@ -174,6 +174,9 @@ pub struct Subscription {
     /// Whether the filter has been the same since format 3, and depends on its `absence`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_filter_of_format_3: bool,
+    /// The link that it belongs to. Not serialized: see [`Catalog::assign_owner`].
+    #[serde(skip)]
+    pub owner: Option<Name>,
 }
 
 impl Subscription {
@@ -237,7 +240,7 @@ pub struct FormerSubscription {
     pub topic: TopicId,
     /// The revision that changed or deleted it.
     pub until: Revision,
-    /// The subscription, without deployments, versions and the configuration of its plugin.
+    /// The subscription, without owner, deployments, versions and the configuration of its plugin.
     pub subscription: Subscription,
 }
 
@@ -248,6 +251,7 @@ impl FormerSubscription {
         let mut subscription = before.clone();
         subscription.deployments.clear();
         subscription.settings.project = None;
+        subscription.owner = None;
         subscription.versions = Versions::default();
         for plugin in subscription.settings.config.all_plugins_mut() {
             plugin.config = JsonDocument(serde_json::json!({}));

@@ -33,6 +33,9 @@ pub struct Queue {
     /// Its other partitions, or its place among them.
     #[serde(default, skip_serializing_if = "Partitioning::is_none")]
     pub partitioning: Partitioning,
+    /// The link whose buffer it is. Not serialized: see [`super::Catalog::assign_owner`].
+    #[serde(skip)]
+    pub owner: Option<Name>,
 }
 
 /// A partitioned queue is its own first partition. The others have its name and settings, and

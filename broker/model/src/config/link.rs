@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The prefix that turns an outbound link's name into that of its subscription and its buffer.
-pub const PREFIX: &str = "link.";
+const PREFIX: &str = "link.";
 
 /// The configuration of a link (`docs/reference/api.md`, Links).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -103,6 +103,26 @@ pub struct Parts {
     pub subscription: Name,
     /// The queue that holds their output until the target has it.
     pub buffer: Name,
+}
+
+impl Parts {
+    /// Longest name of a link that leaves space for the prefix of its parts, in bytes.
+    pub const LINK_NAME_BYTES_MAX: usize = limit::NAME_BYTES_MAX - PREFIX.len();
+
+    /// Returns the full name that the buffer of `link` has, or would have if it were outbound.
+    #[must_use]
+    pub fn buffer_name(link: &Name) -> String {
+        let (account, short) = Account::split(link.as_str());
+        let name = [PREFIX, short].concat();
+        account.unwrap_or_default().full(&name).into_owned()
+    }
+
+    /// Returns the name of the link that would give a part this name; both lack an account prefix.
+    /// Users may choose such names too, so only the `owner` of a resource proves ownership.
+    #[must_use]
+    pub fn link_name(part: &str) -> Option<&str> {
+        part.strip_prefix(PREFIX)
+    }
 }
 
 impl LinkConfig {

@@ -2,6 +2,7 @@
 
 mod email;
 mod log;
+mod note;
 mod notifier;
 mod shipped;
 mod silence;
@@ -21,6 +22,7 @@ pub use log::{
     AlarmChanges, AlarmDelivery, AlarmEvaluation, AlarmStatus, Fired, Firing, Kind as NewsKind,
     ObjectValue, Record,
 };
+pub use note::Note;
 pub use notifier::{HiddenUrl, NotifierConfig, Slack, Target, Webhook};
 pub use shipped::shipped;
 pub use silence::SilenceConfig;
@@ -41,7 +43,6 @@ pub struct AlarmConfig {
     pub matches: String,
     /// Names to exclude even if they match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub except: Option<String>,
     /// Whether to include dead-letter queues, whose messages usually wait for an operator.
     #[serde(default = "yes")]
@@ -49,7 +50,6 @@ pub struct AlarmConfig {
     pub dead_letter_queues: bool,
     /// How a period is aggregated. Default: `last` for a gauge, `sum` for a counter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub statistic: Option<Statistic>,
     /// How the value is compared with the threshold.
     #[serde(default)]
@@ -60,7 +60,7 @@ pub struct AlarmConfig {
     pub threshold: Number,
     /// The value at which the alarm clears, if different from the threshold. Prevents flapping.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<f64>, nullable = false)]
+    #[schema(value_type = Option<f64>)]
     pub clear_threshold: Option<Number>,
     /// The length of a period, in seconds: a multiple of 10.
     #[serde(default = "minute", deserialize_with = "crate::whole::number")]
@@ -81,7 +81,7 @@ pub struct AlarmConfig {
         deserialize_with = "crate::whole::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(minimum = 60, maximum = 604_800, nullable = false)]
+    #[schema(minimum = 60, maximum = 604_800)]
     pub repeat_seconds: Option<u64>,
     /// The severity of the alarm.
     #[serde(default)]
@@ -92,9 +92,9 @@ pub struct AlarmConfig {
     #[schema(required = false, max_items = 10)]
     pub notify: Vec<Name>,
     /// Instructions to include in notifications.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[schema(required = false)]
-    pub note: String,
+    #[serde(default, skip_serializing_if = "Note::is_empty")]
+    #[schema(value_type = String, required = false)]
+    pub note: Note,
     /// Whether the alarm is evaluated.
     #[serde(default = "yes")]
     #[schema(required = false)]
@@ -306,7 +306,7 @@ impl AlarmConfig {
     fn out_of_range(&self) -> Vec<Problem> {
         let (text, notify) = (self.matches.len() as u64, self.notify.len() as u64);
         let except = self.except.as_ref().map_or(1, String::len) as u64;
-        let (name, note) = (limit::NAME_BYTES_MAX as u64, self.note.len() as u64);
+        let (name, note) = (limit::NAME_BYTES_MAX as u64, self.note.text().len() as u64);
         let period = self.period_seconds;
         let checks = [
             ("/match", text, 1, name),

@@ -4,7 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::observe::metric::{Figures, Object};
-use crate::with_figures;
+use crate::{Advice, with_figures};
 
 /// What needs attention in an account and its cluster.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -53,6 +53,17 @@ pub struct ResourceFinding {
 }
 
 impl Finding {
+    /// Sets the advice.
+    #[must_use]
+    pub fn with(self, advice: impl Into<Advice>) -> Self {
+        let Advice { text, commands } = advice.into();
+        Self {
+            fix: Some(text),
+            commands,
+            ..self
+        }
+    }
+
     /// Adds the resource that the finding is about.
     #[must_use]
     pub fn about(self, kind: Object, name: &str) -> ResourceFinding {
@@ -78,6 +89,10 @@ pub struct Finding {
     /// The recommended action; absent if none is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
+    /// The `millrace` commands that `fix` has in backticks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub commands: Vec<String>,
 }
 
 /// The possible findings, in the order in which a diagnosis lists them.

@@ -258,6 +258,9 @@ impl<C: Names> Names for Named<C> {
 impl Names for Subscription {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Part, &mut self.name);
+        if let Some(owner) = &mut self.owner {
+            change(Role::Own, owner);
+        }
         self.settings.config.names(change);
         let deployments = self.deployments.iter_mut();
         deployments.for_each(|deployment| deployment.names(change));
@@ -304,6 +307,9 @@ impl Names for Queue {
             Arc::make_mut(partition).names(change);
         }
         change(Role::Own, &mut self.name);
+        if let Some(owner) = &mut self.owner {
+            change(Role::Own, owner);
+        }
         self.settings.config.names(change);
         if let Some(policy) = &mut self.policy {
             change(Role::Own, &mut Arc::make_mut(policy).name);

@@ -48,7 +48,7 @@ pub(super) fn event(record: &Record) -> Value {
             "threshold": rule.threshold,
             "objects": objects.collect::<Vec<_>>(),
             "more": news.more,
-            "note": rule.note,
+            "note": rule.note.text(),
         },
     })
 }
@@ -131,7 +131,7 @@ fn lines_of(record: &Record) -> Vec<String> {
     }
     let has_note = !matches!(news.kind, NewsKind::Cleared | NewsKind::Heartbeat);
     if !rule.note.is_empty() && has_note {
-        lines.push(rule.note.clone());
+        lines.push(rule.note.text());
     }
     lines
 }
@@ -189,6 +189,15 @@ mod tests {
     }
 
     #[test]
+    fn a_notification_has_the_current_wording_of_a_built_in_note() {
+        let mut record = record("test");
+        record.rule = millrace_model::observe::alarm::AlarmConfig::example();
+        let note = "This is a test notification.";
+        assert_eq!(event(&record)["data"]["note"], note);
+        assert!(slack(&record).to_string().contains(note));
+    }
+
+    #[test]
     fn a_text_mentions_nobody() {
         let text = slack(&record("firing"))["text"].to_string();
         assert!(text.contains("Ask &lt;!here&gt; &amp; there."), "{text}");
@@ -202,7 +211,7 @@ mod tests {
     fn no_name_or_note_adds_a_field_to_a_mail() {
         let mut record = record("firing");
         record.news.objects[0].name = "a\r\nBcc: b@example.org".to_owned();
-        record.rule.note = "now\r\n.\r\nMAIL FROM:<x@example.org>".to_owned();
+        record.rule.note = "now\r\n.\r\nMAIL FROM:<x@example.org>".to_owned().into();
         let from = "Millrace <m@example.org>".parse().expect("an address");
         let to = json!({"to": ["ops@example.org", "a@example.org"]});
         let to = serde_json::from_value(to).expect("addresses");

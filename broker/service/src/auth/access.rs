@@ -249,18 +249,14 @@ impl<'a> Auth<'a> {
         if who == Who::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
         }
-        let link = self.guarding_link(who, action, resource);
-        if !who.is_user() && link.is_none() {
+        let rule = self.link_rule(who, action, resource);
+        if !who.is_user() && rule.is_none() {
             return None;
         }
         let access = principal.context(AccessRequest::new(action, resource));
         let access = access.within(self.context.account());
-        if let Some(link) = link {
-            return Some(Box::pin(self.authorize_buffer(
-                principal,
-                (access, resource),
-                link,
-            )));
+        if let Some(rule) = rule {
+            return Some(Box::pin(self.authorize_owned(principal, access, rule)));
         }
         if self.may(who, &access) && self.state.lease.is_current() {
             return None;

@@ -34,11 +34,11 @@ impl Span<'_> {
         self.without(map, |_| false)
     }
 
-    /// As [`Self::of`], without the hidden names.
+    /// As [`Self::of`], without the hidden values.
     pub(crate) fn without<V: Clone>(
         &self,
         map: &SharedMap<Name, V>,
-        is_hidden: impl Fn(&str) -> bool,
+        is_hidden: impl Fn(&V) -> bool,
     ) -> Vec<V> {
         let start = if self.after >= self.prefix && !self.after.is_empty() {
             Bound::Excluded(self.after)
@@ -48,7 +48,7 @@ impl Span<'_> {
         let rest = map.range::<_, str>((start, Bound::Unbounded));
         let found = rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix));
         let found = found
-            .filter(|(name, _)| !is_hidden(name.as_str()))
+            .filter(|(_, value)| !is_hidden(value))
             .take(self.limit as usize + 1);
         found.map(|(_, value)| value.clone()).collect()
     }

@@ -146,7 +146,7 @@ pub(crate) fn leading_only_to(
     let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
     let has_link = catalog
         .link_using(DestinationRef::Queue(queue))
-        .or(catalog.buffer_owner(queue.as_str()))
+        .or(catalog.owner(Resource::Queue(queue.as_str())))
         .is_some();
     if has_schedule || has_link || notified.any(|to| is_it(to.as_ref())) {
         return None;

@@ -2,9 +2,9 @@
 
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Link;
-use millrace_model::config::link::{Direction, LinkConfig, PREFIX};
+use millrace_model::config::link::{Direction, LinkConfig, Parts};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{Catalog, Feature, Name, limit};
+use millrace_model::{Catalog, Feature, Name};
 
 use super::resource::{Change, NamedResource};
 use crate::auth::access::Principal;
@@ -16,7 +16,7 @@ use crate::messaging::plugin_state::has_timers;
 
 impl NamedResource for Link {
     fn stored_name(_: &Context, name: Name) -> Result<Name, ServiceError> {
-        let most = limit::NAME_BYTES_MAX - PREFIX.len();
+        let most = Parts::LINK_NAME_BYTES_MAX;
         if name.as_str().len() > most {
             return Err(ServiceError::problem(
                 "link",

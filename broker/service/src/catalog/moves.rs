@@ -68,7 +68,7 @@ impl CatalogApi<'_> {
         to: GroupId,
     ) -> Result<(), ServiceError> {
         if let Movable::Queue(name) = resource
-            && let Some(link) = catalog.buffer_owner(name.as_str())
+            && let Some(link) = catalog.owner(Resource::Queue(name.as_str()))
         {
             return Err(link.reserved().into());
         }

@@ -51,7 +51,7 @@ impl Stored for Queue {
     }
 
     fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-        span.without(&catalog.queues, |name| catalog.buffer_owner(name).is_some())
+        span.without(&catalog.queues, |queue| queue.owner.is_some())
     }
 
     fn put_command(

@@ -38,9 +38,7 @@ impl CatalogApi<'_> {
         let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = span
-            .without(&route.subscriptions, |name| {
-                catalog.subscription_owner(topic, name).is_some()
-            })
+            .without(&route.subscriptions, |it| it.owner.is_some())
             .into_iter();
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
     }

@@ -161,11 +161,7 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
             .subscriptions
             .range::<_, str>((after, Bound::Unbounded));
         subscriptions
-            .filter(|(name, _)| {
-                catalog
-                    .subscription_owner(own.as_str(), name.as_str())
-                    .is_none()
-            })
+            .filter(|(_, subscription)| subscription.owner.is_none())
             .map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
     });
     found.take(span.limit as usize + 1).collect()

@@ -95,7 +95,7 @@ impl Context {
             let may_pass =
                 queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
             let is_direct = queue.moving.is_none() && queue.group == group && !may_pass;
-            (is_ordered(&catalog, queue) || bounded.iter().any(|it| it.id == id))
+            (is_ordered(queue) || bounded.iter().any(|it| it.id == id))
                 .then_some((queue, is_direct))
         });
         relay(home, queues)
@@ -143,7 +143,7 @@ impl Context {
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };
-                let fifo = queues.into_iter().filter(|it| is_ordered(&catalog, it));
+                let fifo = queues.into_iter().filter(|it| is_ordered(it));
                 relay(home, fifo.map(|it| (it, has_stayed(it))))
             };
             if let Some(relay) = relay {
@@ -155,9 +155,8 @@ impl Context {
 }
 
 /// Whether a queue is a FIFO queue, or the buffer of a link, which promises the same order.
-fn is_ordered(catalog: &Catalog, queue: &Queue) -> bool {
-    queue.settings.config.kind == QueueKind::Fifo
-        || catalog.buffer_owner(queue.name.as_str()).is_some()
+fn is_ordered(queue: &Queue) -> bool {
+    queue.settings.config.kind == QueueKind::Fifo || queue.owner.is_some()
 }
 
 /// The relay for `queues`, each with whether it is reached directly.

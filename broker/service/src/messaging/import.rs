@@ -182,10 +182,10 @@ impl Messaging<'_> {
             let sent =
                 self.auth()
                     .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
-            let link = catalog.buffer_owner(name.as_str());
+            let link = catalog.owner(Resource::Queue(name.as_str()));
             // A link takes the letters of its name, even if it is inbound or is created later.
             let (account, own) = Account::split(name.as_str());
-            if let Some(owner) = own.strip_prefix(link::PREFIX)
+            if let Some(owner) = link::Parts::link_name(own)
                 && (link.is_some() || !catalog.queues.contains_key(&name))
             {
                 let owner = account.map_or(owner.into(), |it| it.full(owner));

@@ -100,7 +100,7 @@ impl Messaging<'_> {
             return Ok(Vec::new());
         }
         let is_link = matches!(&scope, Scope::Follow(it) | Scope::Repeat(it) | Scope::Redrive(it)
-            if catalog.subscription_owner(route.topic.name.as_str(), it.name.as_str()).is_some());
+            if it.owner.is_some());
         let inputs = is_link.then(|| Arc::clone(&events));
         let request = PlanRequest {
             catalog: Arc::clone(catalog),

@@ -42,6 +42,7 @@ pub struct AlarmTrial {
 impl NamedResource for Alarm {
     async fn validate(change: Change<'_>, config: &mut AlarmConfig) -> Result<(), ServiceError> {
         validate(change.api.auth(), change.principal, config).await?;
+        config.note.normalize();
         for notifier in &config.notify {
             let notifier = Resource::Notifier(notifier.as_str());
             change.authorize(Action::Use, notifier).await?;

@@ -13,7 +13,7 @@ use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, LinkFigures, SubscriptionFigures};
-use millrace_model::{Account, Feature, Timestamp};
+use millrace_model::{Account, Advice, CliCommand, Feature, Timestamp};
 use tokio::time::timeout;
 
 use super::Observe;
@@ -87,16 +87,18 @@ impl Observe<'_> {
             ..LinkCounters::default()
         };
         if let Err(error) = self.count_outbound(link, &mut counters).await {
-            let cause = || Cause::new(error.code(), &error.to_string());
-            counters.error.get_or_insert_with(cause);
+            counters.error.get_or_insert_with(|| count_error(&error));
         }
         self.count_stored(link, id, &mut counters).await;
         counters
             .incidents
             .extend(expiry_warning(link, self.context.account(), now));
         if self.context.full_catalog().recovery.is_held() {
-            let detail = "the cluster is on hold: run `millrace cluster end-hold`";
-            counters.incidents.insert(0, Cause::new("on_hold", detail));
+            let end_hold = CliCommand::new("cluster end-hold");
+            let advice = Advice::new("the cluster is on hold: run {}", [end_hold]);
+            counters
+                .incidents
+                .insert(0, Cause::with_advice("on_hold", advice));
         }
         if figures.oldest > 0 && counters.lag != Some(0) {
             counters.lag_seconds = (now.0 / 1_000).saturating_sub(figures.oldest);
@@ -160,10 +162,10 @@ impl Observe<'_> {
         let (missed, lost) = (cursor.missed, progress.lost);
         counters.lost = missed + lost + tally.skipped;
         counters.error = counters.error.take().or_else(|| cursor_error(&cursor));
-        let mut add = |code, at, detail: &str| {
+        let mut add = |code, at, detail: Advice| {
             counters.incidents.push(Cause {
                 since: (at > 0).then_some(Timestamp(at)),
-                ..Cause::new(code, detail)
+                ..Cause::with_advice(code, detail)
             });
         };
         let key = StatsKey::Subscription(subscription.id);
@@ -172,42 +174,37 @@ impl Observe<'_> {
             .and_then(|it| SubscriptionFigures::read(&it))
             .map(|it| it.parked_events)
         {
-            add(
-                "parked",
-                0,
-                &format!(
-                    "subscription {} has {parked} parked events",
-                    subscription.name
-                ),
+            let detail = format!(
+                "subscription {} has {parked} parked events",
+                subscription.name
             );
+            add("parked", 0, detail.into());
         }
         if missed > 0 {
-            add(
-                "retention",
-                0,
-                &format!(
-                    "the topic dropped {missed} events before the link read them: raise its retention"
-                ),
+            let detail = format!(
+                "the topic dropped {missed} events before the link read them: raise its retention"
             );
+            add("retention", 0, detail.into());
         }
         if lost > 0
             && let Destination::Topic(local) = &link.settings.config.local
         {
-            let advice = match self.context.format().has(Feature::AccountableLinks) {
-                true => {
-                    let topic = self.context.topic(local.as_str()).await?;
-                    let first = self.messaging().retained_range(&topic).await?.0;
-                    replay_advice((self.context.account(), link), &tally, lost, first)
-                }
-                false => format!(
+            let mut advice = if self.context.format().has(Feature::AccountableLinks) {
+                let topic = self.context.topic(local.as_str()).await?;
+                let first = self.messaging().retained_range(&topic).await?.0;
+                replay_advice(self.context.account(), link, &tally, lost, first)
+            } else {
+                format!(
                     "Replay subscription {} to send them again",
                     subscription.name
-                ),
+                )
+                .into()
             };
-            let detail = format!(
-                "the target lost {lost} events that it had: it was restored or replaced. {advice}"
+            advice.text = format!(
+                "the target lost {lost} events that it had: it was restored or replaced. {}",
+                advice.text
             );
-            add("target_restored", progress.lost_at, &detail);
+            add("target_restored", progress.lost_at, advice);
         }
         add_notes(&progress, &tally, add);
         Ok(())
@@ -229,29 +226,41 @@ pub(super) fn cursor_error(cursor: &Cursor) -> Option<Cause> {
     })
 }
 
-fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static str, u64, &str)) {
+/// Converts an error of counting. The text of `no_quorum` recommends a command.
+fn count_error(error: &ServiceError) -> Cause {
+    let mut cause = Cause::new(error.code(), &error.to_string());
+    if cause.code == "no_quorum" {
+        cause
+            .commands
+            .push(CliCommand::new("cluster status").to_string());
+    }
+    cause
+}
+
+fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static str, u64, Advice)) {
     if tally.skipped > 0 {
         let detail = format!(
             "{} events had passed too many links to be sent, the last with sequence {}: set \
                  `dead_letter` to keep such events",
             tally.skipped, tally.last_skipped
         );
-        add("too_many_hops", 0, &detail);
+        add("too_many_hops", 0, detail.into());
     }
     if progress.restored_at > 0 {
         let detail = "this cluster was restored: events that were waiting at the time of the \
                           backup may have reached the target twice";
-        add("source_restored", progress.restored_at, detail);
+        add("source_restored", progress.restored_at, detail.into());
     }
 }
 
 /// What to do about the events that a target has lost.
 fn replay_advice(
-    (own, link): (Account, &Link),
+    own: Account,
+    link: &Link,
     tally: &Tally,
     lost: u64,
     first_retained: u64,
-) -> String {
+) -> Advice {
     let missing = tally.missing().filter(|it| *it.end() >= first_retained);
     let is_partial = first_retained > 1
         && tally.missing_from <= first_retained
@@ -261,47 +270,39 @@ fn replay_advice(
             1.. if tally.missing().is_none() => "A replay has sent those that the topic retained",
             _ => "The topic no longer retains them",
         }
-        .to_owned();
+        .into();
     };
     let (from, to) = (first_retained.max(*range.start()), range.end());
     let (account, topic) = Account::split(parts.topic.as_str());
-    let account = account_option(account.unwrap_or(own));
-    let command = format!(
-        "millrace subscription replay {topic} {} --from {from} --to {to}{account}",
-        parts.subscription
-    );
+    let replay = CliCommand::new("subscription replay")
+        .operands(&[topic, parts.subscription.as_str()])
+        .options(&format!("--from {from} --to {to}"))
+        .account(account.unwrap_or(own));
     let warning = match tally.has_surplus {
         0 => "",
         _ => ". The range also has events that the target has or has rejected, which come twice",
     };
-    match is_partial {
-        true => format!(
-            "The topic no longer retains those before event {from}. Send the others with \
-             `{command}`{warning}"
-        ),
-        false => format!("Send them again with `{command}`{warning}"),
-    }
-}
-
-fn account_option(account: Account) -> String {
-    match account.is_default() {
-        true => String::new(),
-        false => format!(" --account {account}"),
-    }
+    let template = if is_partial {
+        format!("The topic no longer retains those before event {from}. Send the others with {{}}")
+    } else {
+        "Send them again with {}".to_owned()
+    };
+    Advice::new(&template, [replay]).followed_by(warning)
 }
 
 fn expiry_warning(link: &Link, own: Account, now: Timestamp) -> Option<Cause> {
     let at = link.settings.config.remote.credentials_expire_at?;
     let verb = if at > now { "expire" } else { "expired" };
     let (account, name) = Account::split(link.name.as_str());
-    let account = account_option(account.unwrap_or(own));
     let source = match link.settings.config.remote.kind {
         RemoteKind::Millrace => "--remote-token-file FILE",
         RemoteKind::Sqs | RemoteKind::Cmq => "--credentials-from-env",
     };
-    let detail = format!(
-        "the credentials {verb} at {at}: set new ones with \
-         `millrace link update {name} {source}{account}`"
-    );
-    (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::new("credentials_expiring", &detail))
+    let update = CliCommand::new("link update")
+        .operands(&[name])
+        .options(source)
+        .account(account.unwrap_or(own));
+    let template = format!("the credentials {verb} at {at}: set new ones with {{}}");
+    let advice = Advice::new(&template, [update]);
+    (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::with_advice("credentials_expiring", advice))
 }

@@ -17,8 +17,9 @@ fn first(client: &Client, name: &str, code: &str) -> Value {
 }
 
 /// Runs the command in the advice of a finding.
-fn run_advice(server: &str, fix: &Value) {
-    let command = fix.as_str().unwrap().split('`').nth(1).unwrap();
+fn run_advice(server: &str, finding: &Value) {
+    let command = finding["commands"][0].as_str().unwrap();
+    assert_has(finding["fix"].as_str().unwrap(), &format!("`{command}`"));
     cli(server, &Vec::from_iter(command.split(' ').skip(1))).unwrap();
 }
 
@@ -32,7 +33,7 @@ fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
     send(&client, "hook", &json!(1));
     first(&client, "hook", "push_fails");
     client.put("/v1/queues/hook", &config(true)).expect(200);
-    run_advice(broker.url(), &first(&client, "hook", "push_paused")["fix"]);
+    run_advice(broker.url(), &first(&client, "hook", "push_paused"));
     client.delete("/v1/queues/hook").expect(204);
 
     remote
@@ -73,7 +74,7 @@ fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
         it["evidence"]["messages"] == 1
     });
     assert_eq!(paused["severity"], "info");
-    run_advice(broker.url(), &paused["fix"]);
+    run_advice(broker.url(), &paused);
 }
 
 #[test]
@@ -144,8 +145,7 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
                 .expect(200);
             get(&client, "diagnosis")["findings"][0]["code"] == code
         });
-        let fix = first(&client, name, code)["fix"].take();
-        run_advice(broker.url(), &fix);
+        run_advice(broker.url(), &first(&client, name, code));
     }
     cli(
         broker.url(),
@@ -155,7 +155,7 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
     let findings = get(&client, "diagnosis")["findings"].take();
     let mut findings = findings.as_array().unwrap().iter();
     let paused = findings.find(|it| it["code"] == "subscription_paused");
-    run_advice(broker.url(), &paused.unwrap()["fix"]);
+    run_advice(broker.url(), paused.unwrap());
     first(&client, "stop/s", "subscription_blocked");
     client.delete("/v1/topics/stop?cascade=true").expect(204);
     let remote = format!("http://{}", closed_address());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Hints};
 use crate::doctor::finding::{Finding, Severity};
 use crate::doctor::node::{CERTIFICATE_FIX, CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
 use crate::response::{Cluster, Group, Live, decode};
@@ -24,7 +24,7 @@ struct Stats {
 }
 
 pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Vec<Finding> {
-    let mut findings = judge(cluster);
+    let mut findings = judge(cluster, &client.hints);
     let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
     let live = Endpoint::of(["v1", "live"]).query("watch", Some(nodes.join(",")));
     // This fails if a node has just been removed.
@@ -35,14 +35,14 @@ pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Vec<Finding>
             findings.extend(
                 stats
                     .iter()
-                    .flat_map(|it| measured(&name.replace(':', " "), it)),
+                    .flat_map(|it| measured(&name.replace(':', " "), it, &client.hints)),
             );
         }
     }
     findings
 }
 
-fn judge(cluster: &Cluster) -> Vec<Finding> {
+fn judge(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
     let halted = cluster.groups.iter().filter_map(|it| it.halted.as_ref());
     let halted = halted.map(|why| Finding::new(Severity::Bad, "group_halted", why, ""));
     let members = cluster.groups.iter().flat_map(|it| &it.members);
@@ -50,7 +50,11 @@ fn judge(cluster: &Cluster) -> Vec<Finding> {
     let unreachable = BTreeSet::from_iter(unreachable.map(|it| it.node));
     halted
         .chain(leaderless(cluster))
-        .chain(unreachable.into_iter().map(|node| away(cluster, node)))
+        .chain(
+            unreachable
+                .into_iter()
+                .map(|node| away(cluster, node, hints)),
+        )
         .chain(cluster.groups.iter().flat_map(behind))
         .collect()
 }
@@ -71,17 +75,18 @@ fn leaderless(cluster: &Cluster) -> Option<Finding> {
     Some(Finding::new(Severity::Bad, "no_leader", text, fix))
 }
 
-fn away(cluster: &Cluster, node: u64) -> Finding {
+fn away(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
     let own = cluster.nodes.iter().find(|it| it.node == node);
     let address = own.and_then(|it| it.address.as_deref());
     let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
     let text = format!("node {node} is unreachable from the other nodes{at}");
     // Without a majority a replacement fails, and every data directory may be needed.
     let fix = cluster.groups.iter().all(|it| it.leader.is_some()).then(|| {
+        let address = address.unwrap_or("HOST:PORT");
+        let replace = hints.command(&format!("cluster replace {node}={address}"), &[]);
         format!(
             "Start it if it is stopped. If it has lost its data, the others refuse it until you \
-             run `millrace cluster replace {node}={}`.",
-            address.unwrap_or("HOST:PORT")
+             run `{replace}`."
         )
     });
     Finding::new(Severity::Bad, "node_away", text, fix.unwrap_or_default())
@@ -103,7 +108,7 @@ fn behind(group: &Group) -> impl Iterator<Item = Finding> {
 }
 
 /// The findings in the statistics that a running node reports to the others.
-fn measured(name: &str, stats: &Stats) -> Vec<Finding> {
+fn measured(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(left) = stats
         .certificate_seconds
@@ -126,7 +131,8 @@ fn measured(name: &str, stats: &Stats) -> Vec<Finding> {
     }
     if let Some(free) = stats.disk_free_ratio.filter(|it| *it < DISK_FREE_MIN) {
         let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
-        let fix = "Events are refused once the disk is full. `millrace top` shows what grows.";
+        let top = hints.command("top", &[]);
+        let fix = format!("Events are refused once the disk is full. `{top}` shows what grows.");
         findings.push(Finding::new(Severity::Warn, "disk_low", text, fix));
     }
     if let Some(offset) = stats
@@ -160,7 +166,10 @@ mod tests {
         };
         let found = |groups: &[Value]| {
             let cluster = json!({"format_version": 1, "nodes": [], "groups": groups});
-            codes(judge(&decode(&cluster).expect("a cluster")))
+            codes(judge(
+                &decode(&cluster).expect("a cluster"),
+                &Hints::default(),
+            ))
         };
         assert_eq!(found(&[group(Some(1), [9, 8, 0], 0)]), [""; 0]);
         let groups = [group(None, [0; 3], 3), group(Some(1), [50_000, 7, 5], 3)];
@@ -169,7 +178,13 @@ mod tests {
 
     #[test]
     fn a_node_is_judged_by_its_statistics() {
-        let found = |stats: &Value| codes(measured("node 2", &decode(stats).expect("numbers")));
+        let found = |stats: &Value| {
+            codes(measured(
+                "node 2",
+                &decode(stats).expect("numbers"),
+                &Hints::default(),
+            ))
+        };
         let healthy = json!({"disk_free_ratio": 0.2, "clock_offset_seconds": 1});
         assert_eq!(found(&healthy), [""; 0]);
         let sick = json!({

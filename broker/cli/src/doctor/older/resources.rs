@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, Hints};
 use crate::doctor::finding::{Finding, Severity};
 use crate::failure;
 use crate::response::{Diagnosis, Pages, Queue, decode};
@@ -56,7 +56,7 @@ pub(super) async fn links(client: &mut Client) -> Vec<Finding> {
     let mut pages = Pages::new(Endpoint::of(["v1", "links"]).query("usage", Some(true)));
     let mut findings = Vec::new();
     while let Ok(Some(page)) = pages.next(client).await {
-        findings.extend(page.iter().filter_map(link_failure));
+        findings.extend(page.iter().filter_map(|it| link_failure(it, &client.hints)));
     }
     findings
 }
@@ -67,10 +67,11 @@ struct LinkError {
     detail: String,
 }
 
-fn link_failure(link: &Value) -> Option<Finding> {
+fn link_failure(link: &Value, hints: &Hints) -> Option<Finding> {
     let (name, counters) = (link["name"].as_str()?, &link["counters"]);
     let LinkError { code, detail } = decode(&counters["error"]).ok()?;
     let text = format!("link {name} fails with {code}: {detail}");
-    let fix = format!("Run `millrace link show {name}`. The link retries by itself.");
+    let show = hints.command("link show", &[name]);
+    let fix = format!("Run `{show}`. The link retries by itself.");
     (counters["state"] == "failing").then(|| Finding::new(Severity::Warn, "link_fails", text, fix))
 }

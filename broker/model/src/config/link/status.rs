@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Revision, Timestamp, problem};
+use crate::{Advice, Revision, Timestamp, problem};
 
 /// The cause of a link's failure or incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -16,13 +16,18 @@ pub struct Cause {
     pub code: String,
     /// A human-readable reason.
     pub detail: String,
+    /// The `millrace` commands that `detail` has in backticks.
+    // Only the node that responds adds commands, so the causes that nodes exchange have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub commands: Vec<String>,
     /// When it began, if that is known.
     #[serde(
         default,
         with = "crate::time::text::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
+    #[schema(value_type = Option<String>, format = DateTime)]
     pub since: Option<Timestamp>,
     /// Text of the other end or of a check, which can contain an event. It is in no log, and a
     /// response has it only through [`Self::reveal`].
@@ -38,8 +43,18 @@ impl Cause {
         Self {
             code: code[..code.floor_char_boundary(128)].to_owned(),
             detail: problem::excerpt(detail),
+            commands: Vec::new(),
             since: None,
             quote: String::new(),
+        }
+    }
+
+    /// A cause whose detail says what to do.
+    #[must_use]
+    pub fn with_advice(code: &str, advice: Advice) -> Self {
+        Self {
+            commands: advice.commands,
+            ..Self::new(code, &advice.text)
         }
     }
 

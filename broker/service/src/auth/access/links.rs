@@ -4,67 +4,148 @@
 
 use std::sync::Arc;
 
+use millrace_model::Account;
 use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::Link;
+use millrace_model::config::link::Parts;
 use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::{Account, config::link};
 
 use super::{Principal, Who};
 use crate::base::lookup;
 use crate::{Auth, ServiceError};
 
+/// What an action on a part of a link needs in addition to its usual permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Requirement {
+    /// `topic:peek` on the link's topic.
+    PeekTopic,
+    /// `link:put` on the link.
+    PutLink,
+    /// No permission suffices: only the broker may do it.
+    BrokerOnly,
+}
+
+impl Requirement {
+    // These two tables have no wildcard, so that a new action does not compile without an entry.
+
+    fn for_buffer(action: Action) -> Option<Self> {
+        use Action as A;
+        match action {
+            A::Peek => Some(Self::PeekTopic),
+            A::Send | A::Receive | A::Redrive | A::Purge | A::PutPolicy => Some(Self::BrokerOnly),
+            // The machine refuses a put or a deletion, settling needs a receipt from a receive, and
+            // the actions after `Extend` do not target a queue.
+            A::List
+            | A::Get
+            | A::Put
+            | A::Delete
+            | A::Ack
+            | A::Nack
+            | A::Reject
+            | A::Extend
+            | A::Publish
+            | A::Discard
+            | A::CreateKey
+            | A::DeleteKey
+            | A::Use
+            | A::Check
+            | A::AddMember
+            | A::RemoveMember
+            | A::Transfer
+            | A::MoveQueue
+            | A::Backup => None,
+        }
+    }
+
+    fn for_subscription(action: Action) -> Option<Self> {
+        use Action as A;
+        match action {
+            A::List | A::Get => None,
+            A::Peek => Some(Self::PeekTopic),
+            // A skip, a redo, a discard or a new state changes which events the target gets.
+            A::Put
+            | A::Delete
+            | A::Redrive
+            | A::Discard
+            | A::Purge
+            | A::Publish
+            | A::Send
+            | A::Receive
+            | A::Ack
+            | A::Nack
+            | A::Reject
+            | A::Extend
+            | A::PutPolicy
+            | A::CreateKey
+            | A::DeleteKey
+            | A::Use
+            | A::Check
+            | A::AddMember
+            | A::RemoveMember
+            | A::Transfer
+            | A::MoveQueue
+            | A::Backup => Some(Self::PutLink),
+        }
+    }
+}
+
+/// The additional check for an action on a resource that a link owns.
+pub(super) struct LinkRule {
+    link: Arc<Link>,
+    requirement: Requirement,
+}
+
 impl Auth<'_> {
-    /// The link whose buffer or subscription `resource` is, if the action needs more than its usual
-    /// permission.
-    pub(super) fn guarding_link(
+    /// Returns the additional check, if a link owns `resource` and `action` needs one.
+    pub(super) fn link_rule(
         self,
         who: Who,
         action: Action,
         resource: Resource<'_>,
-    ) -> Option<Arc<Link>> {
-        use Action::{Get, List, Peek, Purge, PutPolicy, Receive, Redrive, Send};
-        let (topic, name) = match (action, resource) {
-            (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) => {
-                (None, name)
-            }
-            (Get | List, _) => return None,
-            (_, Resource::Subscription(topic, name)) => (Some(topic), name),
+    ) -> Option<LinkRule> {
+        let (requirement, name) = match resource {
+            Resource::Queue(name) => (Requirement::for_buffer(action)?, name),
+            Resource::Subscription(_, name) => (Requirement::for_subscription(action)?, name),
             _ => return None,
         };
-        if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
+        // The name rules out most resources, which saves each send and receive a catalog lookup.
+        if who == Who::Broker || Parts::link_name(Account::split(name).1).is_none() {
             return None;
         }
         let (account, catalog) = (self.context.account(), self.context.full_catalog());
-        match topic {
-            Some(topic) => catalog
-                .subscription_owner(&account.full(topic), name)
-                .cloned(),
-            None => catalog.buffer_owner(&account.full(name)).cloned(),
-        }
+        let link = match resource {
+            Resource::Subscription(topic, _) => {
+                catalog.owner(Resource::Subscription(&account.full(topic), name))
+            }
+            _ => catalog.owner(Resource::Queue(&account.full(name))),
+        };
+        let link = Arc::clone(link?);
+        Some(LinkRule { link, requirement })
     }
 
-    /// Authorizes an action on a part of `link`. The usual permission comes first, so that a
+    /// Authorizes an action on a part of a link. The usual permission comes first, so that a
     /// caller without it does not learn that the link exists.
-    pub(super) async fn authorize_buffer(
+    pub(super) async fn authorize_owned(
         self,
         principal: Principal,
-        (access, resource): (AccessRequest<'_>, Resource<'_>),
-        link: Arc<Link>,
+        access: AccessRequest<'_>,
+        rule: LinkRule,
     ) -> Result<(), ServiceError> {
-        let (is_user, action) = (principal.acting().is_user(), access.action);
+        let is_user = principal.acting().is_user();
         if is_user {
             self.authorize_again(principal, access).await?;
         }
-        let parts = link.parts();
-        let further = match (action, &parts) {
-            (Action::Peek, Some(parts)) => {
+        let parts = rule.link.parts();
+        let further = match (rule.requirement, &parts) {
+            (Requirement::PeekTopic, Some(parts)) => {
                 AccessRequest::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
             }
-            // A skip, a redo, a discard or a new state changes what the target gets.
-            _ if matches!(resource, Resource::Subscription(..)) => {
-                AccessRequest::new(Action::Put, Resource::Link(link.name.as_str()))
+            (Requirement::PutLink, _) => {
+                AccessRequest::new(Action::Put, Resource::Link(rule.link.name.as_str()))
             }
-            _ => return Err(link.reserved().into()),
+            (Requirement::BrokerOnly, _) | (Requirement::PeekTopic, None) => {
+                return Err(rule.link.reserved().into());
+            }
         };
         if is_user {
             let further = principal.context(further).within(Account::DEFAULT);
@@ -99,12 +180,13 @@ impl Auth<'_> {
             )
     }
 
-    /// A subscription that this node does not know yet counts by its name.
+    /// Whether a link owns a subscription. If this node does not know the subscription yet, its
+    /// name decides, so that a lagging node does not reveal events.
     fn is_of_link(self, topic: &str, name: &str) -> bool {
-        let catalog = self.context.log().catalog();
-        let is_known = lookup::subscription(&catalog, topic, name).is_ok();
-        name.starts_with(link::PREFIX)
-            && (!is_known || catalog.subscription_owner(topic, name).is_some())
+        match lookup::subscription(&self.context.log().catalog(), topic, name) {
+            Ok((_, subscription)) => subscription.owner.is_some(),
+            Err(_) => Parts::link_name(name).is_some(),
+        }
     }
 
     /// Removes the text of a plugin's failure, which can quote an event, unless `principal` may see
@@ -124,5 +206,34 @@ impl Auth<'_> {
             "the plugin fails on an event; the details need `topic:peek`"
                 .clone_into(&mut obstacle.detail);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn actions(table: fn(Action) -> Option<Requirement>, wanted: Option<Requirement>) -> String {
+        let matching = Action::ALL.iter().filter(|it| table(**it) == wanted);
+        Vec::from_iter(matching.map(|it| it.word())).join(" ")
+    }
+
+    #[test]
+    fn only_the_broker_changes_the_messages_of_a_buffer() {
+        let needing = |requirement| actions(Requirement::for_buffer, Some(requirement));
+        assert_eq!(
+            needing(Requirement::BrokerOnly),
+            "send receive purge redrive put_policy"
+        );
+        assert_eq!(needing(Requirement::PeekTopic), "peek");
+        assert_eq!(needing(Requirement::PutLink), "");
+    }
+
+    #[test]
+    fn every_change_through_a_subscription_needs_link_put() {
+        let needing = |requirement| actions(Requirement::for_subscription, requirement);
+        assert_eq!(needing(None), "list get");
+        assert_eq!(needing(Some(Requirement::PeekTopic)), "peek");
+        assert_eq!(needing(Some(Requirement::BrokerOnly)), "");
     }
 }

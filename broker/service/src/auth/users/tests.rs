@@ -46,6 +46,7 @@ fn catalog(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyCon
         moving: None,
         left: Vec::new(),
         policy: Some(named("a", of_queue).1),
+        owner: None,
     };
     catalog.queues.insert(name, Arc::new(queue));
     catalog

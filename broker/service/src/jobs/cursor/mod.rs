@@ -86,7 +86,7 @@ impl Jobs<'_> {
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
-        if catalog.subscription_owner(topic, name).is_some() {
+        if found.owner.is_some() {
             let (cursor, _) = self
                 .messaging()
                 .cursor_of(route.topic.group, found.id)

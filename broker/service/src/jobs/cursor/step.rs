@@ -163,9 +163,7 @@ impl Jobs<'_> {
             .replan(place, scope, accepted, lent)
             .await?;
         let now = self.context.clock().now();
-        let (topic, name) = (here.route.topic.name.as_str(), subscription.name.as_str());
-        let is_link = here.catalog.has(Feature::AccountableLinks)
-            && here.catalog.subscription_owner(topic, name).is_some();
+        let is_link = here.catalog.has(Feature::AccountableLinks) && subscription.owner.is_some();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
             *since = plan.since.max(*since);
             let own = (&**here.catalog, subscription.id);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::config::link::{Cause, LinkConfig, PREFIX};
+use millrace_model::config::link::{Cause, LinkConfig, Parts};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::{EventDeduplication, PullKind, PullOrigin};
@@ -282,16 +282,14 @@ pub(super) fn letter_name(link: &Link) -> String {
     if let Destination::Queue(name) = &link.settings.config.local {
         return name.to_string();
     }
-    let (account, own) = Account::split(link.name.as_str());
-    let name = [PREFIX, own].concat();
-    account.unwrap_or_default().full(&name).into_owned()
+    Parts::buffer_name(&link.name)
 }
 
 /// Gives a pulled dead letter the local queue of its source's name, if that has `destination` as
 /// its dead-letter queue. The other end must not choose where else a redrive delivers.
 fn adopted(catalog: &Catalog, destination: &Name, letter: DeadLetterOrigin) -> DeadLetterOrigin {
     let own = Account::split(&letter.name).1;
-    let own = own.strip_prefix(PREFIX).map_or(own, |_| "link");
+    let own = Parts::link_name(own).map_or(own, |_| "link");
     let account = destination.account().unwrap_or_default();
     let name = account.full(&cut(own, limit::NAME_BYTES_MAX)).into_owned();
     let leads_here = |it: &&Arc<Queue>| {

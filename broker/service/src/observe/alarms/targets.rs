@@ -53,7 +53,7 @@ impl<'t> Targets<'t> {
         let queues = self.named(&self.catalog.queues);
         // The alarms of a link cover its buffer.
         queues
-            .filter(|(_, it)| self.catalog.buffer_owner(it.name.as_str()).is_none())
+            .filter(|(_, it)| it.owner.is_none())
             .map(|(name, queue)| (name, StatsKey::Queue(queue.id)))
     }
 

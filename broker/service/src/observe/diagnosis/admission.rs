@@ -9,7 +9,7 @@ use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, Name};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope};
-use super::findings::{Fix, finding};
+use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
 

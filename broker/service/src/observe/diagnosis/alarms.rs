@@ -1,9 +1,9 @@
-//! The findings for firing alarms, which cover whatever somebody has made a rule of.
+//! The findings for firing alarms.
 
-use millrace_model::limit;
 use millrace_model::observe::alarm;
 use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
+use millrace_model::{Account, limit};
 
 use super::attention::{EXAMINED_MAX, Examined, WAIT_MAX};
 use super::findings::finding;
@@ -56,7 +56,7 @@ impl Observe<'_> {
             .states
             .iter()
             .filter(|it| !is_intended(it))
-            .filter_map(fired);
+            .filter_map(|it| fired(it, self.context.account()));
         let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
         found.sort_by_key(|it| it.finding.severity);
         let rest = found.split_off(found.len().min(EXAMINED_MAX));
@@ -66,7 +66,7 @@ impl Observe<'_> {
     }
 }
 
-fn fired(state: &AlarmView) -> Option<ResourceFinding> {
+fn fired(state: &AlarmView, account: Account) -> Option<ResourceFinding> {
     let (alarm, config, name) = (
         &state.alarm.name,
         &state.alarm.settings.config,
@@ -88,15 +88,8 @@ fn fired(state: &AlarmView) -> Option<ResourceFinding> {
         ..Evidence::default()
     };
     let mut found = finding(Cause::AlarmFires, severity, text, evidence);
-    // The note of an alarm is the same for all its objects.
-    let note = config.note.replace(
-        "`millrace link show`",
-        &format!("`millrace link show {name}`"),
-    );
-    let note = note.replace(
-        "`millrace plugin logs`",
-        &format!("`millrace plugin logs {name}`"),
-    );
-    found.fix = Some(note).filter(|it| !it.is_empty());
+    if !config.note.is_empty() {
+        found = found.with(config.note.advice(account, name));
+    }
     Some(found.about(kind, name))
 }

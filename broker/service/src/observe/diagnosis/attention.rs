@@ -115,12 +115,12 @@ impl Observe<'_> {
     /// The queues in use that the caller may see, without the buffers of links.
     fn visible_queues<'s>(self, scope: Scope<'s>) -> Vec<&'s QueueRow> {
         let may_get = |name| self.auth().may_get(scope.principal, Resource::Queue(name));
-        let (sees_all, catalog) = (may_get("*"), scope.catalog);
+        let sees_all = may_get("*");
         let rows = scope.survey.queues.values().filter(|row| {
             let name = row.queue.name.as_str();
             // A `deny` can exclude single queues from those of `*`.
             (sees_all && !scope.principal.who.is_user() || may_get(name))
-                && catalog.buffer_owner(name).is_none()
+                && row.queue.owner.is_none()
         });
         rows.collect()
     }

@@ -7,8 +7,9 @@ use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::{Figures, NodeFigures, Object};
 use millrace_model::ports::Status;
+use millrace_model::{Advice, CliCommand};
 
-use super::findings::{Fix, finding};
+use super::findings::finding;
 use super::nodes::{NodeFacts, disk_full, own_disk};
 use crate::Observe;
 
@@ -98,9 +99,8 @@ pub(super) fn hold(status: &Status) -> Option<Finding> {
         text.to_owned(),
         Evidence::default(),
     );
-    status
-        .is_held
-        .then(|| held.with("Run `millrace cluster end-hold` to resume."))
+    let fix = Advice::new("Run {} to resume.", [CliCommand::new("cluster end-hold")]);
+    status.is_held.then(|| held.with(fix))
 }
 
 impl Observe<'_> {
@@ -150,10 +150,13 @@ fn away(status: &Status, node: u64) -> ResourceFinding {
     let mut found = finding(Cause::NodeAway, Severity::Bad, text, Evidence::default());
     // Without a majority a replacement fails, and every data directory may be needed.
     if status.groups.iter().all(|it| it.leader.is_some()) {
-        found = found.with(format!(
+        let address = address.map_or("HOST:PORT", String::as_str);
+        found = found.with(Advice::new(
             "Start it if it is stopped. If it has lost its data, the others refuse it until you \
-             run `millrace cluster replace {node}={}`.",
-            address.map_or("HOST:PORT", String::as_str)
+             run {}.",
+            [CliCommand::new(&format!(
+                "cluster replace {node}={address}"
+            ))],
         ));
     }
     found.about(Object::Node, &node.to_string())

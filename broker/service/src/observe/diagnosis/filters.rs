@@ -1,11 +1,12 @@
 //! The finding for filters whose meaning an upgrade may have changed.
 
+use millrace_model::catalog::Subscription;
 use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
-use millrace_model::{Catalog, Feature, Name};
+use millrace_model::{Advice, Catalog, Feature, Name};
 
 use super::attention::{Examined, Scope};
-use super::findings::{Fix, finding};
+use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
 
@@ -27,23 +28,32 @@ impl Observe<'_> {
         });
         let found = suspects.by_ref().take(NAMED_MAX).map(|(topic, it)| {
             let (cause, text) = (Cause::FilterMayHaveChanged, TEXT.to_owned());
-            let fix = self.absence_advice(scope.catalog, topic, &it.name);
+            let fix = self.absence_advice(scope.catalog, topic, it);
             let found = finding(cause, Severity::Info, text, Evidence::default()).with(fix);
             found.about(Object::Subscription, &format!("{topic}/{}", it.name))
         });
         (found.collect(), suspects.count())
     }
 
-    fn absence_advice(self, catalog: &Catalog, topic: &Name, name: &Name) -> String {
-        let (kind, on) = match catalog.subscription_owner(topic.as_str(), name.as_str()) {
-            Some(link) => ("link", self.arguments(link.name.as_str())),
-            None => ("subscription", self.arguments(&format!("{topic} {name}"))),
+    fn absence_advice(
+        self,
+        catalog: &Catalog,
+        topic: &Name,
+        subscription: &Subscription,
+    ) -> Advice {
+        let update = match &subscription.owner {
+            Some(link) => self.command("link update --absence lenient", &[link.as_str()]),
+            None => self.command(
+                "subscription update --absence lenient",
+                &[topic.as_str(), subscription.name.as_str()],
+            ),
         };
-        format!(
-            "To match such events, {} `millrace {kind} update --absence lenient {on}`. With \
-             `strict`, the filter stays as it is, and this note ends too.",
+        let template = format!(
+            "To match such events, {} {{}}. With `strict`, the filter stays as it is, and this \
+             note ends too.",
             run_phrase(catalog, Feature::AbsenceSetting)
-        )
+        );
+        Advice::new(&template, [update])
     }
 }
 

@@ -9,7 +9,7 @@ use millrace_model::config::queue::{Overflow, QueueCounters};
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushHistory;
-use millrace_model::{Account, Name, Timestamp, limit};
+use millrace_model::{Account, Advice, CliCommand, Name, Timestamp, limit};
 
 use super::throughput::{Throughput, number};
 
@@ -65,19 +65,17 @@ pub(super) struct Facts<'q> {
 /// The finding of a queue whose group cannot be asked.
 pub(super) fn no_leader(queue: &Queue) -> Finding {
     let group = queue.group;
-    Finding {
-        code: Cause::NoLeader,
-        severity: Severity::Bad,
-        text: format!(
-            "Group {group}, which holds the queue, is unavailable: a majority of its replicas \
-             cannot be reached. Messages can be neither sent nor received."
-        ),
-        evidence: Evidence {
-            names: vec![group.to_string()],
-            ..Evidence::default()
-        },
-        fix: Some("`millrace cluster status` shows which nodes are missing.".to_owned()),
-    }
+    let text = format!(
+        "Group {group}, which holds the queue, is unavailable: a majority of its replicas cannot \
+         be reached. Messages can be neither sent nor received."
+    );
+    let evidence = Evidence {
+        names: vec![group.to_string()],
+        ..Evidence::default()
+    };
+    let status = CliCommand::new("cluster status");
+    let fix = Advice::new("{} shows which nodes are missing.", [status]);
+    finding(Cause::NoLeader, Severity::Bad, text, evidence).with(fix)
 }
 
 impl Facts<'_> {
@@ -115,15 +113,12 @@ impl Facts<'_> {
         found
     }
 
-    /// `millrace queue VERB` for a queue, written so that it runs as printed.
-    fn command(&self, verb: &str, queue: &Name) -> String {
+    /// Builds `millrace queue VERB` for a queue, which may belong to another account.
+    fn command(&self, verb: &str, queue: &Name) -> CliCommand {
         let (account, name) = Account::split(queue.as_str());
-        let account = match account.unwrap_or(self.account) {
-            account if account.is_default() => String::new(),
-            account => format!(" --account {account}"),
-        };
-        let separator = if name.starts_with('-') { " --" } else { "" };
-        format!("`millrace queue {verb}{account}{separator} {name}`")
+        CliCommand::new(&format!("queue {verb}"))
+            .account(account.unwrap_or(self.account))
+            .operands(&[name])
     }
 
     /// How long the oldest ready message has waited, without the time that it was delayed.
@@ -218,9 +213,9 @@ impl Facts<'_> {
             time(age),
             time(idle)
         );
-        let fix = format!(
+        let fix = Advice::new(
             "Start a consumer, or inspect the messages with {}.",
-            self.command("peek", &self.queue.name)
+            [self.command("peek", &self.queue.name)],
         );
         Some(finding(Cause::NoReceivers, Severity::Bad, text, evidence).with(fix))
     }
@@ -257,10 +252,12 @@ impl Facts<'_> {
             names: self.letters_of.clone(),
             ..counted(ready)
         };
-        let fix = format!(
+        let fix = Advice::new(
             "Find out why they failed with {}, then redrive them with {}.",
-            self.command("dead-letters", &self.queue.name),
-            self.command("redrive", &self.queue.name)
+            [
+                self.command("dead-letters", &self.queue.name),
+                self.command("redrive", &self.queue.name),
+            ],
         );
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))
     }
@@ -293,13 +290,11 @@ impl Facts<'_> {
         let text = format!("The oldest message was received {times} times and never acked.");
         let evidence = counted(times.into());
         let config = &self.queue.settings.config;
-        let peek = self.command("peek", &self.queue.name);
-        let fix = match config.dead_letter {
-            Some(_) => format!("Inspect the message with {peek}."),
-            None => {
-                format!("Inspect the message with {peek}, and set a `dead_letter` queue.")
-            }
+        let template = match config.dead_letter {
+            Some(_) => "Inspect the message with {}.",
+            None => "Inspect the message with {}, and set a `dead_letter` queue.",
         };
+        let fix = Advice::new(template, [self.command("peek", &self.queue.name)]);
         let found = finding(Cause::Poison, Severity::Warn, text, evidence);
         (times >= RECEIVES_MIN).then(|| found.with(fix))
     }
@@ -314,9 +309,9 @@ impl Facts<'_> {
             names: vec![rule.queue.to_string()],
             ..counted(count)
         };
-        let fix = format!(
+        let fix = Advice::new(
             "{} shows them with the reasons.",
-            self.command("peek", &rule.queue)
+            [self.command("peek", &rule.queue)],
         );
         Some(finding(Cause::DeadLettersGrow, Severity::Warn, text, evidence).with(fix))
     }
@@ -355,14 +350,12 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let found = finding(Cause::FeedStalled, Severity::Warn, text, evidence);
-        let account = match self.account {
-            account if account.is_default() => String::new(),
-            account => format!(" --account {account}"),
-        };
-        let names = first.replacen('/', " ", 1);
-        Some(found.with(format!(
-            "`millrace subscription cursor{account} -- {names}` shows the backlog and the obstacle."
-        )))
+        let names = Vec::from_iter(first.splitn(2, '/'));
+        let cursor = CliCommand::new("subscription cursor")
+            .account(self.account)
+            .separated_operands(&names);
+        let fix = Advice::new("{} shows the backlog and the obstacle.", [cursor]);
+        Some(found.with(fix))
     }
 
     fn jumped(&self) -> Option<Finding> {
@@ -438,6 +431,7 @@ pub(super) fn finding(
         text,
         evidence,
         fix: None,
+        commands: Vec::new(),
     }
 }
 
@@ -445,18 +439,6 @@ pub(super) fn counted(messages: u64) -> Evidence {
     Evidence {
         messages: Some(messages),
         ..Evidence::default()
-    }
-}
-
-/// Adds what to do.
-pub(super) trait Fix {
-    fn with(self, fix: impl Into<String>) -> Self;
-}
-
-impl Fix for Finding {
-    fn with(mut self, fix: impl Into<String>) -> Self {
-        self.fix = Some(fix.into());
-        self
     }
 }
 

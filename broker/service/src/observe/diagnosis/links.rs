@@ -8,11 +8,11 @@ use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Figures, LinkFigures, Object};
-use millrace_model::{Feature, Name};
+use millrace_model::{Advice, Feature, Name};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::filters::run_phrase;
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use crate::auth::access::Resource;
 use crate::{Observe, Principal};
 
@@ -118,15 +118,16 @@ impl Observe<'_> {
             cause: Some(format!("{}: {detail}", error.code)),
             ..Evidence::default()
         };
-        let on = self.arguments(name);
         let fix = if error.code == "queue_full" && self.could_drop_oldest(link) {
-            format!(
-                "The link waits for space. To drop the oldest messages instead, {} \
-                 `millrace link update --drop-oldest=true {on}`.",
+            let template = format!(
+                "The link waits for space. To drop the oldest messages instead, {} {{}}.",
                 run_phrase(&self.context.log().catalog(), Feature::DroppingLinks)
-            )
+            );
+            let update = self.command("link update --drop-oldest=true", &[name]);
+            Advice::new(&template, [update])
         } else {
-            format!("Run `millrace link show {on}`. The link retries by itself.")
+            let show = self.command("link show", &[name]);
+            Advice::new("Run {}. The link retries by itself.", [show])
         };
         Some(finding(Cause::LinkFails, Severity::Warn, text, evidence).with(fix))
     }
@@ -165,10 +166,7 @@ impl Observe<'_> {
             cause: Some(detail.to_owned()),
             ..Evidence::default()
         };
-        let fix = format!(
-            "Run `millrace link show {}`.",
-            self.arguments(name.as_str())
-        );
+        let fix = Advice::new("Run {}.", [self.command("link show", &[name.as_str()])]);
         Some(finding(Cause::LinkRejected, Severity::Warn, text, evidence).with(fix))
     }
 
@@ -179,7 +177,7 @@ impl Observe<'_> {
             0 => format!("link {name} is paused"),
             _ => format!("link {name} is paused, and events wait: {lag}"),
         };
-        let fix = format!("Run `millrace link resume {}`.", self.arguments(name));
+        let fix = Advice::new("Run {}.", [self.command("link resume", &[name])]);
         Some(finding(Cause::LinkPaused, Severity::Info, text, counted(lag)).with(fix))
     }
 
@@ -193,10 +191,10 @@ impl Observe<'_> {
             link.settings.config.remote.credentials_expire_at?,
         );
         let text = format!("the credentials of link {name} are valid until {at}");
-        let fix = format!(
-            "Run `millrace link update {} --credentials-from-env` with new ones.",
-            self.arguments(name.as_str())
-        );
+        let update = self
+            .command("link update", &[name.as_str()])
+            .options("--credentials-from-env");
+        let fix = Advice::new("Run {} with new ones.", [update]);
         Some(
             finding(
                 Cause::LinkCredentialsExpiring,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use millrace_model::FormatVersion;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::NodeFigures;
 use millrace_model::ports::Status;
+use millrace_model::{Advice, CliCommand, FormatVersion};
 
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use super::throughput::number;
 use crate::observe::reports::node_health::Health;
 
@@ -69,7 +69,10 @@ impl NodeFacts<'_> {
         }
         let (node, free) = (self.node, 1.0 - number(self.stats.disk_used) / 1e6);
         let text = format!("{:.1} % of the disk of node {node} is free", free * 100.0);
-        let fix = "Events are refused once the disk is full. `millrace top` shows what grows.";
+        let fix = Advice::new(
+            "Events are refused once the disk is full. {} shows what grows.",
+            [CliCommand::new("top")],
+        );
         let evidence = Evidence {
             ratio: Some(free),
             ..Evidence::default()

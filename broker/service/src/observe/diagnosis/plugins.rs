@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::SubscriptionId;
 use millrace_model::config::subscription::OnFailure;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
+use millrace_model::{Advice, SubscriptionId};
 
 use super::attention::{EXAMINED_MAX, Scope};
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use super::throughput::number;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -28,27 +28,38 @@ impl Observe<'_> {
         known: &[ResourceFinding],
     ) -> Vec<ResourceFinding> {
         let runs = self.state.plugin_runs.sum();
-        let failing = scope.catalog.plugins.keys().filter_map(|(plugin, version)| {
-            let name = format!("{plugin}@{version}");
-            let full = self.context.account().full(&name);
-            let &(events, failures) = runs.plugins.get(&*full)?;
-            let events = events.max(failures).max(1);
-            if number(failures) / number(events) < FAILURE_RATIO_MIN
-                || !self.auth().may_get(scope.principal, Resource::Plugin(plugin.as_str()))
-            {
-                return None;
-            }
-            let losing = self.losing_subscriptions(scope, &runs.losing, (plugin.as_str(), version));
-            let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
-            if losing.is_empty() && named.any(|it| *it == name || *it == full) {
-                return None;
-            }
-            let fix = format!(
-                "`millrace plugin logs {}` shows its log, and `explain` the error for one event.",
-                self.arguments(&name)
-            );
-            Some(failure((failures, events), losing).with(fix).about(Object::Plugin, &name))
-        });
+        let failing = scope
+            .catalog
+            .plugins
+            .keys()
+            .filter_map(|(plugin, version)| {
+                let name = format!("{plugin}@{version}");
+                let full = self.context.account().full(&name);
+                let &(events, failures) = runs.plugins.get(&*full)?;
+                let events = events.max(failures).max(1);
+                if number(failures) / number(events) < FAILURE_RATIO_MIN
+                    || !self
+                        .auth()
+                        .may_get(scope.principal, Resource::Plugin(plugin.as_str()))
+                {
+                    return None;
+                }
+                let losing =
+                    self.losing_subscriptions(scope, &runs.losing, (plugin.as_str(), version));
+                let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
+                if losing.is_empty() && named.any(|it| *it == name || *it == full) {
+                    return None;
+                }
+                let fix = Advice::new(
+                    "{} shows its log, and `explain` the error for one event.",
+                    [self.command("plugin logs", &[&name])],
+                );
+                Some(
+                    failure((failures, events), losing)
+                        .with(fix)
+                        .about(Object::Plugin, &name),
+                )
+            });
         failing.take(EXAMINED_MAX).collect()
     }
 

@@ -6,10 +6,11 @@ use futures::future::join_all;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
+use millrace_model::{Advice, CliCommand};
 
 use super::NO_TIMERS;
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::observe::survey::SubscriptionRow;
@@ -55,27 +56,27 @@ impl Observe<'_> {
         else {
             return Vec::new();
         };
-        let (mut all, on) = (Vec::new(), self.arguments(&format!("{topic} {name}")));
+        let (mut all, path) = (Vec::new(), format!("{topic}/{name}"));
         // The findings of its link cover a pause or a block.
-        let is_link = scope.catalog.subscription_owner(topic, name).is_some();
+        let is_link = own.owner.is_some();
         let is_paused = own.settings.config.paused && !is_link;
         if is_paused {
-            all.push(paused(row.parked + row.lag, &on));
+            let resume = self.command("subscription resume", &[topic, name]);
+            all.push(paused(row.parked + row.lag, resume));
         } else if row.lag > 0
             && !is_link
             && let Some((_, obstacle)) = self.obstacle(scope.principal, topic, &row.name).await
         {
-            let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
+            let cursor = self.command("subscription cursor", &[topic, name]);
+            let fix = Advice::new("{} shows the backlog.", [cursor]);
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
         if row.holds_timers
             && !is_paused
             && let Some(held) = self.held_timers(scope.principal, (topic, name)).await
         {
-            all.push(timers_held(
-                held.size.keys,
-                &self.arguments(&format!("{topic}/{name}")),
-            ));
+            let reset = self.command("plugin state reset", &[&path]);
+            all.push(timers_held(held.size.keys, reset));
         }
         if row.parked == 0 {
             return all;
@@ -104,29 +105,22 @@ impl Observe<'_> {
             names: Vec::from_iter(plugin),
             ..counted(row.parked)
         };
-        let on = self.arguments(&format!("{topic}/{name}"));
-        let fix =
-            format!("`millrace parked list {on}` shows why. Fix the cause, then redrive them.");
+        let list = self.command("parked list", &[&path]);
+        let fix = Advice::new("{} shows why. Fix the cause, then redrive them.", [list]);
         all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
         all
     }
 
-    /// The arguments of a command, with the account that they belong to.
-    pub(super) fn arguments(self, names: &str) -> String {
-        let separator = if names.split(' ').any(|it| it.starts_with('-')) {
-            "-- "
-        } else {
-            ""
-        };
-        match self.context.account() {
-            account if account.is_default() => format!("{separator}{names}"),
-            account => format!("--account {account} {separator}{names}"),
-        }
+    /// Builds a command for resources of the request's account.
+    pub(super) fn command(self, words: &str, operands: &[&str]) -> CliCommand {
+        CliCommand::new(words)
+            .account(self.context.account())
+            .operands(operands)
     }
 }
 
-/// A pause is deliberate, so it is only a note. `on` names the subscription in a command.
-fn paused(waiting: u64, on: &str) -> Finding {
+/// A pause is deliberate, so it is only a note.
+fn paused(waiting: u64, resume: CliCommand) -> Finding {
     let text = format!("The subscription is paused. Events that wait: {waiting}.");
     let found = finding(
         Cause::SubscriptionPaused,
@@ -134,7 +128,7 @@ fn paused(waiting: u64, on: &str) -> Finding {
         text,
         counted(waiting),
     );
-    found.with(format!("Run `millrace subscription resume {on}`."))
+    found.with(Advice::new("Run {}.", [resume]))
 }
 
 fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
@@ -156,15 +150,14 @@ fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
     finding(cause, severity, text, evidence)
 }
 
-/// `on` names the subscription in a command.
-fn timers_held(held: u64, on: &str) -> Finding {
+fn timers_held(held: u64, reset: CliCommand) -> Finding {
     let text = format!("Timers are held: {NO_TIMERS}. Timers that wait: {held}.");
     let evidence = Evidence {
         cause: Some(NO_TIMERS.into()),
         ..counted(held)
     };
-    finding(Cause::SubscriptionBlocked, Severity::Warn, text, evidence).with(format!(
-        "Deploy a version with timers to fire them. `millrace plugin state reset {on}` deletes \
-         them, and the state."
+    finding(Cause::SubscriptionBlocked, Severity::Warn, text, evidence).with(Advice::new(
+        "Deploy a version with timers to fire them. {} deletes them, and the state.",
+        [reset],
     ))
 }

@@ -29,6 +29,7 @@ fn queue(config: QueueConfig) -> Queue {
         moving: None,
         left: Vec::new(),
         policy: None,
+        owner: None,
     }
 }
 
@@ -88,6 +89,7 @@ fn nobody_receives_or_they_are_too_slow() {
     assert_eq!(causes(&alone), [Cause::NoReceivers]);
     let fix = "Start a consumer, or inspect the messages with `millrace queue peek mails`.";
     assert_eq!(alone.findings()[0].fix.as_deref(), Some(fix));
+    assert_eq!(alone.findings()[0].commands, ["millrace queue peek mails"]);
     let early = facts(&queue, 30, 30, flow(10, 0));
     assert_eq!(causes(&early), [Cause::Grows]);
     let slow = facts(&queue, 600, 60, flow(100, 50));

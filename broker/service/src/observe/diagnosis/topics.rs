@@ -8,7 +8,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Examined, Scope};
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
 use crate::observe::survey::RECENT;

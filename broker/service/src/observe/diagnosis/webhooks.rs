@@ -4,9 +4,10 @@ use millrace_model::catalog::Topic;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Object, TopicFigures};
+use millrace_model::{Advice, CliCommand};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope};
-use super::findings::{Fix, counted, finding};
+use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
 use crate::observe::survey::{RECENT, within};
@@ -59,13 +60,16 @@ impl Observe<'_> {
         let fix = "The nodes' logs and `millrace_webhooks_refused_total` have the error code. For \
                    `invalid_signature`, compare the secret and the scheme with the sender's.";
         let found = finding(Cause::WebhookRefused, Severity::Warn, text, evidence);
-        Some(found.with(fix.to_owned()))
+        Some(found.with(fix))
     }
 }
 
 fn closed(name: &str) -> Finding {
     let text = format!("topic {name} refuses all webhooks: it has no usable secret");
-    let fix = format!("Run `millrace topic update {name} --webhook-secret-file FILE`.");
+    let update = CliCommand::new("topic update")
+        .operands(&[name])
+        .options("--webhook-secret-file FILE");
+    let fix = Advice::new("Run {}.", [update]);
     let evidence = Evidence::default();
     finding(Cause::WebhookClosed, Severity::Bad, text, evidence).with(fix)
 }

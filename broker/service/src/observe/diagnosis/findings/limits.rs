@@ -1,9 +1,10 @@
 //! The findings for a queue whose own settings keep its messages from consumers.
 
+use millrace_model::Advice;
 use millrace_model::QueueKind;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 
-use super::{Facts, Fix, WAITED_MIN, are, counted, finding, time};
+use super::{Facts, WAITED_MIN, are, counted, finding, time};
 
 impl Facts<'_> {
     /// More consumers would not help here, so this replaces the findings that ask for them.
@@ -12,21 +13,21 @@ impl Facts<'_> {
     }
 
     /// The start of an advice. It holds even if the backlog has expired, and so meets no limit now.
-    pub(super) fn way_to_consume_more(&self) -> String {
+    pub(super) fn way_to_consume_more(&self) -> Advice {
         let config = &self.queue.settings.config;
         if config.paused {
-            return format!(
+            return Advice::new(
                 "Resume it with {}",
-                self.command("resume", &self.queue.name)
+                [self.command("resume", &self.queue.name)],
             );
         }
         let limits = match (config.max_leased, config.max_leased_per_key) {
-            (None, None) => return "Run more consumers".to_owned(),
+            (None, None) => return "Run more consumers".into(),
             (Some(_), None) => "`max_leased`",
             (None, Some(_)) => "`max_leased_per_key`",
             (Some(_), Some(_)) => "`max_leased` and `max_leased_per_key`",
         };
-        format!("Run more consumers and allow them more leases with {limits}")
+        format!("Run more consumers and allow them more leases with {limits}").into()
     }
 
     fn queue_paused(&self) -> Option<Finding> {
@@ -41,9 +42,9 @@ impl Facts<'_> {
             seconds: Some(self.age()),
             ..counted(ready)
         };
-        let fix = format!(
+        let fix = Advice::new(
             "Resume it with {}.",
-            self.command("resume", &self.queue.name)
+            [self.command("resume", &self.queue.name)],
         );
         let found = finding(Cause::QueuePaused, severity, text, evidence).with(fix);
         self.queue.settings.config.paused.then_some(found)

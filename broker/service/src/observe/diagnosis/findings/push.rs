@@ -1,10 +1,11 @@
 //! The findings for a push queue, which replace those about consumers.
 
+use millrace_model::Advice;
 use millrace_model::Push;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushAttempt;
 
-use super::{Facts, Fix, WAITED_MIN, are, became, counted, finding};
+use super::{Facts, WAITED_MIN, are, became, counted, finding};
 
 /// After a success, this many failures in a row count as an outage at once.
 const OUTAGE_FAILURES_MIN: usize = 3;
@@ -14,9 +15,9 @@ impl Facts<'_> {
         if push.paused {
             return Vec::from_iter(self.paused());
         }
-        let fix = format!(
+        let fix = Advice::new(
             "Check the endpoint. {} shows its responses.",
-            self.command("attempts", &self.queue.name)
+            [self.command("attempts", &self.queue.name)],
         );
         if let Some(outage) = self
             .outage()
@@ -25,7 +26,7 @@ impl Facts<'_> {
             .or_else(|| self.never_succeeded())
         {
             let fix = match self.counters.entries() {
-                0 => format!("{fix} If it works again, the next message ends this finding."),
+                0 => fix.followed_by(" If it works again, the next message ends this finding."),
                 _ => fix,
             };
             return vec![outage.with(fix)];
@@ -74,9 +75,9 @@ impl Facts<'_> {
         };
         let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
         (ready > 0).then(|| {
-            found.with(format!(
+            found.with(Advice::new(
                 "Resume it with {}.",
-                self.command("resume", &self.queue.name)
+                [self.command("resume", &self.queue.name)],
             ))
         })
     }

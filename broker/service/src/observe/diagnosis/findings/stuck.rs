@@ -1,9 +1,10 @@
 //! The findings for a queue whose backlog looks steady although its messages are not consumed.
 
+use millrace_model::Advice;
 use millrace_model::QueueKind;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 
-use super::{Facts, Fix, WAITED_MIN, are, counted, finding, time};
+use super::{Facts, WAITED_MIN, are, counted, finding, time};
 
 impl Facts<'_> {
     /// A short retention or time to live keeps the queue small and its messages young.
@@ -19,10 +20,9 @@ impl Facts<'_> {
             seconds: Some(seconds),
             ..counted(expired)
         };
-        let fix = format!(
-            "{}, or raise the queue's `ttl_seconds` or `retention_seconds`.",
-            self.way_to_consume_more()
-        );
+        let fix = self
+            .way_to_consume_more()
+            .followed_by(", or raise the queue's `ttl_seconds` or `retention_seconds`.");
         Some(finding(Cause::MessagesExpire, Severity::Warn, text, evidence).with(fix))
     }
 
@@ -37,9 +37,9 @@ impl Facts<'_> {
             "{} waiting behind earlier messages with the same key, which are delayed.",
             are(self.counters.ready)
         );
-        let fix = format!(
+        let fix = Advice::new(
             "Inspect the delayed messages with {}, or shorten `retry_seconds`.",
-            self.command("peek", &self.queue.name)
+            [self.command("peek", &self.queue.name)],
         );
         let found = finding(
             Cause::KeysBlocked,
