@@ -3,6 +3,8 @@
 pub(crate) mod notifier;
 pub(crate) mod state;
 
+use std::borrow::Cow;
+
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{self, Param};
 use millrace_gateway::http::{json, rfc3339};
@@ -21,6 +23,13 @@ use crate::api::reply::{Reply, ok};
 impl Kind for AlarmConfig {
     const NAME: &'static str = "Alarm";
     const BUILT_IN: bool = true;
+
+    fn shown(&self) -> Cow<'_, Self> {
+        Cow::Owned(Self {
+            note: self.note.text().into(),
+            ..self.clone()
+        })
+    }
 }
 
 impl Endpoint for Alarm {
