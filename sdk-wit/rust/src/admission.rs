@@ -1,41 +1,41 @@
-//! [`Admission`]: decides about events before a topic takes them in.
+//! The [`Admission`] trait and its export macro.
 
 use serde::de::DeserializeOwned;
 
 use crate::{Change, Description, Event, Problem, Refusal, Wishes};
 
-/// A plugin that checks, completes or refuses each event of a topic before it is stored.
+/// A plugin that accepts, changes or refuses each event before its topic stores it.
 ///
-/// Export it with [`admission!`](crate::admission!); test it with
-/// [`testing::AdmissionHarness`](crate::testing::AdmissionHarness).
+/// Export it with [`admission!`](crate::admission!), and test it with
+/// [`AdmissionHarness`](crate::testing::AdmissionHarness).
 pub trait Admission: Sized + 'static {
-    /// The configuration, read from the JSON document of the topic. Add
-    /// `#[serde(deny_unknown_fields)]`, so that a misspelt field is a problem with its place and
-    /// not a surprise.
+    /// The plugin's configuration, deserialized from the topic's JSON. Add
+    /// `#[serde(deny_unknown_fields)]`, so that a misspelled field is reported instead of ignored.
     type Config: DeserializeOwned;
 
-    /// Says what the plugin is. Called once, at upload, in an instance of its own.
+    /// Returns the plugin's metadata. The broker calls this once, on upload, in a separate
+    /// instance.
     fn describe() -> Description;
 
-    /// Makes a plugin of a configuration.
+    /// Creates the plugin from its configuration.
     ///
     /// # Errors
-    /// Everything that is wrong with the configuration. The topic is refused with this list.
+    /// All problems with the configuration. The broker rejects the topic and reports them.
     fn configure(config: Self::Config) -> Result<Self, Vec<Problem>>;
 
-    /// What the plugin wants to see of each event. Asked once, after `configure`. Ask for little:
-    /// what is not asked for is not copied, and the body costs most.
+    /// Returns the parts of each event that the plugin reads. Called once, after `configure`.
+    /// Request only what you need, since these parts are copied for every event.
     fn wishes(&self) -> Wishes;
 
-    /// The change with which the topic takes the event in, or `None` to take it in as it is.
+    /// Returns the edits to make before the event is stored, or `None` to accept it unchanged.
     ///
     /// # Errors
-    /// Why the topic does not take the event in: the publisher gets all of it. The rest of the batch
-    /// goes on. A panic refuses the event as well, and says nothing that a publisher could use.
+    /// A [`Refusal`] is returned to the publisher, and affects only this event. A panic also keeps
+    /// the event out of the topic, but gives the publisher no useful reason.
     fn admit(&self, event: &Event<'_>) -> Result<Option<Change>, Refusal>;
 }
 
-/// Exports an [`Admission`](trait@crate::Admission) as the plugin of this crate: once a crate.
+/// Exports an [`Admission`](trait@crate::Admission) as the crate's plugin. Use it once per crate.
 #[macro_export]
 macro_rules! admission {
     ($plugin:ty) => {

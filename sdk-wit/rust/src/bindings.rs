@@ -1,8 +1,8 @@
-//! What `wit-bindgen` makes of `plugin.wit`, one module a world. All unsafe code of a plugin is in
-//! here, and generated.
+//! The bindings that `wit-bindgen` generates from `plugin.wit`, with one module per world. They
+//! contain all of the SDK's unsafe code.
 //!
-//! Not for authors: the traits and macros of this crate are the API. Public only because the macros
-//! expand in the author's crate.
+//! Plugins should use the crate's traits and macros instead. This module is public only because the
+//! macros expand in the plugin's crate.
 
 /// The world `filter`, and the types that all worlds share.
 #[allow(missing_docs, unreachable_pub, clippy::all)]
@@ -65,7 +65,7 @@ pub mod admission {
     });
 }
 
-/// The world `stateful`.
+/// The world `stateful`, and the interfaces `state` and `timers`.
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod stateful {
     wit_bindgen::generate!({

@@ -3,7 +3,7 @@
 use crate::{AttributeEdit, Change, Payload};
 
 impl Change {
-    /// The event with the same data.
+    /// Creates a change that keeps the event's data.
     #[must_use]
     pub fn same() -> Self {
         Self {
@@ -12,7 +12,7 @@ impl Change {
         }
     }
 
-    /// The event with other data.
+    /// Creates a change that replaces the event's data.
     #[must_use]
     pub fn replaced(data: Vec<u8>) -> Self {
         Self {
@@ -21,7 +21,7 @@ impl Change {
         }
     }
 
-    /// With the attribute set.
+    /// Sets an attribute, replacing any existing value.
     #[must_use]
     pub fn set(mut self, name: &str, value: &str) -> Self {
         self.attributes.push(AttributeEdit {
@@ -31,7 +31,7 @@ impl Change {
         self
     }
 
-    /// Without the attribute.
+    /// Removes an attribute.
     #[must_use]
     pub fn remove(mut self, name: &str) -> Self {
         self.attributes.push(AttributeEdit {

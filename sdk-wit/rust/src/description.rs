@@ -3,8 +3,8 @@
 use crate::{Description, Destination};
 
 impl Description {
-    /// A plugin with no configuration and no fixed destinations. `env!("CARGO_PKG_NAME")` and
-    /// `env!("CARGO_PKG_VERSION")` are good values for the first two.
+    /// Creates a description that allows any configuration and lists no destinations. Consider
+    /// `env!("CARGO_PKG_NAME")` and `env!("CARGO_PKG_VERSION")` for `name` and `version`.
     #[must_use]
     pub fn new(name: &str, version: &str, summary: &str) -> Self {
         Self {
@@ -16,14 +16,15 @@ impl Description {
         }
     }
 
-    /// The JSON Schema 2020-12 of the configuration; `include_str!` keeps it in a file of its own.
+    /// Sets the JSON Schema (2020-12) of the configuration. Use `include_str!` to keep the schema
+    /// in a separate file.
     #[must_use]
     pub fn config_schema(mut self, schema: &str) -> Self {
         schema.clone_into(&mut self.config_schema);
         self
     }
 
-    /// Adds a destination that the plugin knows by name, whatever its configuration.
+    /// Documents a destination name that is built into the plugin rather than configured.
     #[must_use]
     pub fn destination(mut self, name: &str, summary: &str) -> Self {
         self.destinations.push(Destination {

@@ -1,31 +1,30 @@
-//! [`Event`]: what a plugin sees of an event.
+//! A plugin's view of an event.
 
 use serde::de::DeserializeOwned;
 
-use crate::bindings::filter::millrace::plugin::types::Event as Handed;
+use crate::bindings::filter::millrace::plugin::types::Event as RawEvent;
 use crate::{Failure, Wishes};
 
 /// The `type` of a timer's event.
 pub(crate) const TIMER_TYPE: &str = "millrace.timer";
 
-/// One event, reduced to what the plugin's [`Wishes`] asked for.
+/// The parts of an event that the plugin requested in its [`Wishes`].
 #[derive(Clone, Copy, Debug)]
 pub struct Event<'a> {
     wishes: &'a Wishes,
-    handed: &'a Handed,
+    raw: &'a RawEvent,
 }
 
 impl<'a> Event<'a> {
-    pub(crate) fn new(wishes: &'a Wishes, handed: &'a Handed) -> Self {
-        Self { wishes, handed }
+    pub(crate) fn new(wishes: &'a Wishes, raw: &'a RawEvent) -> Self {
+        Self { wishes, raw }
     }
 
-    /// The value of an attribute by its CloudEvents name, if the event has it and the wishes asked
-    /// for it.
+    /// Returns the attribute with this CloudEvents name, or `None` if the event lacks it.
     ///
     /// # Panics
-    /// In debug builds (so in tests), when the wishes did not ask for the attribute: it would never
-    /// be there.
+    /// In debug builds, including tests, if the plugin's [`Wishes`] do not list the attribute.
+    /// Release builds return `None`.
     #[must_use]
     pub fn attribute(&self, name: &str) -> Option<&'a str> {
         let position = self.wishes.attributes.iter().position(|wish| wish == name);
@@ -36,14 +35,14 @@ impl<'a> Event<'a> {
         self.attribute_at(position?)
     }
 
-    /// The value of the attribute that stands at `position` in the wishes: for plugins that resolve
-    /// names once, when they are configured.
+    /// Returns the attribute at `position` in the plugin's [`Wishes`]. This avoids the lookup by
+    /// name for each event.
     #[must_use]
     pub fn attribute_at(&self, position: usize) -> Option<&'a str> {
-        self.handed.attributes.get(position)?.as_deref()
+        self.raw.attributes.get(position)?.as_deref()
     }
 
-    /// The key of the timer, if this is the event of one. Needs
+    /// Returns the timer's key if this event is a timer that fired. Requires
     /// [`Wishes::with_timers`].
     #[must_use]
     pub fn timer(&self) -> Option<&'a str> {
@@ -51,23 +50,23 @@ impl<'a> Event<'a> {
         self.attribute("subject").filter(|_| is_timer)
     }
 
-    /// Milliseconds since 1970 UTC at which the broker took the event in.
+    /// Returns when the broker accepted the event, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn accepted_at_ms(&self) -> u64 {
-        self.handed.accepted_at_ms
+        self.raw.accepted_at_ms
     }
 
-    /// The data, if the event has any and the wishes asked for the body.
+    /// Returns the data, or `None` if the event has none or the plugin did not request the body.
     #[must_use]
     pub fn body(&self) -> Option<&'a [u8]> {
-        self.handed.body.as_deref()
+        self.raw.body.as_deref()
     }
 
-    /// The data, read as JSON.
+    /// Deserializes the data from JSON.
     ///
     /// # Errors
-    /// A [`Failure::Reject`] with the code `no_data` when there is none, `invalid_data` when it is
-    /// not JSON or not the JSON that `T` wants.
+    /// A [`Failure::Reject`] with the code `no_data` if there is no data, or `invalid_data` if the
+    /// data is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         let body = self
             .body()

@@ -1,4 +1,4 @@
-//! What the export macros expand to: one configured plugin in an instance. Not for authors.
+//! Runtime support for the export macros. Plugins do not use this module directly.
 
 use std::cell::OnceCell;
 
@@ -6,9 +6,9 @@ use serde::de::DeserializeOwned;
 
 use crate::bindings::filter::millrace::plugin::types::OldEntry;
 pub use crate::bindings::filter::millrace::plugin::types::{Event, Setup};
-use crate::{Event as Seen, Failure, Problem, Wishes};
+use crate::{Failure, Problem, Wishes};
 
-/// The plugin of this instance, once it is configured. The broker configures an instance once.
+/// Holds the configured plugin and its wishes. The broker configures an instance only once.
 #[allow(missing_debug_implementations)]
 pub struct Instance<P>(OnceCell<(P, Wishes)>);
 
@@ -19,16 +19,17 @@ impl<P> Default for Instance<P> {
 }
 
 impl<P> Instance<P> {
-    /// An instance without a configuration yet.
+    /// Creates an unconfigured instance.
     #[must_use]
     pub const fn new() -> Self {
         Self(OnceCell::new())
     }
 
-    /// Reads the configuration, makes the plugin, and says what it wishes for.
+    /// Parses the configuration, creates the plugin, and returns its wishes.
     ///
     /// # Errors
-    /// What is wrong with the configuration; or one problem when the instance has one already.
+    /// The problems with the configuration, or a single problem if the instance is already
+    /// configured.
     pub fn configure<C: DeserializeOwned>(
         &self,
         setup: &Setup,
@@ -47,39 +48,42 @@ impl<P> Instance<P> {
         }
     }
 
-    /// Runs `one` on every event of the batch.
+    /// Calls `handler` for each event of the batch.
     pub fn run<T, E: From<Failure>>(
         &self,
         batch: &[Event],
-        one: fn(&P, &Seen<'_>) -> Result<T, E>,
+        handler: fn(&P, &crate::Event<'_>) -> Result<T, E>,
     ) -> Vec<Result<T, E>> {
-        batch.iter().map(|event| self.run_one(event, one)).collect()
+        batch
+            .iter()
+            .map(|event| self.run_one(event, handler))
+            .collect()
     }
 
-    /// Runs `one` on an event.
+    /// Calls `handler` for one event.
     ///
     /// # Errors
-    /// What it fails with; or a failure when the instance has no configuration.
+    /// The handler's error, or `not_configured` if the instance has not been configured.
     pub fn run_one<T, E: From<Failure>>(
         &self,
         event: &Event,
-        one: fn(&P, &Seen<'_>) -> Result<T, E>,
+        handler: fn(&P, &crate::Event<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let (plugin, wishes) = self.configured()?;
-        one(plugin, &Seen::new(wishes, event))
+        handler(plugin, &crate::Event::new(wishes, event))
     }
 
-    /// Runs `one` on what another version remembers.
+    /// Calls `handler` for each entry of the previous state, and stops at the first failure.
     ///
     /// # Errors
     /// As [`Instance::run_one`].
     pub fn migrate(
         &self,
         old: &[OldEntry],
-        one: fn(&P, &OldEntry) -> Result<(), Failure>,
+        handler: fn(&P, &OldEntry) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (plugin, _) = self.configured()?;
-        old.iter().try_for_each(|entry| one(plugin, entry))
+        old.iter().try_for_each(|entry| handler(plugin, entry))
     }
 
     fn configured(&self) -> Result<&(P, Wishes), Failure> {
@@ -88,14 +92,13 @@ impl<P> Instance<P> {
     }
 }
 
-/// A panic ends as a trap that says nothing; the log is the one place where its message can be
-/// seen.
+/// Logs panic messages, since the trap that follows a panic carries no message.
 fn log_panics() {
     #[cfg(target_family = "wasm")]
     std::panic::set_hook(Box::new(|panic| crate::log::error(&panic.to_string())));
 }
 
-/// A type error in the configuration becomes a problem at its JSON Pointer.
+/// Deserializes the configuration, and reports an error as a problem at its JSON Pointer.
 fn read_config<C: DeserializeOwned>(text: &str) -> Result<C, Vec<Problem>> {
     let reader = &mut serde_json::Deserializer::from_str(text);
     serde_path_to_error::deserialize(reader).map_err(|error| {
@@ -115,8 +118,8 @@ fn pointer_to(path: &serde_path_to_error::Path) -> String {
             Segment::Map { key } => {
                 pointer.push_str(&format!("/{}", key.replace('~', "~0").replace('/', "~1")))
             }
-            // A variant's name stands in the document only where serde tags externally, and then as
-            // a key of its own.
+            // A variant's name is a JSON key only if the enum is externally tagged, so it is left
+            // out of the pointer.
             Segment::Enum { .. } | Segment::Unknown => {}
         }
     }

@@ -3,8 +3,8 @@
 use crate::{Failure, Reason};
 
 impl Failure {
-    /// The event can never succeed. `code` is stable, for programs (`[a-z][a-z0-9_]*`); `detail` is
-    /// for people.
+    /// Creates a permanent failure. `code` is a stable, machine-readable code that matches
+    /// `[a-z][a-z0-9_]*`, and `detail` is a human-readable explanation.
     #[must_use]
     pub fn reject(code: &str, detail: &str) -> Self {
         Self::Reject(Reason {
@@ -13,8 +13,8 @@ impl Failure {
         })
     }
 
-    /// The event may succeed another time: the broker tries it once more at once, alone and in a
-    /// new instance, and then does what the subscription's `on_failure` says.
+    /// Creates a temporary failure. The broker immediately retries the event once, alone and in a
+    /// new instance. If the event fails again, the subscription's `on_failure` applies.
     #[must_use]
     pub fn retry(code: &str, detail: &str) -> Self {
         Self::Retry(Reason {

@@ -1,4 +1,4 @@
-//! Write Millrace plugins in Rust: implement one trait, add one macro line.
+//! The Rust SDK for Millrace plugins. Implement one trait, and export it with the matching macro.
 //!
 //! ```
 //! use millrace_plugin::{Description, Event, Failure, Problem, Router, Wishes};
@@ -14,8 +14,9 @@
 //!     type Config = Config;
 //!
 //!     fn describe() -> Description {
-//!         Description::new("single", "1.0.0", "Sends orders to one destination and drops the rest.")
-//!             .config_schema(r#"{"type":"object","required":["to"],"properties":{"to":{"type":"string"}}}"#)
+//!         let schema = r#"{"required": ["to"], "properties": {"to": {"type": "string"}}}"#;
+//!         Description::new("single", "1.0.0", "Routes orders and drops other events.")
+//!             .config_schema(schema)
 //!     }
 //!
 //!     fn configure(config: Config, destinations: &[String]) -> Result<Self, Vec<Problem>> {
@@ -28,8 +29,8 @@
 //!     }
 //!
 //!     fn route(&self, event: &Event<'_>) -> Result<Vec<String>, Failure> {
-//!         let order = event.attribute("type").is_some_and(|kind| kind.starts_with("order."));
-//!         Ok(if order { vec![self.0.to.clone()] } else { vec![] })
+//!         let is_order = event.attribute("type").is_some_and(|kind| kind.starts_with("order."));
+//!         Ok(if is_order { vec![self.0.to.clone()] } else { vec![] })
 //!     }
 //! }
 //!
@@ -37,13 +38,13 @@
 //! # fn main() {}
 //! ```
 //!
-//! The crate type is `cdylib` (and `rlib`, for tests); compiled for `wasm32-wasip2`, or for
-//! `wasm32-unknown-unknown` with the linker `wasm-component-ld`, the result is a component that the
-//! broker takes. [`testing`] runs the same plugin natively under `cargo test`.
+//! Set the crate type to `cdylib`, and add `rlib` for tests. To get a component that the broker
+//! accepts, compile for `wasm32-wasip2`, or for `wasm32-unknown-unknown` with the linker
+//! `wasm-component-ld`. The [`testing`] module runs the plugin natively under `cargo test`.
 //!
-//! What it is not: there are no files and no sockets, and only `wasm32-wasip2` has a clock and
-//! random numbers, derived from the event. Instances are used again for later batches and may be
-//! dropped at any time: only what a [`Stateful`](trait@Stateful) plugin keeps in its [`state`] stays.
+//! A plugin has no access to files or the network. Only `wasm32-wasip2` has a clock and random
+//! numbers, which are derived from the event. The broker reuses instances and may discard one at
+//! any time, so only the [`state`] and [`timers`] of a [`Stateful`](trait@Stateful) plugin persist.
 
 mod admission;
 pub mod bindings;

@@ -1,5 +1,5 @@
-//! The plugin's log. The broker adds plugin, version, topic and subscription, and limits lines and
-//! their length.
+//! The plugin's log. The broker labels each line with the plugin, version, topic and subscription,
+//! and limits the number and length of lines.
 
 pub use crate::bindings::filter::millrace::plugin::log::Level;
 
@@ -11,22 +11,22 @@ pub fn write(level: Level, message: &str) {
     eprintln!("{level:?} {message}");
 }
 
-/// A line for whoever looks for a fault.
+/// Logs diagnostic detail at [`Level::Debug`].
 pub fn debug(message: &str) {
     write(Level::Debug, message);
 }
 
-/// A line for the record.
+/// Logs normal activity at [`Level::Info`].
 pub fn info(message: &str) {
     write(Level::Info, message);
 }
 
-/// Something that somebody should look at.
+/// Logs a possible problem at [`Level::Warn`].
 pub fn warn(message: &str) {
     write(Level::Warn, message);
 }
 
-/// Something that failed.
+/// Logs a failure at [`Level::Error`].
 pub fn error(message: &str) {
     write(Level::Error, message);
 }

@@ -1,24 +1,23 @@
-//! [`Migrating`]: goes on with the state of another version.
+//! The [`Migrating`] trait and its export macro.
 
 use crate::state::OldEntry;
 use crate::{Failure, Stateful};
 
-/// A [`Stateful`](trait@Stateful) plugin whose state has another form than that of the version before
-/// it, or of the configuration before. A deployment with `state: migrate` has it make its state of
-/// the present one.
+/// A [`Stateful`](trait@Stateful) plugin that can convert the state of a previous version or
+/// configuration. The broker runs the conversion in a deployment with `state: migrate`.
 ///
-/// Export it with [`migrating!`](crate::migrating!), in place of `stateful!`.
+/// Export it with [`migrating!`](crate::migrating!) instead of `stateful!`.
 pub trait Migrating: Stateful {
-    /// Called for each key that the present version remembers, in order. What the plugin
-    /// [puts](crate::state::put) and [adds](crate::state::add) is its state from then on;
-    /// [`OldEntry::keep`] leaves an entry as it is.
+    /// Converts one entry of the previous state by writing to the new [`state`](crate::state),
+    /// which starts empty. Entries arrive in key order. [`OldEntry::keep`] copies an entry
+    /// unchanged.
     ///
     /// # Errors
-    /// A [`Failure`] ends the migration: the present version goes on with its own state.
+    /// A [`Failure`] aborts the migration, and the previous version continues with its own state.
     fn migrate(&self, old: &OldEntry) -> Result<(), Failure>;
 }
 
-/// Exports a [`Migrating`](trait@crate::Migrating) as the plugin of this crate: once a crate.
+/// Exports a [`Migrating`](trait@crate::Migrating) as the crate's plugin. Use it once per crate.
 #[macro_export]
 macro_rules! migrating {
     ($plugin:ty) => {

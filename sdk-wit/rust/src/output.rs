@@ -3,7 +3,8 @@
 use crate::{AttributeEdit, Output, Payload};
 
 impl Output {
-    /// The event as it is, to every destination of the subscription.
+    /// Creates an output that delivers the unchanged event to all of the subscription's
+    /// destinations.
     #[must_use]
     pub fn same() -> Self {
         Self {
@@ -14,7 +15,8 @@ impl Output {
         }
     }
 
-    /// The event with other data, to every destination of the subscription.
+    /// Creates an output that delivers the event with new data to all of the subscription's
+    /// destinations.
     #[must_use]
     pub fn replaced(data: Vec<u8>) -> Self {
         Self {
@@ -25,21 +27,21 @@ impl Output {
         }
     }
 
-    /// To this destination alone, or to it as well when there is one already.
+    /// Adds a destination. An output with destinations is delivered only to those.
     #[must_use]
     pub fn to(mut self, destination: &str) -> Self {
         self.to.push(destination.to_owned());
         self
     }
 
-    /// Visible to receivers only after `ms` milliseconds.
+    /// Delays delivery by `ms` milliseconds.
     #[must_use]
     pub fn delay_ms(mut self, ms: u64) -> Self {
         self.delay_ms = Some(ms);
         self
     }
 
-    /// With the attribute set.
+    /// Sets an attribute, replacing any existing value.
     #[must_use]
     pub fn set(mut self, name: &str, value: &str) -> Self {
         self.attributes.push(AttributeEdit {
@@ -49,7 +51,7 @@ impl Output {
         self
     }
 
-    /// Without the attribute.
+    /// Removes an attribute.
     #[must_use]
     pub fn remove(mut self, name: &str) -> Self {
         self.attributes.push(AttributeEdit {

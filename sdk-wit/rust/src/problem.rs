@@ -3,8 +3,8 @@
 use crate::Problem;
 
 impl Problem {
-    /// A problem at a JSON Pointer into the configuration; an empty pointer is the document as a
-    /// whole.
+    /// Creates a problem at a JSON Pointer into the configuration. An empty pointer refers to the
+    /// whole configuration.
     pub fn new(pointer: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             pointer: pointer.into(),
@@ -12,11 +12,12 @@ impl Problem {
         }
     }
 
-    /// Checks that the subscription declares the destination `name`, which the configuration names
-    /// at `pointer`. With no destinations at all (they are not known yet) everything passes.
+    /// Checks that the destination `name`, found at `pointer` in the configuration, is among the
+    /// `declared` ones. Any name passes if `declared` is empty, which means that the destinations
+    /// are not known yet.
     ///
     /// # Errors
-    /// One problem at `pointer`, naming the destinations that there are.
+    /// A single problem at `pointer`, which lists the declared destinations.
     pub fn unless_declared(
         pointer: &str,
         name: &str,

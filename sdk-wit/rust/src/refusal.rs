@@ -3,9 +3,10 @@
 use crate::{Failure, Refusal};
 
 impl Refusal {
-    /// Refuses an event for what stands at `pointer`, a JSON Pointer into the event such as
-    /// `/data/total`; an empty one is the event as a whole. `code` is stable, for programs
-    /// (`[a-z][a-z0-9_]*`); `detail` is for people.
+    /// Creates a refusal of the value at `pointer`, a JSON Pointer into the event such as
+    /// `/data/total`. An empty pointer refers to the whole event. `code` is a stable,
+    /// machine-readable code that matches `[a-z][a-z0-9_]*`, and `detail` is a human-readable
+    /// explanation.
     #[must_use]
     pub fn at(pointer: &str, code: &str, detail: &str) -> Self {
         Self {
@@ -16,7 +17,8 @@ impl Refusal {
     }
 }
 
-/// Data that cannot be read, as [`Event::json`](crate::Event::json) says it, refuses the event.
+/// Lets an admission plugin use `?` on [`Event::json`](crate::Event::json). The refusal points at
+/// `/data`.
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Self {
         let (Failure::Reject(reason) | Failure::Retry(reason)) = failure;

@@ -1,7 +1,8 @@
-//! What a [`Stateful`](trait@crate::Stateful) plugin remembers: values by key.
+//! The key-value store of a [`Stateful`](trait@crate::Stateful) plugin.
 //!
-//! A change is there at once for the plugin. It is stored together with the outputs of the event, or
-//! not at all if the event fails: so nothing is counted twice, whatever becomes of the broker.
+//! The plugin sees its own writes immediately. They are committed atomically with the event's
+//! outputs, and discarded if the event fails, so each event takes effect exactly once, even if the
+//! broker crashes.
 
 use std::time::Duration;
 
@@ -14,61 +15,63 @@ use crate::bindings::stateful::millrace::plugin::state as store;
 #[cfg(not(target_family = "wasm"))]
 use crate::testing::store;
 
-/// The value of a key.
+/// Returns the value of a key, or `None` if the key is missing or has expired.
 #[must_use]
 pub fn get(key: &str) -> Option<Vec<u8>> {
     store::get(key)
 }
 
-/// The values of at most 100 keys, in the order of the keys: quicker than one after the other.
+/// Returns the values of up to 100 keys, in the order of `keys`. This is faster than calling
+/// [`get`] for each key.
 #[must_use]
 pub fn get_many(keys: &[String]) -> Vec<Option<Vec<u8>>> {
     store::get_many(keys)
 }
 
-/// Keeps a value.
+/// Stores a value that never expires.
 ///
 /// # Errors
-/// Why it is not taken.
+/// A [`Refusal`] if the key is invalid or a limit is exceeded.
 pub fn put(key: &str, value: &[u8]) -> Result<(), Refusal> {
     store::put(key, value, None)
 }
 
-/// Keeps a value for events that are accepted within this time after the present one.
+/// Stores a value that expires `ttl` after the current event was accepted.
 ///
 /// # Errors
-/// Why it is not taken.
-pub fn put_for(key: &str, value: &[u8], time: Duration) -> Result<(), Refusal> {
-    let ttl_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+/// A [`Refusal`] if the key is invalid or a limit is exceeded.
+pub fn put_for(key: &str, value: &[u8], ttl: Duration) -> Result<(), Refusal> {
+    let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     store::put(key, value, Some(ttl_ms))
 }
 
-/// Forgets a key, if it is there.
+/// Deletes a key. A missing key is not an error.
 ///
 /// # Errors
-/// Why the change is not taken.
+/// A [`Refusal`] if the key is invalid or a limit is exceeded.
 pub fn delete(key: &str) -> Result<(), Refusal> {
     store::delete(key)
 }
 
-/// Adds to a number, which is kept as decimal text, and gives the sum. A key that is not there
+/// Adds `number` to a value that is stored as decimal text, and returns the sum. A missing key
 /// counts as 0.
 ///
 /// # Errors
-/// Why the change is not taken: [`Refusal::NoNumber`] when something else is there.
+/// [`Refusal::NoNumber`] if the stored value is not an integer, and otherwise as [`put`].
 pub fn add(key: &str, number: i64) -> Result<i64, Refusal> {
     store::add(key, number)
 }
 
-/// Keys with this beginning, in order, from behind `after` on: at most `limit`, and at most 1,000.
-/// There may be fewer before the end; an empty list alone says that there are no more.
+/// Returns the entries whose keys start with `prefix` and sort after `after`, in byte order. A page
+/// has at most `limit` entries, and never more than 1,000. Any page may be shorter, so only an
+/// empty page marks the end.
 #[must_use]
 pub fn scan(prefix: &str, after: Option<&str>, limit: u32) -> Vec<Entry> {
     store::scan(prefix, after, limit)
 }
 
 impl OldEntry {
-    /// A value that does not expire, for tests.
+    /// Creates an entry that never expires, for use in tests.
     #[must_use]
     pub fn new(key: &str, value: &[u8]) -> Self {
         Self {
@@ -78,16 +81,16 @@ impl OldEntry {
         }
     }
 
-    /// Keeps the entry as it is, for as long as it would have been there.
+    /// Copies the entry to the new state, with its remaining lifetime.
     ///
     /// # Errors
-    /// Why it is not taken.
+    /// A [`Refusal`] if the key is invalid or a limit is exceeded.
     pub fn keep(&self) -> Result<(), Refusal> {
         store::put(&self.key, &self.value, self.ttl_ms)
     }
 }
 
-/// A change that is not taken fails the event.
+/// Lets a plugin use `?` to reject the event when a write is refused.
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let (code, detail) = match refusal {

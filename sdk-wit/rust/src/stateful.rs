@@ -1,45 +1,45 @@
-//! [`Stateful`]: makes other events of events, and remembers.
+//! The [`Stateful`] trait and its export macro.
 
 use serde::de::DeserializeOwned;
 
 use crate::{Description, Event, Failure, Output, Problem, Wishes};
 
-/// A plugin that makes zero or more events of each one, and remembers by [`state`](crate::state)
-/// what the events before have said. Its subscriptions run over the stored events of their topic
-/// (`run: from_events`), so that it handles every event once, and in order.
+/// A transform with persistent [`state`](crate::state) and [`timers`](crate::timers). Its
+/// subscription must read the topic's stored events (`run: from_events`), so that each event is
+/// handled once and in order.
 ///
-/// Export it with [`stateful!`](crate::stateful!); test it with
-/// [`testing::StatefulHarness`](crate::testing::StatefulHarness).
+/// Export it with [`stateful!`](crate::stateful!), and test it with
+/// [`StatefulHarness`](crate::testing::StatefulHarness).
 pub trait Stateful: Sized + 'static {
-    /// The configuration, read from the JSON document of the subscription. Add
-    /// `#[serde(deny_unknown_fields)]`, so that a misspelt field is a problem with its place and
-    /// not a surprise.
+    /// The plugin's configuration, deserialized from the subscription's JSON. Add
+    /// `#[serde(deny_unknown_fields)]`, so that a misspelled field is reported instead of ignored.
     type Config: DeserializeOwned;
 
-    /// Says what the plugin is. Called once, at upload, in an instance of its own.
+    /// Returns the plugin's metadata. The broker calls this once, on upload, in a separate
+    /// instance.
     fn describe() -> Description;
 
-    /// Makes a plugin of a configuration. `destinations` are the names that the subscription
-    /// declares (`default` alone when it has a single one): check against them the names that the
-    /// configuration mentions.
+    /// Creates the plugin from its configuration. `destinations` lists the subscription's
+    /// destinations; a single unnamed one is called `default`. Check the names in the configuration
+    /// with [`Problem::unless_declared`].
     ///
     /// # Errors
-    /// Everything that is wrong with the configuration. The subscription is refused with this list.
+    /// All problems with the configuration. The broker rejects the subscription and reports them.
     fn configure(config: Self::Config, destinations: &[String]) -> Result<Self, Vec<Problem>>;
 
-    /// What the plugin wants to see of each event. Asked once, after `configure`. Ask for little:
-    /// what is not asked for is not copied, and the body costs most.
+    /// Returns the parts of each event that the plugin reads. Called once, after `configure`.
+    /// Request only what you need, since these parts are copied for every event.
     fn wishes(&self) -> Wishes;
 
-    /// What is delivered in place of the event; nothing drops it.
+    /// Returns the outputs that replace the event. An empty list drops the event.
     ///
     /// # Errors
-    /// A [`Failure`] of this event: nothing that it has changed in the state is kept. Nor is it
-    /// after a panic.
+    /// After a [`Failure`] or a panic, the event's changes to the state and the timers are
+    /// discarded.
     fn handle(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure>;
 }
 
-/// Exports a [`Stateful`](trait@crate::Stateful) as the plugin of this crate: once a crate.
+/// Exports a [`Stateful`](trait@crate::Stateful) as the crate's plugin. Use it once per crate.
 #[macro_export]
 macro_rules! stateful {
     ($plugin:ty) => {

@@ -1,6 +1,7 @@
-//! Runs a plugin natively, in `cargo test`, as the broker would run it: configured from JSON, in
-//! batches, with nothing but the attributes that it asked for, and with undeclared destinations
-//! turned into failures.
+//! Test harnesses that run a plugin natively under `cargo test`.
+//!
+//! Like the broker, a harness configures the plugin from JSON, passes only the requested parts of
+//! each event, and fails an event that is sent to an undeclared destination.
 //!
 //! ```
 //! # use millrace_plugin::{Description, Event, Failure, Filter, Problem, Wishes};
@@ -16,12 +17,13 @@
 //! #     }
 //! # }
 //!
-//! let plugin = FilterHarness::<Big>::new(&serde_json::json!({})).expect("the configuration is good");
-//! let answers = plugin.matches(&[
+//! let config = serde_json::json!({});
+//! let plugin = FilterHarness::<Big>::new(&config).expect("the configuration is valid");
+//! let results = plugin.matches(&[
 //!     TestEvent::new("order.created").json(&serde_json::json!({"total": 120})),
 //!     TestEvent::new("order.created").json(&serde_json::json!({"total": 80})),
 //! ]);
-//! assert_eq!(answers, [Ok(true), Ok(false)]);
+//! assert_eq!(results, [Ok(true), Ok(false)]);
 //! ```
 
 mod event;

@@ -1,9 +1,10 @@
-//! Timers of a [`Stateful`](trait@crate::Stateful) plugin.
+//! The timers of a [`Stateful`](trait@crate::Stateful) plugin.
 //!
-//! A timer fires once, after all events accepted before its time and before all others. It calls
-//! `handle` with an event that has the timer's data and time. Ask for
+//! A timer fires once, after all events accepted before its due time and before all others. The
+//! broker calls `handle` with an event that has the timer's data and due time. Request
 //! [`Wishes::with_timers`](crate::Wishes::with_timers), and recognize that event with
-//! [`Event::timer`](crate::Event::timer). Changes are stored like those of [`state`](crate::state).
+//! [`Event::timer`](crate::Event::timer). Changes to timers are committed like writes to the
+//! [`state`](crate::state).
 
 pub use crate::bindings::stateful::millrace::plugin::timers::Refusal;
 
@@ -13,11 +14,12 @@ use crate::bindings::stateful::millrace::plugin::timers as store;
 #[cfg(not(target_family = "wasm"))]
 use crate::testing::store;
 
-/// Sets a timer for `at_ms`, which must be later than the present event. It replaces a pending
-/// timer with this key.
+/// Sets a timer that is due at `at_ms`, in milliseconds since the Unix epoch. It replaces a pending
+/// timer with the same key.
 ///
 /// # Errors
-/// Why the change is refused.
+/// A [`Refusal`] if `at_ms` is not later than the current event, the key is invalid, or a limit is
+/// exceeded.
 pub fn set(key: &str, at_ms: u64, data: &[u8]) -> Result<(), Refusal> {
     store::set(key, at_ms, data)
 }
@@ -25,12 +27,12 @@ pub fn set(key: &str, at_ms: u64, data: &[u8]) -> Result<(), Refusal> {
 /// Cancels the timer with this key, if it is pending.
 ///
 /// # Errors
-/// Why the change is refused.
+/// A [`Refusal`] if the key is invalid or a limit is exceeded.
 pub fn cancel(key: &str) -> Result<(), Refusal> {
     store::cancel(key)
 }
 
-/// A refused change fails the event.
+/// Lets a plugin use `?` to reject the event when a change to a timer is refused.
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let (code, detail) = match refusal {

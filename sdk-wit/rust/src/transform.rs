@@ -1,43 +1,43 @@
-//! [`Transform`]: makes other events of events.
+//! The [`Transform`] trait and its export macro.
 
 use serde::de::DeserializeOwned;
 
 use crate::{Description, Event, Failure, Output, Problem, Wishes};
 
-/// A plugin that makes zero or more events of each one.
+/// A plugin that turns each event into zero or more outputs.
 ///
-/// Export it with [`transform!`](crate::transform!); test it with
-/// [`testing::TransformHarness`](crate::testing::TransformHarness).
+/// Export it with [`transform!`](crate::transform!), and test it with
+/// [`TransformHarness`](crate::testing::TransformHarness).
 pub trait Transform: Sized + 'static {
-    /// The configuration, read from the JSON document of the subscription. Add
-    /// `#[serde(deny_unknown_fields)]`, so that a misspelt field is a problem with its place and
-    /// not a surprise.
+    /// The plugin's configuration, deserialized from the subscription's JSON. Add
+    /// `#[serde(deny_unknown_fields)]`, so that a misspelled field is reported instead of ignored.
     type Config: DeserializeOwned;
 
-    /// Says what the plugin is. Called once, at upload, in an instance of its own.
+    /// Returns the plugin's metadata. The broker calls this once, on upload, in a separate
+    /// instance.
     fn describe() -> Description;
 
-    /// Makes a plugin of a configuration. `destinations` are the names that the subscription
-    /// declares (`default` alone when it has a single one): check against them the names that the
-    /// configuration mentions.
+    /// Creates the plugin from its configuration. `destinations` lists the subscription's
+    /// destinations; a single unnamed one is called `default`. Check the names in the configuration
+    /// with [`Problem::unless_declared`].
     ///
     /// # Errors
-    /// Everything that is wrong with the configuration. The subscription is refused with this list.
+    /// All problems with the configuration. The broker rejects the subscription and reports them.
     fn configure(config: Self::Config, destinations: &[String]) -> Result<Self, Vec<Problem>>;
 
-    /// What the plugin wants to see of each event. Asked once, after `configure`. Ask for little:
-    /// what is not asked for is not copied, and the body costs most.
+    /// Returns the parts of each event that the plugin reads. Called once, after `configure`.
+    /// Request only what you need, since these parts are copied for every event.
     fn wishes(&self) -> Wishes;
 
-    /// What is delivered in place of the event; nothing drops it.
+    /// Returns the outputs that replace the event. An empty list drops the event.
     ///
     /// # Errors
-    /// A [`Failure`] of this event alone: the rest of the batch goes on. A panic fails the whole
-    /// batch.
+    /// A [`Failure`] affects only this event. A panic aborts the whole batch, which the broker then
+    /// splits to find the event that caused it.
     fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure>;
 }
 
-/// Exports a [`Transform`](trait@crate::Transform) as the plugin of this crate: once a crate.
+/// Exports a [`Transform`](trait@crate::Transform) as the crate's plugin. Use it once per crate.
 #[macro_export]
 macro_rules! transform {
     ($plugin:ty) => {

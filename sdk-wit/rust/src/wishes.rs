@@ -3,7 +3,7 @@
 use crate::Wishes;
 
 impl Default for Wishes {
-    /// No attributes, no body.
+    /// Requests neither attributes nor the body.
     fn default() -> Self {
         Self {
             attributes: Vec::new(),
@@ -13,8 +13,7 @@ impl Default for Wishes {
 }
 
 impl Wishes {
-    /// These attributes, and no body. Names may repeat; each is asked for once, in the order of
-    /// first mention.
+    /// Requests these attributes, without the body. A repeated name keeps its first position.
     pub fn attributes<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Self {
         let mut attributes: Vec<String> = Vec::new();
         for name in names {
@@ -29,7 +28,7 @@ impl Wishes {
         }
     }
 
-    /// The body alone.
+    /// Requests only the body.
     #[must_use]
     pub fn body() -> Self {
         Self {
@@ -38,14 +37,14 @@ impl Wishes {
         }
     }
 
-    /// The same wishes, and the attributes that [`Event::timer`](crate::Event::timer) reads.
+    /// Adds the attributes that [`Event::timer`](crate::Event::timer) reads.
     #[must_use]
     pub fn with_timers(self) -> Self {
         let names = self.attributes.iter().map(String::as_str);
         Self::attributes(names.chain(["type", "subject"])).with_body(self.body)
     }
 
-    /// The same wishes, and the body when `wanted`.
+    /// Sets whether the body is requested.
     #[must_use]
     pub fn with_body(mut self, wanted: bool) -> Self {
         self.body = wanted;

@@ -1,4 +1,4 @@
-//! The SDK as an author meets it: a plugin of each world, run by the harness.
+//! Tests the SDK's public API by running a plugin of each world in its harness.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
 use std::time::Duration;
@@ -26,7 +26,7 @@ struct Limit {
     max: u32,
 }
 
-/// Takes data no longer than any of the limits.
+/// Accepts events whose data is within all configured length limits.
 struct Short(Config);
 
 impl Filter for Short {
@@ -52,13 +52,13 @@ impl Filter for Short {
     }
 }
 
-/// Goes where the event's own attribute says.
-struct Told;
+/// Routes each event to the destination in its `to` attribute.
+struct ByAttribute;
 
-impl Router for Told {
+impl Router for ByAttribute {
     type Config = serde_json::Value;
     fn describe() -> Description {
-        Description::new("told", "1.0.0", "Goes where the event says.")
+        Description::new("by-attribute", "1.0.0", "Routes by attribute.")
             .destination("a", "The first.")
     }
     fn configure(_: serde_json::Value, _: &[String]) -> Result<Self, Vec<Problem>> {
@@ -77,13 +77,13 @@ impl Router for Told {
     }
 }
 
-/// Asks for nothing and looks at something.
+/// Reads an attribute that it did not request.
 struct Careless;
 
 impl Transform for Careless {
     type Config = serde_json::Value;
     fn describe() -> Description {
-        Description::new("careless", "1.0.0", "Looks at what it did not ask for.")
+        Description::new("careless", "1.0.0", "Reads an unrequested attribute.")
     }
     fn configure(_: serde_json::Value, _: &[String]) -> Result<Self, Vec<Problem>> {
         Ok(Self)
@@ -92,10 +92,7 @@ impl Transform for Careless {
         Wishes::default()
     }
     fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
-        assert!(
-            event.body().is_none(),
-            "data that was not asked for is not there"
-        );
+        assert!(event.body().is_none(), "the body was not requested");
         assert_eq!(event.accepted_at_ms(), 7);
         if event.attribute("type").is_some() {
             Ok(vec![])
@@ -105,13 +102,13 @@ impl Transform for Careless {
     }
 }
 
-/// Wants a total, and writes it into the subject.
+/// Requires `total` in the data, and uses it as the default subject.
 struct Total;
 
 impl Admission for Total {
     type Config = serde_json::Value;
     fn describe() -> Description {
-        Description::new("total", "1.0.0", "Takes in events with a total.")
+        Description::new("total", "1.0.0", "Accepts events with a total.")
     }
     fn configure(_: serde_json::Value) -> Result<Self, Vec<Problem>> {
         Ok(Self)
@@ -128,14 +125,14 @@ impl Admission for Total {
     }
 }
 
-/// Remembers the types of events for a second, and sends one output for each that it knows. An
-/// event of the type `bad` fails at its end.
+/// Stores each event's type for a second, and emits one output per stored type. An event of type
+/// `bad` fails after it has written to the state.
 struct Recent;
 
 impl Stateful for Recent {
     type Config = serde_json::Value;
     fn describe() -> Description {
-        Description::new("recent", "1.0.0", "Tells the types of the last second.")
+        Description::new("recent", "1.0.0", "Lists the types of the last second.")
     }
     fn configure(_: serde_json::Value, _: &[String]) -> Result<Self, Vec<Problem>> {
         Ok(Self)
@@ -149,7 +146,7 @@ impl Stateful for Recent {
         state::add("events", 1)?;
         if kind == "bad" {
             state::add("type/bad", i64::MAX)?;
-            state::put("", b"a key has letters")?;
+            state::put("", b"an empty key is refused")?;
         }
         let known = state::scan("type/", None, 10).into_iter();
         let outputs = known.map(|entry| Output::same().set("known", &entry.key));
@@ -157,7 +154,7 @@ impl Stateful for Recent {
     }
 }
 
-/// Remembers types under a longer name than another version did, and knows no key without one.
+/// Renames the key prefix `t/` to `type/`, keeps `events`, and rejects any other key.
 impl Migrating for Recent {
     fn migrate(&self, old: &OldEntry) -> Result<(), Failure> {
         match old.key.strip_prefix("t/") {
@@ -170,7 +167,7 @@ impl Migrating for Recent {
 }
 
 #[test]
-fn a_plugin_makes_its_state_of_that_of_another_version_or_keeps_its_own() {
+fn a_migration_replaces_the_state_unless_it_fails() {
     let plugin = StatefulHarness::<Recent>::new(&json!({}), &["default"]).unwrap();
     let old = |key: &str| OldEntry::new(key, b"7");
     plugin.migrate(&[old("events"), old("t/a")]).unwrap();
@@ -183,7 +180,7 @@ fn a_plugin_makes_its_state_of_that_of_another_version_or_keeps_its_own() {
 }
 
 #[test]
-fn a_plugin_remembers_what_events_left_that_did_not_fail() {
+fn state_keeps_the_writes_of_successful_events_until_they_expire() {
     let plugin = StatefulHarness::<Recent>::new(&json!({}), &["default"]).unwrap();
     let event = |kind: &str, at| TestEvent::new(kind).accepted_at_ms(at);
     let events = [
@@ -192,46 +189,50 @@ fn a_plugin_remembers_what_events_left_that_did_not_fail() {
         event("bad", 500),
         event("c", 1_000),
     ];
-    let answers = plugin.handle(&events);
+    let results = plugin.handle(&events);
     let known = |kinds: &[&str]| {
         let outputs = kinds.iter().map(|kind| Output::same().set("known", kind));
         Ok(outputs.collect::<Vec<_>>())
     };
     assert_eq!(
-        answers[..2],
+        results[..2],
         [known(&["type/a"]), known(&["type/a", "type/b"])]
     );
-    assert!(matches!(&answers[2], Err(Failure::Reject(reason)) if reason.code == "bad_key"));
-    assert_eq!(answers[3], known(&["type/b", "type/c"]), "a is forgotten");
+    assert!(matches!(&results[2], Err(Failure::Reject(reason)) if reason.code == "bad_key"));
+    assert_eq!(
+        results[3],
+        known(&["type/b", "type/c"]),
+        "type/a has expired"
+    );
     assert_eq!(plugin.state()["events"], b"3");
 }
 
 #[test]
-fn an_admission_changes_an_event_or_refuses_it_with_its_place() {
+fn an_admission_changes_an_event_or_refuses_it_with_a_pointer() {
     let plugin = AdmissionHarness::<Total>::new(&json!({})).unwrap();
     let event = TestEvent::new("x").json(&json!({"total": 7}));
-    let answers = plugin.admit(&[
+    let results = plugin.admit(&[
         event.clone(),
         event.attribute("subject", "s"),
         TestEvent::new("x").json(&json!({})),
         TestEvent::new("x").body(b"{"),
     ]);
     assert_eq!(
-        answers[..2],
+        results[..2],
         [Ok(Some(Change::same().set("subject", "7"))), Ok(None)]
     );
     let refusal = Refusal::at("/data/total", "no_total", "it is missing");
-    assert_eq!(answers[2], Err(refusal));
-    assert!(matches!(&answers[3], Err(it) if it.pointer == "/data" && it.code == "invalid_data"));
+    assert_eq!(results[2], Err(refusal));
+    assert!(matches!(&results[3], Err(it) if it.pointer == "/data" && it.code == "invalid_data"));
 }
 
 #[test]
-fn failures_are_of_one_event() {
+fn a_failure_affects_only_its_event() {
     let plugin = FilterHarness::<Short>::new(&json!({"limits": [{"max": 3}]})).unwrap();
     let event = |body: &[u8]| TestEvent::new("x").body(body);
-    let answers = plugin.matches(&[event(b"abc"), TestEvent::new("x"), event(b"abcd")]);
+    let results = plugin.matches(&[event(b"abc"), TestEvent::new("x"), event(b"abcd")]);
     assert_eq!(
-        answers,
+        results,
         [
             Ok(true),
             Err(Failure::retry("no_data", "later, perhaps")),
@@ -241,7 +242,7 @@ fn failures_are_of_one_event() {
 }
 
 #[test]
-fn configurations_of_the_wrong_type_are_problems_with_a_place() {
+fn configuration_errors_have_a_json_pointer() {
     let problems = |config| FilterHarness::<Short>::new(&config).unwrap_err();
     assert_eq!(
         problems(json!({"limits": [{"max": 1}, {"max": "a"}]}))[0].pointer,
@@ -253,24 +254,24 @@ fn configurations_of_the_wrong_type_are_problems_with_a_place() {
 
 #[test]
 fn undeclared_destinations_fail_as_in_the_broker() {
-    let plugin = RouterHarness::<Told>::new(&json!(null), &["a", "b"]).unwrap();
+    let plugin = RouterHarness::<ByAttribute>::new(&json!(null), &["a", "b"]).unwrap();
     assert_eq!(
         plugin.wishes().attributes,
         ["to", "id"],
-        "each once, in order of mention"
+        "duplicates are removed"
     );
     let to = |name: &str| TestEvent::new("x").attribute("to", name);
-    let answers = plugin.route(&[to("a"), TestEvent::new("x"), to("c")]);
-    assert_eq!(answers[0], Ok(vec!["a".to_owned()]));
-    assert_eq!(answers[1], Ok(vec![]));
+    let results = plugin.route(&[to("a"), TestEvent::new("x"), to("c")]);
+    assert_eq!(results[0], Ok(vec!["a".to_owned()]));
+    assert_eq!(results[1], Ok(vec![]));
     assert!(
-        matches!(&answers[2], Err(Failure::Reject(reason)) if reason.code == "unknown_destination")
+        matches!(&results[2], Err(Failure::Reject(reason)) if reason.code == "unknown_destination")
     );
 }
 
 #[test]
 #[should_panic(expected = "do not ask for the attribute \"type\"")]
-fn reading_an_attribute_that_was_not_asked_for_is_found_in_tests() {
+fn reading_an_unrequested_attribute_panics_in_tests() {
     let plugin = TransformHarness::<Careless>::new(&json!({}), &["default"]).unwrap();
     let _ = plugin.transform(&[TestEvent::new("x").accepted_at_ms(7)]);
 }

@@ -42,14 +42,16 @@ typedef struct {
   plugin_list_u8_t val;
 } plugin_option_list_u8_t;
 
-// One event, as a plugin sees it before the event is stored (so it has no sequence number yet).
+// The parts of an event that the plugin requested in its `wishes`.
 typedef struct millrace_plugin_types_event_t {
-  // Values of the attributes that `wishes.attributes` asked for, in the order asked; `none` where the event has no
-  // such attribute. Names do not travel: every string that crosses costs an allocation in the guest.
+  // The values of `wishes.attributes`, in the same order, with `none` for an attribute that
+  // the event lacks. The names are omitted because each string costs the plugin an
+  // allocation.
   plugin_list_option_string_t   attributes;
-  // Milliseconds since 1970 UTC at which the broker took the event in. Fixed then: a replay sees the same value.
+  // When the broker accepted the event, in milliseconds since the Unix epoch. A replay sees
+  // the same value.
   uint64_t   accepted_at_ms;
-  // The event's data as bytes. `none` when `wishes.body` is false, and when the event carries no data.
+  // The event's data, or `none` if the event has no data or `wishes.body` is false.
   plugin_option_list_u8_t   body;
 } millrace_plugin_types_event_t;
 
@@ -58,25 +60,26 @@ typedef struct {
   size_t len;
 } plugin_list_string_t;
 
-// What an instance wants to be handed of each event. Ask for little: what is not asked for is not copied.
+// The parts of each event that the plugin reads. Request only what you need, since these parts
+// are copied for every event.
 typedef struct millrace_plugin_types_wishes_t {
-  // Names of CloudEvents attributes: `id`, `source`, `type`, `subject`, `time`, `datacontenttype`, `dataschema`,
-  // and any extension such as `tags` or `partitionkey`. At most 64, without doubles.
+  // Up to 64 names of CloudEvents attributes: `id`, `source`, `type`, `subject`, `time`,
+  // `datacontenttype`, `dataschema`, or an extension such as `tags` or `partitionkey`.
   plugin_list_string_t   attributes;
-  // Whether the plugin reads the data. A plugin that decides by attributes leaves it false.
+  // Whether the plugin reads the event's data.
   bool   body;
 } millrace_plugin_types_wishes_t;
 
-// Why a plugin could not deal with one event.
+// Why a plugin failed to process an event.
 typedef struct millrace_plugin_types_reason_t {
-  // Stable, for programs: `[a-z][a-z0-9_]*`, at most 64 bytes.
+  // A stable, machine-readable code: `[a-z][a-z0-9_]*`, at most 64 bytes.
   plugin_string_t   code;
-  // For people; at most 1 KiB, the rest is cut.
+  // A human-readable explanation, truncated to 1 KiB.
   plugin_string_t   detail;
 } millrace_plugin_types_reason_t;
 
-// How one event fails. The binding's `on_failure` (skip, reject or park) says what follows. The rest of the batch
-// is not touched.
+// The failure of a single event, which does not affect the rest of the batch. The
+// subscription's `on_failure` decides whether the event is skipped, rejected or parked.
 typedef struct millrace_plugin_types_failure_t {
   uint8_t tag;
   union {
@@ -85,21 +88,23 @@ typedef struct millrace_plugin_types_failure_t {
   } val;
 } millrace_plugin_types_failure_t;
 
-// The event can never succeed: trying again is pointless.
+// The event can never succeed, so the broker does not retry it.
 #define MILLRACE_PLUGIN_TYPES_FAILURE_REJECT 0
-// The event may succeed another time. The broker calls once more with this event alone, in a new instance and with the same
-// `accepted-at-ms`; what comes of that holds, and a second `retry` is a failure as `reject` is. A parked event is
-// given another `accepted-at-ms` when it is redriven; a publish that is refused is answered with 503 in place of 422.
+// The failure may be temporary. The broker immediately calls a new instance with only this
+// event and the same `accepted-at-ms`, and that second result is final. After a second
+// `retry`, `on_failure` applies as for `reject`, except that a rejected publish gets
+// status 503 instead of 422. A parked event gets a new `accepted-at-ms` when it is
+// redriven.
 #define MILLRACE_PLUGIN_TYPES_FAILURE_RETRY 1
 
-// Sets an attribute, or removes it when there is no value. `id` and `specversion` stay as they are; `source` and
-// `type` may be set and not removed. Names are `[a-z0-9]{1,64}`.
+// Sets an attribute, or removes it if `value` is `none`. Names match `[a-z0-9]{1,64}`. The
+// event fails if the plugin edits `id` or `specversion`, or removes `source` or `type`.
 typedef struct millrace_plugin_types_attribute_edit_t {
   plugin_string_t   name;
   plugin_option_string_t   value;
 } millrace_plugin_types_attribute_edit_t;
 
-// The data of an output.
+// The data of an output or a change.
 typedef struct millrace_plugin_types_payload_t {
   uint8_t tag;
   union {
@@ -107,9 +112,9 @@ typedef struct millrace_plugin_types_payload_t {
   } val;
 } millrace_plugin_types_payload_t;
 
-// The event's own data, untouched. Costs nothing.
+// Keeps the event's data, without copying it.
 #define MILLRACE_PLUGIN_TYPES_PAYLOAD_SAME 0
-// Other data in its place.
+// Replaces the event's data.
 #define MILLRACE_PLUGIN_TYPES_PAYLOAD_REPLACED 1
 
 typedef struct {
@@ -122,46 +127,49 @@ typedef struct {
   uint64_t val;
 } plugin_option_u64_t;
 
-// One event to be delivered. A single output keeps the event's `id`. Of several, each gets an
-// `id` of its own, since a CloudEvent is named by `source` and `id`: the event's, `#`, the
-// topic, `/`, the subscription, `/`, and its place from 1 on, as in `7#orders/split/2`. It is
-// the same whenever the event is planned again. The first output keeps the event's `id` if it
-// changes nothing.
+// An event to deliver.
+// 
+// A single output keeps the input event's `id`. If there are several, each gets the id
+// `ID#TOPIC/SUBSCRIPTION/POSITION`, such as `7#orders/split/2`, because `source` and `id` must
+// identify a CloudEvent. Positions start at 1, and processing the event again gives the same
+// ids. As an exception, the first output keeps the input's `id` if it leaves the event
+// unchanged.
 typedef struct millrace_plugin_types_output_t {
-  // Names of destinations, each one declared by the subscription. Empty: every destination of the subscription.
+  // The destinations, which the subscription must declare. An empty list means all of them.
   plugin_list_string_t   to;
   millrace_plugin_types_payload_t   payload;
   millrace_plugin_types_list_attribute_edit_t   attributes;
-  // Delay in milliseconds, instead of the publisher's and the queue's.
+  // The delivery delay in milliseconds. It overrides the publisher's and the queue's delay.
   plugin_option_u64_t   delay_ms;
 } millrace_plugin_types_output_t;
 
-// How a topic takes in an event that is to be changed. The event keeps its `id`.
+// The edits that an admission plugin makes before the event is stored. The `id` is kept.
 typedef struct millrace_plugin_types_change_t {
   millrace_plugin_types_payload_t   payload;
   millrace_plugin_types_list_attribute_edit_t   attributes;
 } millrace_plugin_types_change_t;
 
-// Why a topic does not take in an event. The publisher gets all of it.
+// Why an admission plugin refuses an event. All fields are returned to the publisher.
 typedef struct millrace_plugin_types_refusal_t {
-  // Stable, for programs: `[a-z][a-z0-9_]*`, at most 64 bytes.
+  // A stable, machine-readable code: `[a-z][a-z0-9_]*`, at most 64 bytes.
   plugin_string_t   code;
-  // For people; at most 1 KiB, the rest is cut.
+  // A human-readable explanation, truncated to 1 KiB.
   plugin_string_t   detail;
-  // Where: a JSON Pointer into the event as CloudEvents JSON, such as `/data/total` or `/subject`; empty for the
-  // event as a whole.
+  // A JSON Pointer into the event's CloudEvents JSON, such as `/data/total` or `/subject`.
+  // An empty pointer refers to the whole event.
   plugin_string_t   pointer;
 } millrace_plugin_types_refusal_t;
 
-// What another version of the plugin remembers under a key.
+// An entry of the previous version's state, as passed to `migrate`.
 typedef struct millrace_plugin_types_old_entry_t {
   plugin_string_t   key;
   plugin_list_u8_t   value;
-  // How long events still find the value; `none` for good.
+  // The remaining lifetime in milliseconds, or `none` if the entry never expires.
   plugin_option_u64_t   ttl_ms;
 } millrace_plugin_types_old_entry_t;
 
-// A destination that the plugin knows by name. Descriptive: the subscription's own declarations decide.
+// A destination name that is built into the plugin. It only serves as documentation: the
+// subscription declares which destinations exist.
 typedef struct millrace_plugin_types_destination_t {
   plugin_string_t   name;
   plugin_string_t   summary;
@@ -172,34 +180,35 @@ typedef struct {
   size_t len;
 } millrace_plugin_types_list_destination_t;
 
-// The plugin about itself; shown to users, and kept with the version.
+// The plugin's metadata, which is stored with the version and shown to users.
 typedef struct millrace_plugin_types_description_t {
-  // `[A-Za-z][A-Za-z0-9._-]{0,79}`
+  // Matches `[A-Za-z][A-Za-z0-9._-]{0,79}`.
   plugin_string_t   name;
-  // At most 80 bytes of `[A-Za-z0-9._+-]`; semantic versioning is advised.
+  // Matches `[A-Za-z0-9._+-]{1,64}`. Semantic versioning is recommended.
   plugin_string_t   version;
-  // One sentence: what it is for.
+  // One sentence about the plugin's purpose, of at most 1 KiB.
   plugin_string_t   summary;
-  // JSON Schema 2020-12 of the configuration document; at most 64 KiB. The broker checks a document against it
-  // before it calls `configure`.
+  // The JSON Schema (2020-12) of the configuration, of at most 64 KiB. The broker validates
+  // a configuration against it before calling `configure`.
   plugin_string_t   config_schema;
-  // Fixed destinations, when the plugin has any. Empty when they come from the configuration.
+  // The plugin's built-in destination names. Empty if the names come from the configuration.
   millrace_plugin_types_list_destination_t   destinations;
 } millrace_plugin_types_description_t;
 
-// One thing wrong with a configuration.
+// A validation error in a configuration.
 typedef struct millrace_plugin_types_problem_t {
-  // JSON Pointer into the configuration document; empty for the document as a whole.
+  // A JSON Pointer to the invalid value. An empty pointer refers to the whole configuration.
   plugin_string_t   pointer;
   plugin_string_t   message;
 } millrace_plugin_types_problem_t;
 
-// What a subscription gives its plugin.
+// The argument of `configure`.
 typedef struct millrace_plugin_types_setup_t {
-  // The configuration, a JSON document that satisfies the plugin's schema.
+  // The configuration as JSON text. It satisfies the plugin's schema.
   plugin_string_t   config;
-  // Names of the destinations that the subscription declares; `default` alone when it declares a single one.
-  // Empty when they are not known, as when a configuration is tried out: a plugin then accepts any name.
+  // The names of the subscription's destinations. A single unnamed destination is called
+  // `default`. The list is empty if there is no subscription, as when a configuration is
+  // only being tested. The plugin should then accept any name.
   plugin_list_string_t   destinations;
 } millrace_plugin_types_setup_t;
 

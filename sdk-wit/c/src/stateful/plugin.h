@@ -22,16 +22,16 @@ typedef uint8_t millrace_plugin_log_level_t;
 #define MILLRACE_PLUGIN_LOG_LEVEL_WARN 3
 #define MILLRACE_PLUGIN_LOG_LEVEL_ERROR 4
 
-// Why a change is not taken.
+// Why a write is refused.
 typedef uint8_t millrace_plugin_state_refusal_t;
 
 // The key is empty, or longer than 256 bytes.
 #define MILLRACE_PLUGIN_STATE_REFUSAL_BAD_KEY 0
-// The value is larger than 64 KiB, or the event changes more than 1,000 keys or 1 MiB.
+// The value is larger than 64 KiB, or the event writes more than 1,000 keys or 1 MiB.
 #define MILLRACE_PLUGIN_STATE_REFUSAL_TOO_LARGE 1
-// The subscription remembers a million keys, or 1 GiB.
+// The state has reached its limit of a million keys or 1 GiB.
 #define MILLRACE_PLUGIN_STATE_REFUSAL_FULL 2
-// The value that is there is no number.
+// `add` found a value that is not a 64-bit decimal integer.
 #define MILLRACE_PLUGIN_STATE_REFUSAL_NO_NUMBER 3
 
 typedef struct {
@@ -39,7 +39,7 @@ typedef struct {
   size_t len;
 } plugin_list_u8_t;
 
-// A key with its value.
+// A key and its value, as returned by `scan`.
 typedef struct millrace_plugin_state_entry_t {
   plugin_string_t   key;
   plugin_list_u8_t   value;
@@ -99,7 +99,8 @@ typedef uint8_t millrace_plugin_timers_refusal_t;
 #define MILLRACE_PLUGIN_TIMERS_REFUSAL_TOO_LARGE 1
 // The subscription has a million timers, or 1 GiB of them.
 #define MILLRACE_PLUGIN_TIMERS_REFUSAL_FULL 2
-// The time is not after `accepted-at-ms` of the present event, or more than 100 years after it.
+// The due time is not after the current event's `accepted-at-ms`, or is more than 100
+// years after it.
 #define MILLRACE_PLUGIN_TIMERS_REFUSAL_BAD_TIME 3
 
 typedef struct {
@@ -114,36 +115,39 @@ typedef struct {
   size_t len;
 } plugin_list_option_string_t;
 
-// One event, as a plugin sees it before the event is stored (so it has no sequence number yet).
+// The parts of an event that the plugin requested in its `wishes`.
 typedef struct millrace_plugin_types_event_t {
-  // Values of the attributes that `wishes.attributes` asked for, in the order asked; `none` where the event has no
-  // such attribute. Names do not travel: every string that crosses costs an allocation in the guest.
+  // The values of `wishes.attributes`, in the same order, with `none` for an attribute that
+  // the event lacks. The names are omitted because each string costs the plugin an
+  // allocation.
   plugin_list_option_string_t   attributes;
-  // Milliseconds since 1970 UTC at which the broker took the event in. Fixed then: a replay sees the same value.
+  // When the broker accepted the event, in milliseconds since the Unix epoch. A replay sees
+  // the same value.
   uint64_t   accepted_at_ms;
-  // The event's data as bytes. `none` when `wishes.body` is false, and when the event carries no data.
+  // The event's data, or `none` if the event has no data or `wishes.body` is false.
   plugin_option_list_u8_t   body;
 } millrace_plugin_types_event_t;
 
-// What an instance wants to be handed of each event. Ask for little: what is not asked for is not copied.
+// The parts of each event that the plugin reads. Request only what you need, since these parts
+// are copied for every event.
 typedef struct millrace_plugin_types_wishes_t {
-  // Names of CloudEvents attributes: `id`, `source`, `type`, `subject`, `time`, `datacontenttype`, `dataschema`,
-  // and any extension such as `tags` or `partitionkey`. At most 64, without doubles.
+  // Up to 64 names of CloudEvents attributes: `id`, `source`, `type`, `subject`, `time`,
+  // `datacontenttype`, `dataschema`, or an extension such as `tags` or `partitionkey`.
   plugin_list_string_t   attributes;
-  // Whether the plugin reads the data. A plugin that decides by attributes leaves it false.
+  // Whether the plugin reads the event's data.
   bool   body;
 } millrace_plugin_types_wishes_t;
 
-// Why a plugin could not deal with one event.
+// Why a plugin failed to process an event.
 typedef struct millrace_plugin_types_reason_t {
-  // Stable, for programs: `[a-z][a-z0-9_]*`, at most 64 bytes.
+  // A stable, machine-readable code: `[a-z][a-z0-9_]*`, at most 64 bytes.
   plugin_string_t   code;
-  // For people; at most 1 KiB, the rest is cut.
+  // A human-readable explanation, truncated to 1 KiB.
   plugin_string_t   detail;
 } millrace_plugin_types_reason_t;
 
-// How one event fails. The binding's `on_failure` (skip, reject or park) says what follows. The rest of the batch
-// is not touched.
+// The failure of a single event, which does not affect the rest of the batch. The
+// subscription's `on_failure` decides whether the event is skipped, rejected or parked.
 typedef struct millrace_plugin_types_failure_t {
   uint8_t tag;
   union {
@@ -152,21 +156,23 @@ typedef struct millrace_plugin_types_failure_t {
   } val;
 } millrace_plugin_types_failure_t;
 
-// The event can never succeed: trying again is pointless.
+// The event can never succeed, so the broker does not retry it.
 #define MILLRACE_PLUGIN_TYPES_FAILURE_REJECT 0
-// The event may succeed another time. The broker calls once more with this event alone, in a new instance and with the same
-// `accepted-at-ms`; what comes of that holds, and a second `retry` is a failure as `reject` is. A parked event is
-// given another `accepted-at-ms` when it is redriven; a publish that is refused is answered with 503 in place of 422.
+// The failure may be temporary. The broker immediately calls a new instance with only this
+// event and the same `accepted-at-ms`, and that second result is final. After a second
+// `retry`, `on_failure` applies as for `reject`, except that a rejected publish gets
+// status 503 instead of 422. A parked event gets a new `accepted-at-ms` when it is
+// redriven.
 #define MILLRACE_PLUGIN_TYPES_FAILURE_RETRY 1
 
-// Sets an attribute, or removes it when there is no value. `id` and `specversion` stay as they are; `source` and
-// `type` may be set and not removed. Names are `[a-z0-9]{1,64}`.
+// Sets an attribute, or removes it if `value` is `none`. Names match `[a-z0-9]{1,64}`. The
+// event fails if the plugin edits `id` or `specversion`, or removes `source` or `type`.
 typedef struct millrace_plugin_types_attribute_edit_t {
   plugin_string_t   name;
   plugin_option_string_t   value;
 } millrace_plugin_types_attribute_edit_t;
 
-// The data of an output.
+// The data of an output or a change.
 typedef struct millrace_plugin_types_payload_t {
   uint8_t tag;
   union {
@@ -174,9 +180,9 @@ typedef struct millrace_plugin_types_payload_t {
   } val;
 } millrace_plugin_types_payload_t;
 
-// The event's own data, untouched. Costs nothing.
+// Keeps the event's data, without copying it.
 #define MILLRACE_PLUGIN_TYPES_PAYLOAD_SAME 0
-// Other data in its place.
+// Replaces the event's data.
 #define MILLRACE_PLUGIN_TYPES_PAYLOAD_REPLACED 1
 
 typedef struct {
@@ -184,46 +190,49 @@ typedef struct {
   size_t len;
 } millrace_plugin_types_list_attribute_edit_t;
 
-// One event to be delivered. A single output keeps the event's `id`. Of several, each gets an
-// `id` of its own, since a CloudEvent is named by `source` and `id`: the event's, `#`, the
-// topic, `/`, the subscription, `/`, and its place from 1 on, as in `7#orders/split/2`. It is
-// the same whenever the event is planned again. The first output keeps the event's `id` if it
-// changes nothing.
+// An event to deliver.
+// 
+// A single output keeps the input event's `id`. If there are several, each gets the id
+// `ID#TOPIC/SUBSCRIPTION/POSITION`, such as `7#orders/split/2`, because `source` and `id` must
+// identify a CloudEvent. Positions start at 1, and processing the event again gives the same
+// ids. As an exception, the first output keeps the input's `id` if it leaves the event
+// unchanged.
 typedef struct millrace_plugin_types_output_t {
-  // Names of destinations, each one declared by the subscription. Empty: every destination of the subscription.
+  // The destinations, which the subscription must declare. An empty list means all of them.
   plugin_list_string_t   to;
   millrace_plugin_types_payload_t   payload;
   millrace_plugin_types_list_attribute_edit_t   attributes;
-  // Delay in milliseconds, instead of the publisher's and the queue's.
+  // The delivery delay in milliseconds. It overrides the publisher's and the queue's delay.
   plugin_option_u64_t   delay_ms;
 } millrace_plugin_types_output_t;
 
-// How a topic takes in an event that is to be changed. The event keeps its `id`.
+// The edits that an admission plugin makes before the event is stored. The `id` is kept.
 typedef struct millrace_plugin_types_change_t {
   millrace_plugin_types_payload_t   payload;
   millrace_plugin_types_list_attribute_edit_t   attributes;
 } millrace_plugin_types_change_t;
 
-// Why a topic does not take in an event. The publisher gets all of it.
+// Why an admission plugin refuses an event. All fields are returned to the publisher.
 typedef struct millrace_plugin_types_refusal_t {
-  // Stable, for programs: `[a-z][a-z0-9_]*`, at most 64 bytes.
+  // A stable, machine-readable code: `[a-z][a-z0-9_]*`, at most 64 bytes.
   plugin_string_t   code;
-  // For people; at most 1 KiB, the rest is cut.
+  // A human-readable explanation, truncated to 1 KiB.
   plugin_string_t   detail;
-  // Where: a JSON Pointer into the event as CloudEvents JSON, such as `/data/total` or `/subject`; empty for the
-  // event as a whole.
+  // A JSON Pointer into the event's CloudEvents JSON, such as `/data/total` or `/subject`.
+  // An empty pointer refers to the whole event.
   plugin_string_t   pointer;
 } millrace_plugin_types_refusal_t;
 
-// What another version of the plugin remembers under a key.
+// An entry of the previous version's state, as passed to `migrate`.
 typedef struct millrace_plugin_types_old_entry_t {
   plugin_string_t   key;
   plugin_list_u8_t   value;
-  // How long events still find the value; `none` for good.
+  // The remaining lifetime in milliseconds, or `none` if the entry never expires.
   plugin_option_u64_t   ttl_ms;
 } millrace_plugin_types_old_entry_t;
 
-// A destination that the plugin knows by name. Descriptive: the subscription's own declarations decide.
+// A destination name that is built into the plugin. It only serves as documentation: the
+// subscription declares which destinations exist.
 typedef struct millrace_plugin_types_destination_t {
   plugin_string_t   name;
   plugin_string_t   summary;
@@ -234,34 +243,35 @@ typedef struct {
   size_t len;
 } millrace_plugin_types_list_destination_t;
 
-// The plugin about itself; shown to users, and kept with the version.
+// The plugin's metadata, which is stored with the version and shown to users.
 typedef struct millrace_plugin_types_description_t {
-  // `[A-Za-z][A-Za-z0-9._-]{0,79}`
+  // Matches `[A-Za-z][A-Za-z0-9._-]{0,79}`.
   plugin_string_t   name;
-  // At most 80 bytes of `[A-Za-z0-9._+-]`; semantic versioning is advised.
+  // Matches `[A-Za-z0-9._+-]{1,64}`. Semantic versioning is recommended.
   plugin_string_t   version;
-  // One sentence: what it is for.
+  // One sentence about the plugin's purpose, of at most 1 KiB.
   plugin_string_t   summary;
-  // JSON Schema 2020-12 of the configuration document; at most 64 KiB. The broker checks a document against it
-  // before it calls `configure`.
+  // The JSON Schema (2020-12) of the configuration, of at most 64 KiB. The broker validates
+  // a configuration against it before calling `configure`.
   plugin_string_t   config_schema;
-  // Fixed destinations, when the plugin has any. Empty when they come from the configuration.
+  // The plugin's built-in destination names. Empty if the names come from the configuration.
   millrace_plugin_types_list_destination_t   destinations;
 } millrace_plugin_types_description_t;
 
-// One thing wrong with a configuration.
+// A validation error in a configuration.
 typedef struct millrace_plugin_types_problem_t {
-  // JSON Pointer into the configuration document; empty for the document as a whole.
+  // A JSON Pointer to the invalid value. An empty pointer refers to the whole configuration.
   plugin_string_t   pointer;
   plugin_string_t   message;
 } millrace_plugin_types_problem_t;
 
-// What a subscription gives its plugin.
+// The argument of `configure`.
 typedef struct millrace_plugin_types_setup_t {
-  // The configuration, a JSON document that satisfies the plugin's schema.
+  // The configuration as JSON text. It satisfies the plugin's schema.
   plugin_string_t   config;
-  // Names of the destinations that the subscription declares; `default` alone when it declares a single one.
-  // Empty when they are not known, as when a configuration is tried out: a plugin then accepts any name.
+  // The names of the subscription's destinations. A single unnamed destination is called
+  // `default`. The list is empty if there is no subscription, as when a configuration is
+  // only being tested. The plugin should then accept any name.
   plugin_list_string_t   destinations;
 } millrace_plugin_types_setup_t;
 
@@ -309,23 +319,27 @@ typedef struct {
 extern void millrace_plugin_log_write(millrace_plugin_log_level_t level, plugin_string_t *message);
 
 // Imported Functions from `millrace:plugin/state@0.1.0`
-// The value of a key.
+// Returns the value of a key, or `none` if the key is missing or has expired.
 extern bool millrace_plugin_state_get(plugin_string_t *key, plugin_list_u8_t *ret);
-// The values of at most 100 keys, in the order of the keys: quicker than one after the other.
+// Returns the values of up to 100 keys, in the order of `keys`. This is faster than calling
+// `get` for each key. More than 100 keys fail the event.
 extern void millrace_plugin_state_get_many(plugin_list_string_t *keys, plugin_list_option_list_u8_t *ret);
-// Keeps a value. With `ttl-ms` only events find the value that are accepted within this time after the present one.
+// Stores a value. With `ttl-ms`, the value expires that many milliseconds after the current
+// event's `accepted-at-ms`.
 extern bool millrace_plugin_state_put(plugin_string_t *key, plugin_list_u8_t *value, uint64_t *maybe_ttl_ms, millrace_plugin_state_refusal_t *err);
-// Forgets a key, if it is there.
+// Deletes a key. A missing key is not an error.
 extern bool millrace_plugin_state_delete(plugin_string_t *key, millrace_plugin_state_refusal_t *err);
-// Adds to a number, which is kept as decimal text, and gives the sum. A key that is not there counts as 0. A value
-// that expires goes on to do so, and a sum that is too large stays at the largest number.
+// Adds `number` to a value that is stored as decimal text, and returns the sum. A missing key
+// counts as 0. The key keeps its expiry time, and the sum saturates at the bounds of `s64`.
 extern bool millrace_plugin_state_add(plugin_string_t *key, int64_t number, int64_t *ret, millrace_plugin_state_refusal_t *err);
-// Keys with this beginning in the order of their bytes, from behind `after` on: at most `limit`, and at most 1,000.
-// There may be fewer before the end; an empty list alone says that there are no more.
+// Returns the entries whose keys start with `prefix` and sort after `after`, in byte order. A
+// page has at most `limit` entries, and never more than 1,000. Any page may be shorter, so
+// only an empty page marks the end.
 extern void millrace_plugin_state_scan(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, millrace_plugin_state_list_entry_t *ret);
 
 // Imported Functions from `millrace:plugin/timers@0.1.0`
-// Sets a timer for `at-ms`, in milliseconds since 1970 UTC. It replaces a pending timer with this key.
+// Sets a timer that is due at `at-ms`, in milliseconds since the Unix epoch. It replaces a
+// pending timer with the same key.
 extern bool millrace_plugin_timers_set(plugin_string_t *key, uint64_t at_ms, plugin_list_u8_t *data, millrace_plugin_timers_refusal_t *err);
 // Cancels the timer with this key, if it is pending.
 extern bool millrace_plugin_timers_cancel(plugin_string_t *key, millrace_plugin_timers_refusal_t *err);

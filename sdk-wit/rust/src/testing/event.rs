@@ -1,14 +1,13 @@
-//! [`TestEvent`]: a whole event, of which the plugin sees what it asks for.
+//! Builds the input events of a test.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use crate::Wishes;
-use crate::bindings::filter::millrace::plugin::types::Event as Handed;
+use crate::bindings::filter::millrace::plugin::types::Event as RawEvent;
 
-/// An event for a test. It has `id`, `source` and `specversion` from the start, as every
-/// CloudEvent.
+/// A complete event for a test. The harness passes only the requested parts to the plugin.
 #[derive(Clone, Debug)]
 pub struct TestEvent {
     attributes: BTreeMap<String, String>,
@@ -17,7 +16,8 @@ pub struct TestEvent {
 }
 
 impl TestEvent {
-    /// An event of this type, from the source `/test`, without data, accepted in 2026.
+    /// Creates an event of type `kind` without data. It has the id `test-1` and the source `/test`,
+    /// and was accepted at 2026-01-01T00:00:00Z.
     #[must_use]
     pub fn new(kind: &str) -> Self {
         let event = Self {
@@ -32,17 +32,17 @@ impl TestEvent {
             .attribute("type", kind)
     }
 
-    /// With this attribute, by its CloudEvents name.
+    /// Sets the attribute with this CloudEvents name.
     #[must_use]
     pub fn attribute(mut self, name: &str, value: &str) -> Self {
         self.attributes.insert(name.to_owned(), value.to_owned());
         self
     }
 
-    /// With this JSON data.
+    /// Sets the data to `data` as JSON, and `datacontenttype` to `application/json`.
     ///
     /// # Panics
-    /// When `data` cannot be written as JSON.
+    /// If `data` cannot be serialized as JSON.
     #[must_use]
     pub fn json(self, data: &impl Serialize) -> Self {
         let body = serde_json::to_vec(data).expect("test data can be written as JSON");
@@ -50,23 +50,23 @@ impl TestEvent {
             .body(&body)
     }
 
-    /// With these bytes as data.
+    /// Sets the data, without changing `datacontenttype`.
     #[must_use]
     pub fn body(mut self, data: &[u8]) -> Self {
         self.body = Some(data.to_vec());
         self
     }
 
-    /// Accepted at this time, in milliseconds since 1970 UTC.
+    /// Sets when the broker accepted the event, in milliseconds since the Unix epoch.
     #[must_use]
-    pub fn accepted_at_ms(mut self, at: u64) -> Self {
-        self.accepted_at_ms = at;
+    pub fn accepted_at_ms(mut self, at_ms: u64) -> Self {
+        self.accepted_at_ms = at_ms;
         self
     }
 
-    /// What the broker would hand over.
-    pub(super) fn handed(&self, wishes: &Wishes) -> Handed {
-        Handed {
+    /// Returns the requested parts of the event, as the broker would pass them.
+    pub(super) fn to_raw(&self, wishes: &Wishes) -> RawEvent {
+        RawEvent {
             attributes: wishes
                 .attributes
                 .iter()

@@ -1,4 +1,4 @@
-//! The harnesses: one a world.
+//! The harnesses of the stateless worlds, and the core that all harnesses share.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::{
     Admission, Change, Failure, Filter, Output, Problem, Refusal, Router, Transform, Wishes,
 };
 
-/// A configured plugin, with what the subscription declares.
+/// A configured plugin, with its subscription's destinations.
 pub(super) struct Harness<P> {
     pub(super) instance: Instance<P>,
     pub(super) wishes: Wishes,
@@ -42,17 +42,17 @@ impl<P> Harness<P> {
     fn run<T, E: From<Failure>>(
         &self,
         batch: &[TestEvent],
-        one: fn(&P, &crate::Event<'_>) -> Result<T, E>,
+        handler: fn(&P, &crate::Event<'_>) -> Result<T, E>,
     ) -> Vec<Result<T, E>> {
-        let handed: Vec<_> = batch
+        let events: Vec<_> = batch
             .iter()
-            .map(|event| event.handed(&self.wishes))
+            .map(|event| event.to_raw(&self.wishes))
             .collect();
-        self.instance.run(&handed, one)
+        self.instance.run(&events, handler)
     }
 
-    /// As the broker does: an undeclared destination fails the event.
-    fn check(&self, names: &[String]) -> Result<(), Failure> {
+    /// Fails if a destination is not declared, as the broker does.
+    fn check_destinations(&self, names: &[String]) -> Result<(), Failure> {
         match names.iter().find(|name| !self.destinations.contains(name)) {
             Some(name) => Err(Failure::reject(
                 "unknown_destination",
@@ -62,15 +62,16 @@ impl<P> Harness<P> {
         }
     }
 
-    /// As the broker does with the destinations of outputs.
-    pub(super) fn checked(&self, outputs: Vec<Output>) -> Result<Vec<Output>, Failure> {
-        let mut to = outputs.iter().map(|output| &output.to);
-        to.try_for_each(|names| self.check(names))?;
+    /// Returns the outputs if all their destinations are declared.
+    pub(super) fn check_outputs(&self, outputs: Vec<Output>) -> Result<Vec<Output>, Failure> {
+        for output in &outputs {
+            self.check_destinations(&output.to)?;
+        }
         Ok(outputs)
     }
 }
 
-/// Not derived: the plugin itself need not be [`fmt::Debug`] for a test to unwrap a harness.
+/// Implemented by hand, so that tests can unwrap a harness whose plugin is not [`fmt::Debug`].
 impl<P> fmt::Debug for Harness<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Harness")
@@ -93,18 +94,18 @@ impl<P: Filter> FilterHarness<P> {
     /// Configures the plugin for a subscription with a single destination.
     ///
     /// # Errors
-    /// What the plugin finds wrong with the configuration.
+    /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value) -> Result<Self, Vec<Problem>> {
         Harness::new(config, &["default"], P::configure, P::wishes).map(Self)
     }
 
-    /// What the plugin asks to be handed of each event.
+    /// Returns the parts of each event that the plugin requested.
     #[must_use]
     pub fn wishes(&self) -> &Wishes {
         &self.0.wishes
     }
 
-    /// Runs a batch: one answer for each event.
+    /// Runs a batch, and returns whether each event is delivered.
     #[must_use]
     pub fn matches(&self, batch: &[TestEvent]) -> Vec<Result<bool, Failure>> {
         self.0.run(batch, P::matches)
@@ -124,22 +125,22 @@ impl<P: Router> RouterHarness<P> {
     /// Configures the plugin for a subscription that declares `destinations`.
     ///
     /// # Errors
-    /// What the plugin finds wrong with the configuration.
+    /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
         Harness::new(config, destinations, P::configure, P::wishes).map(Self)
     }
 
-    /// What the plugin asks to be handed of each event.
+    /// Returns the parts of each event that the plugin requested.
     #[must_use]
     pub fn wishes(&self) -> &Wishes {
         &self.0.wishes
     }
 
-    /// Runs a batch: the destinations of each event.
+    /// Runs a batch, and returns the destinations of each event.
     #[must_use]
     pub fn route(&self, batch: &[TestEvent]) -> Vec<Result<Vec<String>, Failure>> {
         let check = |result: Result<Vec<String>, Failure>| {
-            result.and_then(|to| self.0.check(&to).map(|()| to))
+            result.and_then(|to| self.0.check_destinations(&to).map(|()| to))
         };
         self.0.run(batch, P::route).into_iter().map(check).collect()
     }
@@ -158,22 +159,24 @@ impl<P: Transform> TransformHarness<P> {
     /// Configures the plugin for a subscription that declares `destinations`.
     ///
     /// # Errors
-    /// What the plugin finds wrong with the configuration.
+    /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
         Harness::new(config, destinations, P::configure, P::wishes).map(Self)
     }
 
-    /// What the plugin asks to be handed of each event.
+    /// Returns the parts of each event that the plugin requested.
     #[must_use]
     pub fn wishes(&self) -> &Wishes {
         &self.0.wishes
     }
 
-    /// Runs a batch: what is delivered in place of each event.
+    /// Runs a batch, and returns the outputs of each event.
     #[must_use]
     pub fn transform(&self, batch: &[TestEvent]) -> Vec<Result<Vec<Output>, Failure>> {
         let results = self.0.run(batch, P::transform).into_iter();
-        results.map(|result| self.0.checked(result?)).collect()
+        results
+            .map(|result| self.0.check_outputs(result?))
+            .collect()
     }
 }
 
@@ -190,18 +193,18 @@ impl<P: Admission> AdmissionHarness<P> {
     /// Configures the plugin for a topic.
     ///
     /// # Errors
-    /// What the plugin finds wrong with the configuration.
+    /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value) -> Result<Self, Vec<Problem>> {
         Harness::new(config, &[], |config, _| P::configure(config), P::wishes).map(Self)
     }
 
-    /// What the plugin asks to be handed of each event.
+    /// Returns the parts of each event that the plugin requested.
     #[must_use]
     pub fn wishes(&self) -> &Wishes {
         &self.0.wishes
     }
 
-    /// Runs a batch: how the topic takes each event in, or why it does not.
+    /// Runs a batch, and returns the change or the refusal for each event.
     #[must_use]
     pub fn admit(&self, batch: &[TestEvent]) -> Vec<Result<Option<Change>, Refusal>> {
         self.0.run(batch, P::admit)

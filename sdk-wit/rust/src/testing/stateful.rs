@@ -1,4 +1,4 @@
-//! [`StatefulHarness`]: runs a plugin that remembers.
+//! The harness of stateful plugins.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::bindings::filter::millrace::plugin::types::OldEntry;
 use crate::event::TIMER_TYPE;
 use crate::{Failure, Migrating, Output, Problem, Stateful, Wishes};
 
-/// Runs a [`Stateful`], with a state that begins empty.
+/// Runs a [`Stateful`] plugin against an in-memory state, which starts empty.
 pub struct StatefulHarness<P> {
     harness: Harness<P>,
     store: RefCell<Store>,
@@ -29,7 +29,7 @@ impl<P: Stateful> StatefulHarness<P> {
     /// Configures the plugin for a subscription that declares `destinations`.
     ///
     /// # Errors
-    /// What the plugin finds wrong with the configuration.
+    /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
         let harness = Harness::new(config, destinations, P::configure, P::wishes)?;
         Ok(Self {
@@ -38,73 +38,80 @@ impl<P: Stateful> StatefulHarness<P> {
         })
     }
 
-    /// What the plugin asks to be handed of each event.
+    /// Returns the parts of each event that the plugin requested.
     #[must_use]
     pub fn wishes(&self) -> &Wishes {
         &self.harness.wishes
     }
 
-    /// Runs events, one after the other: what is delivered in place of each one. Nothing that a
-    /// failed event has changed in the state is kept.
+    /// Handles the events in order, and returns the outputs of each. A failed event's changes to
+    /// the state and the timers are discarded.
     #[must_use]
     pub fn handle(&self, events: &[TestEvent]) -> Vec<Result<Vec<Output>, Failure>> {
         events.iter().map(|event| self.handle_one(event)).collect()
     }
 
-    /// Fires the timers that are due by `until_ms`, in order, and returns the result of each. Call
-    /// it before each event, with the time of that event.
+    /// Fires the timers that are due by `until_ms`, in order, and returns the result of each. To
+    /// match the broker, call this before each event, with that event's acceptance time.
     #[must_use]
     pub fn fire(&self, until_ms: u64) -> Vec<Result<Vec<Output>, Failure>> {
         let events = std::iter::from_fn(|| self.take_timer(until_ms));
         events.map(|event| self.handle_one(&event)).collect()
     }
 
+    /// Removes the earliest timer if it is due by `until_ms`, and returns its event.
     fn take_timer(&self, until_ms: u64) -> Option<TestEvent> {
         let timers = &mut self.store.borrow_mut().timers;
-        let (at, key) = timers
+        let (due_at_ms, key) = timers
             .iter()
-            .map(|(key, (at, _))| (*at, key.clone()))
+            .map(|(key, timer)| (timer.due_at_ms, key.clone()))
             .min()?;
-        let (_, data) = (at <= until_ms).then(|| timers.remove(&key))??;
-        let event = TestEvent::new(TIMER_TYPE).attribute("subject", &key);
-        let event = event.accepted_at_ms(at);
-        Some(if data.is_empty() {
+        if due_at_ms > until_ms {
+            return None;
+        }
+        let timer = timers.remove(&key)?;
+        let event = TestEvent::new(TIMER_TYPE)
+            .attribute("subject", &key)
+            .accepted_at_ms(due_at_ms);
+        Some(if timer.data.is_empty() {
             event
         } else {
-            event.body(&data)
+            event.body(&timer.data)
         })
     }
 
+    /// Runs the plugin on a copy of the store, which replaces the original only on success.
     fn handle_one(&self, event: &TestEvent) -> Result<Vec<Output>, Failure> {
-        let handed = event.handed(&self.harness.wishes);
-        store::lend(self.store.borrow().at(handed.accepted_at_ms));
-        let outputs = self.harness.instance.run_one(&handed, P::handle)?;
-        let outputs = self.harness.checked(outputs)?;
-        self.store.replace(store::take());
+        let event = event.to_raw(&self.harness.wishes);
+        store::set_current(self.store.borrow().snapshot_at(event.accepted_at_ms));
+        let outputs = self.harness.instance.run_one(&event, P::handle)?;
+        let outputs = self.harness.check_outputs(outputs)?;
+        self.store.replace(store::take_current());
         Ok(outputs)
     }
 
-    /// Has the plugin make its state of what another version remembers, in place of its own.
+    /// Replaces the state with the result of migrating `old`. Pending timers are kept.
     ///
     /// # Errors
-    /// Why it does not. Its state stays as it was then.
+    /// The plugin's failure, which leaves the state unchanged.
     pub fn migrate(&self, old: &[OldEntry]) -> Result<(), Failure>
     where
         P: Migrating,
     {
-        store::lend(Store::default());
+        store::set_current(Store::default());
         self.harness.instance.migrate(old, P::migrate)?;
-        let before = self.store.replace(store::take());
-        self.store.borrow_mut().timers = before.timers;
+        let previous = self.store.replace(store::take_current());
+        self.store.borrow_mut().timers = previous.timers;
         Ok(())
     }
 
-    /// What the plugin remembers: the values of all keys.
+    /// Returns all keys of the state with their values.
     #[must_use]
     pub fn state(&self) -> BTreeMap<String, Vec<u8>> {
         let store = self.store.borrow();
-        let values = store.scan("", None);
-        let values = values.map(|(key, kept)| (key.clone(), kept.value.clone()));
-        values.collect()
+        store
+            .scan("", None)
+            .map(|(key, stored)| (key.clone(), stored.value.clone()))
+            .collect()
     }
 }

@@ -1,5 +1,6 @@
-//! The state of a plugin under tests. The functions are those of the interfaces `state` and
-//! `timers`.
+//! An in-memory implementation of the WIT interfaces `state` and `timers`, for native tests.
+//!
+//! It checks the limits on a single key, value or timer, but not those per event or subscription.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,51 +11,52 @@ use crate::bindings::stateful::millrace::plugin::timers::Refusal as TimerRefusal
 
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 64 * 1024;
-const SCAN_MAX: usize = 1_000;
-const TIMER_MS_MAX: u64 = 100 * 365 * 86_400_000;
+const SCAN_ENTRIES_MAX: usize = 1_000;
+const TIMER_DELAY_MS_MAX: u64 = 100 * 365 * 86_400_000;
 
-/// A value with the time from which on no event finds it.
 #[derive(Clone)]
-pub(super) struct Kept {
+pub(super) struct StoredValue {
     pub(super) value: Vec<u8>,
     expires_at_ms: Option<u64>,
 }
 
-/// What a plugin remembers.
+#[derive(Clone)]
+pub(super) struct Timer {
+    pub(super) due_at_ms: u64,
+    pub(super) data: Vec<u8>,
+}
+
+/// The state and timers of one plugin.
 #[derive(Clone, Default)]
 pub(super) struct Store {
-    values: BTreeMap<String, Kept>,
-    /// The due time and data of each timer.
-    pub(super) timers: BTreeMap<String, (u64, Vec<u8>)>,
+    values: BTreeMap<String, StoredValue>,
+    pub(super) timers: BTreeMap<String, Timer>,
+    /// When the current event was accepted.
     now_ms: u64,
 }
 
 thread_local! {
-    /// What the functions of the state see: that of the harness whose plugin runs.
-    static PRESENT: RefCell<Store> = RefCell::default();
+    /// The store of the harness whose plugin is running on this thread.
+    static CURRENT: RefCell<Store> = RefCell::default();
 }
 
-/// Lets the plugin see a state.
-pub(super) fn lend(store: Store) {
-    PRESENT.set(store);
+/// Makes `store` the target of the plugin's `state` and `timers` calls.
+pub(super) fn set_current(store: Store) {
+    CURRENT.set(store);
 }
 
-/// What the plugin has made of the state.
-pub(super) fn take() -> Store {
-    PRESENT.take()
+/// Returns the current store with the plugin's changes, and leaves an empty one.
+pub(super) fn take_current() -> Store {
+    CURRENT.take()
 }
 
 impl Store {
-    /// The state as an event finds it that is accepted at this time.
-    pub(super) fn at(&self, now_ms: u64) -> Self {
-        let values = self.values.iter().filter(|(_, kept)| {
-            let expires_at_ms = kept.expires_at_ms;
-            expires_at_ms.is_none_or(|expires_at_ms| now_ms < expires_at_ms)
-        });
+    /// Returns a copy for an event accepted at `now_ms`, without the values that have expired.
+    pub(super) fn snapshot_at(&self, now_ms: u64) -> Self {
+        let mut values = self.values.clone();
+        values.retain(|_, stored| stored.expires_at_ms.is_none_or(|expiry| now_ms < expiry));
         Self {
-            values: values
-                .map(|(key, kept)| (key.clone(), kept.clone()))
-                .collect(),
+            values,
             timers: self.timers.clone(),
             now_ms,
         }
@@ -64,7 +66,7 @@ impl Store {
         &self,
         prefix: &str,
         after: Option<&str>,
-    ) -> impl Iterator<Item = (&String, &Kept)> {
+    ) -> impl Iterator<Item = (&String, &StoredValue)> {
         let from = match after.filter(|after| *after >= prefix) {
             Some(after) => Bound::Excluded(after),
             None => Bound::Included(prefix),
@@ -73,13 +75,14 @@ impl Store {
         range.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    fn change(&mut self, key: &str, kept: Option<Kept>) -> Result<(), Refusal> {
+    /// Stores a value, or deletes the key if `stored` is `None`.
+    fn write(&mut self, key: &str, stored: Option<StoredValue>) -> Result<(), Refusal> {
         if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return Err(Refusal::BadKey);
         }
-        match kept {
-            Some(kept) if kept.value.len() > VALUE_BYTES_MAX => return Err(Refusal::TooLarge),
-            Some(kept) => self.values.insert(key.to_owned(), kept),
+        match stored {
+            Some(stored) if stored.value.len() > VALUE_BYTES_MAX => return Err(Refusal::TooLarge),
+            Some(stored) => self.values.insert(key.to_owned(), stored),
             None => self.values.remove(key),
         };
         Ok(())
@@ -87,7 +90,7 @@ impl Store {
 }
 
 pub(crate) fn get(key: &str) -> Option<Vec<u8>> {
-    PRESENT.with_borrow(|store| store.values.get(key).map(|kept| kept.value.clone()))
+    CURRENT.with_borrow(|store| store.values.get(key).map(|stored| stored.value.clone()))
 }
 
 pub(crate) fn get_many(keys: &[String]) -> Vec<Option<Vec<u8>>> {
@@ -95,64 +98,76 @@ pub(crate) fn get_many(keys: &[String]) -> Vec<Option<Vec<u8>>> {
 }
 
 pub(crate) fn put(key: &str, value: &[u8], ttl_ms: Option<u64>) -> Result<(), Refusal> {
-    PRESENT.with_borrow_mut(|store| {
+    CURRENT.with_borrow_mut(|store| {
         let expires_at_ms = ttl_ms.map(|ttl_ms| store.now_ms.saturating_add(ttl_ms));
         let value = value.to_owned();
-        let kept = Kept {
+        let stored = StoredValue {
             value,
             expires_at_ms,
         };
-        store.change(key, Some(kept))
+        store.write(key, Some(stored))
     })
 }
 
 pub(crate) fn delete(key: &str) -> Result<(), Refusal> {
-    PRESENT.with_borrow_mut(|store| store.change(key, None))
+    CURRENT.with_borrow_mut(|store| store.write(key, None))
 }
 
 pub(crate) fn add(key: &str, number: i64) -> Result<i64, Refusal> {
-    PRESENT.with_borrow_mut(|store| {
-        let present = store.values.get(key);
-        let text = present.map_or("0", |kept| str::from_utf8(&kept.value).unwrap_or_default());
+    CURRENT.with_borrow_mut(|store| {
+        let existing = store.values.get(key);
+        let text = existing.map_or("0", |stored| {
+            str::from_utf8(&stored.value).unwrap_or_default()
+        });
         let before: i64 = text.parse().map_err(|_| Refusal::NoNumber)?;
         let sum = before.saturating_add(number);
-        let kept = Kept {
+        let stored = StoredValue {
             value: sum.to_string().into_bytes(),
-            expires_at_ms: present.and_then(|kept| kept.expires_at_ms),
+            expires_at_ms: existing.and_then(|stored| stored.expires_at_ms),
         };
-        store.change(key, Some(kept))?;
+        store.write(key, Some(stored))?;
         Ok(sum)
     })
 }
 
 pub(crate) fn scan(prefix: &str, after: Option<&str>, limit: u32) -> Vec<Entry> {
-    let limit = SCAN_MAX.min(limit as usize);
-    PRESENT.with_borrow(|store| {
-        let found = store.scan(prefix, after).take(limit);
-        let entries = found.map(|(key, kept)| Entry {
+    let limit = SCAN_ENTRIES_MAX.min(limit as usize);
+    CURRENT.with_borrow(|store| {
+        let page = store.scan(prefix, after).take(limit);
+        let entries = page.map(|(key, stored)| Entry {
             key: key.clone(),
-            value: kept.value.clone(),
+            value: stored.value.clone(),
         });
         entries.collect()
     })
 }
 
 pub(crate) fn set(key: &str, at_ms: u64, data: &[u8]) -> Result<(), TimerRefusal> {
-    if !(1..=TIMER_MS_MAX).contains(&at_ms.saturating_sub(PRESENT.with_borrow(|it| it.now_ms))) {
+    let delay_ms = at_ms.saturating_sub(CURRENT.with_borrow(|store| store.now_ms));
+    if !(1..=TIMER_DELAY_MS_MAX).contains(&delay_ms) {
         return Err(TimerRefusal::BadTime);
     }
     if data.len() > VALUE_BYTES_MAX {
         return Err(TimerRefusal::TooLarge);
     }
-    cancel(key)?;
-    PRESENT.with_borrow_mut(|store| store.timers.insert(key.to_owned(), (at_ms, data.to_vec())));
+    check_timer_key(key)?;
+    let timer = Timer {
+        due_at_ms: at_ms,
+        data: data.to_vec(),
+    };
+    CURRENT.with_borrow_mut(|store| store.timers.insert(key.to_owned(), timer));
     Ok(())
 }
 
 pub(crate) fn cancel(key: &str) -> Result<(), TimerRefusal> {
+    check_timer_key(key)?;
+    CURRENT.with_borrow_mut(|store| store.timers.remove(key));
+    Ok(())
+}
+
+fn check_timer_key(key: &str) -> Result<(), TimerRefusal> {
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) || key.contains(char::is_control) {
         return Err(TimerRefusal::BadKey);
     }
-    PRESENT.with_borrow_mut(|store| store.timers.remove(key));
     Ok(())
 }
