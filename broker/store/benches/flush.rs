@@ -1,4 +1,4 @@
-//! The time that a flush takes for each row that it writes or removes.
+//! Measures the time that a flush takes per written or removed row.
 //!
 //! `cargo bench -p millrace-store --features bench`
 
@@ -10,7 +10,7 @@ use millrace_model::{GroupId, Tables as _};
 use millrace_store::log::{Log, LogOptions};
 use millrace_store::tables::{TableOptions, TableStore};
 
-/// Few enough that their size starts no flush.
+/// Few enough rows that their size does not trigger a flush.
 const ROWS: u32 = 20_000;
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,5 +1,4 @@
-//! The clock that never jumps: the system's, or under `cfg(simulation)` the one of the simulated
-//! node.
+//! The monotonic clock: the system's, or under `cfg(simulation)` the simulated node's.
 
 #[cfg(not(simulation))]
 pub(crate) use std::time::Instant;

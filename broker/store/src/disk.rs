@@ -1,8 +1,8 @@
-//! The file operations of log and identity: the standard library's, or under `cfg(simulation)`
-//! those of a disk in memory.
+//! File operations for the log and the node's identity file: those of the standard library, or
+//! under `cfg(simulation)` those of an in-memory disk.
 //!
-//! A switch at compile time and not a trait: the real broker calls the system directly, and its
-//! types need no generic parameter.
+//! The choice is made at compile time instead of through a trait, so that the real broker makes
+//! system calls directly and its types need no generic parameter.
 
 #[cfg(not(simulation))]
 mod real {
@@ -15,16 +15,16 @@ mod real {
     };
     pub(crate) use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
-    /// Reads what the page cache has, and waits for no disk: `WouldBlock`, or fewer bytes, when
-    /// that is not all.
+    /// Reads from the page cache without waiting for the disk. If not all of the data is cached,
+    /// returns fewer bytes or `WouldBlock`.
     pub(crate) fn read_cached(file: &File, buffer: &mut [u8], at: u64) -> std::io::Result<usize> {
         let mut parts = [std::io::IoSliceMut::new(buffer)];
         let read = rustix::io::preadv2(file, &mut parts, at, rustix::io::ReadWriteFlags::NOWAIT);
         Ok(read?)
     }
 
-    /// Whether btrfs copies the blocks of this file on every write. For a directory: whether it
-    /// does so for new files in it.
+    /// Returns whether btrfs copies the blocks of this file on every write. For a directory, the
+    /// result applies to new files in it.
     pub(crate) fn is_copy_on_write(path: &std::path::Path) -> bool {
         const BTRFS_MAGIC: FsWord = 0x9123_683e;
         let is_btrfs = rustix::fs::statfs(path).is_ok_and(|it| it.f_type == BTRFS_MAGIC);
@@ -38,7 +38,7 @@ mod real {
         Ok(ioctl_setflags(&dir, ioctl_getflags(&dir)? | IFlags::NOCOW)?)
     }
 
-    /// Whether there is anything at `path`.
+    /// Returns whether a file or directory exists at `path`.
     pub fn exists(path: &std::path::Path) -> bool {
         path.exists()
     }

@@ -1,24 +1,24 @@
-//! What can go wrong below consensus: the disk refused, or what is on it is not what was written.
+//! Storage faults: failed system calls, and corrupt data on disk.
 //!
-//! A fault stops the node: it never turns into an answer to a client.
+//! A fault stops the node. It never becomes a response to a client.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Bytes on disk that are not what was written there.
+/// Data on disk that is corrupt or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file that is damaged or missing.
     pub file: PathBuf,
-    /// Byte offset of the first damaged byte's record in `file`; 0 when the whole file is meant.
+    /// The byte offset of the first damaged record in `file`, or 0 if the whole file is affected.
     pub offset: u64,
-    /// What was expected and what was found, for an operator.
+    /// A description of the damage, for an operator.
     pub reason: String,
 }
 
 impl Damage {
-    /// Damage at `offset` of `file`.
+    /// Describes damage at `offset` of `file`.
     pub fn new(file: impl AsRef<Path>, offset: u64, reason: impl Into<String>) -> Self {
         let file = file.as_ref().to_path_buf();
         let reason = reason.into();
@@ -44,19 +44,19 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// A system call that failed, with what it was for.
+/// A failed system call, with its context.
 #[derive(Debug)]
 pub struct IoFault {
-    /// What was being done, as a verb phrase: "write a segment".
+    /// The failed operation, as a verb phrase: "write a segment".
     pub doing: &'static str,
-    /// The file or folder it was done to.
+    /// The file or directory that the operation accessed.
     pub path: PathBuf,
-    /// What the system said.
+    /// The error of the operating system.
     pub source: io::Error,
 }
 
 impl IoFault {
-    /// The closure form fits `map_err`: `.map_err(IoFault::at("sync a segment", &path))`.
+    /// Returns a closure for `map_err`: `.map_err(IoFault::at("sync a segment", &path))`.
     pub fn at<E: Into<io::Error>>(doing: &'static str, path: &Path) -> impl FnOnce(E) -> Self {
         let path = path.to_path_buf();
         move |source| Self {
@@ -66,7 +66,7 @@ impl IoFault {
         }
     }
 
-    /// Whether the disk (or a quota) is full, which passes by itself when space is back.
+    /// Returns whether the disk or a quota is full. Such a fault clears when space is freed.
     pub fn is_full(&self) -> bool {
         matches!(
             self.source.kind(),

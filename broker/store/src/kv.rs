@@ -1,5 +1,5 @@
-//! The ordered key-value store below tables: fjall, or under `cfg(simulation)` maps in memory that
-//! lose on a crash what fjall may lose.
+//! The ordered key-value store that holds the tables: fjall, or under `cfg(simulation)` in-memory
+//! maps that lose the same unsynced writes in a crash.
 
 #[cfg(not(simulation))]
 pub(crate) use fjall::{

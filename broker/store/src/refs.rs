@@ -1,25 +1,25 @@
-//! How tables and log agree on which segments may be reused.
+//! The contract between the tables and the log that decides when a segment may be recycled.
 //!
-//! **The tables own the counts; the log owns the segments.** Rows refer to payloads by the index of
-//! their log entry, the same on every node; which segment holds the entry is the node's own
-//! business. So the tables ask [`Segments::segment_of`] once for each entry that a batch touches,
-//! count references for each segment, and write the counts as rows beside the rows that refer, in
-//! the same atomic unit. The log counts nothing: it is told. Payloads that were moved out of the
-//! log, or came with a snapshot, are counted one by one, in the tables too ([`crate::spill`]); from
-//! the log's side their references have ended.
+//! **The tables own the reference counts, and the log owns the segments.** Rows refer to payloads
+//! by the index of their log entry, which is the same on every node. The segment that holds the
+//! entry differs between nodes. So the tables call [`Segments::segment_of`] once for each entry
+//! that a batch touches, and count references per segment. The counts are rows too, and are written
+//! atomically with the rows that hold the references.
+//!
+//! Payloads that were spilled or came with a snapshot are counted individually ([`crate::spill`]).
+//! They no longer keep a segment alive.
 //!
 //! # The contract
-//! Tables call [`Segments::flushed`] when a group is opened or a snapshot installed, and after
-//! every sync. From then on the log may reuse a segment when, for **every** group with entries in
-//! it:
-//! 1. all its entries are purged, and none lies after the `applied` that the group told last: a
-//!    restart replays from there; and
-//! 2. the segment is not in the `live` that the group told last. A group that has told nothing yet
-//!    holds everything.
+//! The tables call [`Segments::flushed`] when a group is opened, when a snapshot is installed, and
+//! after every sync. The log may recycle a segment when, for **every** group with entries in it:
+//! 1. all those entries are purged, and none is after the group's last reported `applied`, from
+//!    which a restart replays; and
+//! 2. the segment is not in the group's last reported `live` set. A group that has not reported yet
+//!    needs all its segments.
 //!
-//! Why that is enough: `live` holds every segment that the synced state refers to, that the present
-//! state refers to, and that any state between referred to. A later state can only refer to these,
-//! or to entries after `applied`, whose segments stay by the first rule.
+//! This is sufficient because `live` contains every segment that the synced state, the current
+//! state, or any state in between refers to. A later state can refer only to those segments, or to
+//! entries after `applied`, whose segments the first rule retains.
 
 use std::collections::BTreeSet;
 
@@ -27,16 +27,15 @@ use millrace_model::GroupId;
 
 use crate::log::{Log, SegmentId};
 
-/// The log, as tables see it. Called from the apply thread and from the flusher: must be quick and
-/// never call back.
+/// The tables' interface to the log. The apply thread and the flusher call it, so its methods must
+/// be fast and must not call back into the tables.
 pub trait Segments: Send + Sync {
-    /// The segment that holds entry `index` of `group`, purged or not; `None` when no segment does,
-    /// or the entry is not yet durable. A reference is only ever made to a durable entry, so `None`
-    /// says that it counts outside the log, or nowhere, which is a fault.
+    /// Returns the segment that holds entry `index` of `group`, even if it is purged. Rows refer
+    /// only to durable entries, so `None` means that the payload was spilled, or else is lost.
     fn segment_of(&self, group: GroupId, index: u64) -> Option<SegmentId>;
 
-    /// The tables of `group` are durable with everything up to and including `applied`, and `live`
-    /// are the segments that must stay. Each call replaces what was said before.
+    /// Reports that the tables of `group` are durable up to and including `applied`, and need the
+    /// segments in `live`. Each call replaces the previous report.
     fn flushed(&self, group: GroupId, applied: u64, live: &BTreeSet<SegmentId>);
 }
 

@@ -1,17 +1,17 @@
-//! The newest entries of a group in memory: those that wait for the disk, and some that are already
-//! synced.
+//! Caches the newest entries of a group: all that are not yet synced, and some that are.
 
 use std::collections::VecDeque;
 
 use crate::log::LogEntry;
 
-/// What an entry costs beside its body, in bytes; keeps a flood of empty entries within the budget.
+/// The bytes charged for an entry in addition to its body, so that many empty entries cannot exceed
+/// the budget.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// The newest entries of a group, consecutive, the last one being the last of the log.
+/// Consecutive entries, ending with the last entry of the group's log.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Each with the number of the operation that appended it.
+    /// Each entry is paired with the number of the operation that appended it.
     entries: VecDeque<(u64, LogEntry)>,
 }
 
@@ -22,7 +22,7 @@ impl Cache {
         self.entries.get(at).map(|(_, entry)| entry)
     }
 
-    /// Adds the entry that follows the last; returns the bytes taken.
+    /// Appends the next entry. Returns the bytes that it adds to the cache.
     pub(crate) fn push(&mut self, op: u64, entry: LogEntry) -> usize {
         debug_assert!(
             self.entries
@@ -34,31 +34,21 @@ impl Cache {
         bytes
     }
 
-    /// Forgets what operations up to `op` appended; returns the bytes freed.
+    /// Removes the entries appended by operations up to `op`. Returns the bytes freed.
     pub(crate) fn evict(&mut self, op: u64) -> usize {
         let mut freed = 0;
-        while self
-            .entries
-            .front()
-            .is_some_and(|(number, _)| *number <= op)
-        {
-            freed += self
-                .entries
-                .pop_front()
-                .map_or(0, |(_, entry)| cost(&entry));
+        while let Some((_, entry)) = self.entries.pop_front_if(|(number, _)| *number <= op) {
+            freed += cost(&entry);
         }
         freed
     }
 
-    /// Forgets every entry after `last`, or all; returns the bytes freed.
+    /// Removes the entries after `last`, or all entries for `None`. Returns the bytes freed.
     pub(crate) fn truncate_after(&mut self, last: Option<u64>) -> usize {
         let mut freed = 0;
-        while self
-            .entries
-            .back()
-            .is_some_and(|(_, entry)| last.is_none_or(|last| entry.index > last))
-        {
-            freed += self.entries.pop_back().map_or(0, |(_, entry)| cost(&entry));
+        let is_removed = |entry: &LogEntry| last.is_none_or(|last| entry.index > last);
+        while let Some((_, entry)) = self.entries.pop_back_if(|(_, entry)| is_removed(entry)) {
+            freed += cost(&entry);
         }
         freed
     }

@@ -1,8 +1,7 @@
-//! The state of the stream at one point of it: what the records so far amount to, without the
-//! entries themselves.
+//! Checkpoints: the state of the log at one position, without the entries themselves.
 //!
-//! Every segment begins with one, so that votes and purges outlive the segments they were written
-//! in; dropping a segment from the list is how it is given back.
+//! Every segment begins with a checkpoint, so that votes and purges outlive the segments that hold
+//! their records. A segment is released by writing a checkpoint that no longer lists it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +11,9 @@ use millrace_model::GroupId;
 use crate::log::record::{u32_at, u64_at};
 use crate::log::{LogId, SegmentId};
 
-/// What the records of one group amount to.
+/// One group's part of a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GroupPoint {
+pub(crate) struct GroupCheckpoint {
     pub(crate) vote: Option<Bytes>,
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
@@ -26,14 +25,14 @@ pub(crate) struct GroupPoint {
     pub(crate) cuts: Vec<Cut>,
 }
 
-/// No entry after `last` counts in the segments before `before`.
+/// A truncation: in the segments before `before`, the entries after `last` are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
     pub(crate) before: SegmentId,
     pub(crate) last: Option<u64>,
 }
 
-impl GroupPoint {
+impl GroupCheckpoint {
     /// Applies a record in segment `at` that removes all entries after `last`.
     pub(crate) fn truncate(&mut self, last: Option<LogId>, at: SegmentId) {
         self.last = last;
@@ -53,7 +52,7 @@ impl GroupPoint {
         self.truncate(None, at);
     }
 
-    /// Forgets the cuts that no segment in `live` needs any more.
+    /// Removes the cuts that no longer affect any segment in `live`.
     fn forget_cuts(&mut self, live: &BTreeSet<SegmentId>) {
         let mut from = SegmentId(0);
         self.cuts.retain(|cut| {
@@ -62,7 +61,7 @@ impl GroupPoint {
         });
     }
 
-    /// Everything up to `upto`, which lies beyond what was purged, is gone.
+    /// Applies a purge up to `upto`, which must be beyond the previous purge.
     pub(crate) fn purge(&mut self, upto: LogId) {
         self.purged = Some(upto);
         if self.last.is_none_or(|last| last.index < upto.index) {
@@ -71,21 +70,20 @@ impl GroupPoint {
     }
 }
 
-/// Bytes of a group in a checkpoint, beside its vote and cuts.
+/// The encoded size of a group, excluding its vote and cuts.
 const GROUP_BYTES: usize = 12 + 3 * 17;
-/// Bytes of a cut.
 const CUT_BYTES: usize = 17;
 
-/// What the records of the stream amount to.
+/// The state that results from all records up to one position in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
-    pub(crate) groups: BTreeMap<GroupId, GroupPoint>,
-    /// The segments in use, the one being written included.
+    pub(crate) groups: BTreeMap<GroupId, GroupCheckpoint>,
+    /// The segments in use, including the active segment.
     pub(crate) live: BTreeSet<SegmentId>,
 }
 
 impl Checkpoint {
-    /// Sets the segments in use.
+    /// Sets the segments in use, and removes the cuts that affect none of them.
     pub(crate) fn set_live(&mut self, live: BTreeSet<SegmentId>) {
         self.live = live;
         for group in self.groups.values_mut() {
@@ -93,7 +91,7 @@ impl Checkpoint {
         }
     }
 
-    /// Bytes of [`Checkpoint::encode`], without doing it.
+    /// Returns the length of [`Checkpoint::encode`]'s result without encoding.
     pub(crate) fn encoded_bytes(&self) -> usize {
         let groups = self.groups.values();
         let groups = groups.map(|group| {
@@ -110,17 +108,17 @@ impl Checkpoint {
             bytes.extend_from_slice(&segment.0.to_le_bytes());
         }
         put_len(&mut bytes, self.groups.len());
-        for (group, point) in &self.groups {
+        for (group, saved) in &self.groups {
             bytes.extend_from_slice(&group.0.to_le_bytes());
             // A vote is never empty, so a length of 0 means no vote.
-            let vote = point.vote.as_deref().unwrap_or_default();
+            let vote = saved.vote.as_deref().unwrap_or_default();
             put_len(&mut bytes, vote.len());
             bytes.extend_from_slice(vote);
-            for id in [point.committed, point.purged, point.last] {
+            for id in [saved.committed, saved.purged, saved.last] {
                 put_id(&mut bytes, id);
             }
-            put_len(&mut bytes, point.cuts.len());
-            for cut in &point.cuts {
+            put_len(&mut bytes, saved.cuts.len());
+            for cut in &saved.cuts {
                 bytes.extend_from_slice(&cut.before.0.to_le_bytes());
                 bytes.push(u8::from(cut.last.is_some()));
                 bytes.extend_from_slice(&cut.last.unwrap_or(0).to_le_bytes());
@@ -129,30 +127,30 @@ impl Checkpoint {
         debug_assert_eq!(
             bytes.len(),
             self.encoded_bytes(),
-            "room for a checkpoint is reserved by its size"
+            "space for a checkpoint is reserved by its size"
         );
         bytes.into()
     }
 
-    /// The checkpoint in `body`; `None` when it cannot be decoded. Its checksum was right, so
-    /// another version wrote it.
+    /// Decodes `body`. The caller has verified its checksum, so `None` means that another version
+    /// of the broker wrote it.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
-        let mut rest = Rest(body);
-        let live = (0..rest.u32()?)
-            .map(|_| rest.u64().map(SegmentId))
+        let mut decoder = Decoder(body);
+        let live = (0..decoder.u32()?)
+            .map(|_| decoder.u64().map(SegmentId))
             .collect::<Option<_>>()?;
         let mut groups = BTreeMap::new();
-        for _ in 0..rest.u32()? {
-            let group = GroupId(rest.u32()?);
-            let vote = rest.u32()? as usize;
-            let vote = rest.take(vote)?;
+        for _ in 0..decoder.u32()? {
+            let group = GroupId(decoder.u32()?);
+            let vote = decoder.u32()? as usize;
+            let vote = decoder.take(vote)?;
             let vote = (!vote.is_empty()).then(|| Bytes::copy_from_slice(vote));
-            let (committed, purged, last) = (rest.id()?, rest.id()?, rest.id()?);
-            let cuts = (0..rest.u32()?).map(|_| rest.cut());
+            let (committed, purged, last) = (decoder.id()?, decoder.id()?, decoder.id()?);
+            let cuts = (0..decoder.u32()?).map(|_| decoder.cut());
             let cuts = cuts.collect::<Option<_>>()?;
             groups.insert(
                 group,
-                GroupPoint {
+                GroupCheckpoint {
                     vote,
                     committed,
                     purged,
@@ -161,16 +159,13 @@ impl Checkpoint {
                 },
             );
         }
-        rest.0.is_empty().then_some(Self { groups, live })
+        decoder.0.is_empty().then_some(Self { groups, live })
     }
 }
 
 fn put_len(bytes: &mut Vec<u8>, len: usize) {
-    bytes.extend_from_slice(
-        &u32::try_from(len)
-            .expect("fewer than 2^32 groups, segments or vote bytes")
-            .to_le_bytes(),
-    );
+    let len = u32::try_from(len).expect("fewer than 2^32 groups, segments or vote bytes");
+    bytes.extend_from_slice(&len.to_le_bytes());
 }
 
 fn put_id(bytes: &mut Vec<u8>, id: Option<LogId>) {
@@ -180,10 +175,10 @@ fn put_id(bytes: &mut Vec<u8>, id: Option<LogId>) {
     bytes.extend_from_slice(&id.index.to_le_bytes());
 }
 
-/// What is left to decode.
-struct Rest<'a>(&'a [u8]);
+/// Reads fields from the front of the remaining bytes.
+struct Decoder<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> Decoder<'a> {
     fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(len)?;
         self.0 = rest;
@@ -200,16 +195,16 @@ impl<'a> Rest<'a> {
 
     #[expect(clippy::option_option, reason = "the outer one is a decoding failure")]
     fn id(&mut self) -> Option<Option<LogId>> {
-        let there = self.take(1)?[0] != 0;
+        let is_set = self.take(1)?[0] != 0;
         let id = LogId::new(self.u64()?, self.u64()?);
-        Some(there.then_some(id))
+        Some(is_set.then_some(id))
     }
 
     fn cut(&mut self) -> Option<Cut> {
         let before = SegmentId(self.u64()?);
-        let there = self.take(1)?[0] != 0;
+        let is_set = self.take(1)?[0] != 0;
         let last = self.u64()?;
-        let last = there.then_some(last);
+        let last = is_set.then_some(last);
         Some(Cut { before, last })
     }
 }

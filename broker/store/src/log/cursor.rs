@@ -1,23 +1,24 @@
-//! What the opening of a log hands to its writer.
+//! The writer's position in the log, which recovery hands to the writer.
 
 use std::collections::BTreeSet;
 
 use millrace_model::GroupId;
 
 use crate::log::checkpoint::Checkpoint;
-use crate::log::outline::Recent;
+use crate::log::outline::PendingOutlines;
 use crate::log::tail::Tail;
 use crate::log::watermark::Watermark;
 
-/// The writer's position in the log.
-pub(crate) struct Start {
+pub(crate) struct WriteCursor {
     pub(crate) watermark: Watermark,
+    /// The random id of the log.
     pub(crate) log: u64,
     /// Groups that the watermark names.
-    pub(crate) known: BTreeSet<GroupId>,
-    pub(crate) stream: Checkpoint,
+    pub(crate) watermarked_groups: BTreeSet<GroupId>,
+    /// The state that results from all records framed so far.
+    pub(crate) checkpoint: Checkpoint,
     pub(crate) tail: Tail,
     /// The next segment's number.
     pub(crate) next_id: u64,
-    pub(crate) outlines: Recent,
+    pub(crate) outlines: PendingOutlines,
 }

@@ -1,4 +1,4 @@
-//! What a group's log is made of.
+//! Log entries, and the identifiers of entries and segments.
 
 use bytes::Bytes;
 
@@ -7,38 +7,39 @@ use bytes::Bytes;
 pub struct LogId {
     /// The leader's term.
     pub term: u64,
-    /// The place in the group's log, counted by Raft.
+    /// The index in the group's log, assigned by Raft.
     pub index: u64,
 }
 
 impl LogId {
-    /// The entry of `term` at `index`.
+    /// Creates the id of the entry that the leader of `term` wrote at `index`.
     pub const fn new(term: u64, index: u64) -> Self {
         Self { term, index }
     }
 }
 
-/// One entry of a group. The log never looks into `body`.
+/// One entry of a group's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
     /// The leader's term.
     pub term: u64,
-    /// The place in the group's log.
+    /// The index in the group's log, assigned by Raft.
     pub index: u64,
-    /// The writer's own mark of what `body` is (blank, command, membership).
+    /// The kind of `body` (blank, command, membership), as defined by the caller.
     pub tag: u8,
-    /// The bytes, at most [`LogOptions::body_bytes_max`](crate::log::LogOptions::body_bytes_max).
+    /// Opaque bytes, at most
+    /// [`LogOptions::body_bytes_max`](crate::log::LogOptions::body_bytes_max).
     pub body: Bytes,
 }
 
 impl LogEntry {
-    /// Where the entry stands.
+    /// Returns the entry's term and index.
     pub const fn id(&self) -> LogId {
         LogId::new(self.term, self.index)
     }
 }
 
-/// The number of a segment. Numbers rise along the stream and are never given twice, also when
-/// files are reused.
+/// The number of a segment. Numbers increase along the log and are never reused, even when files
+/// are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentId(pub u64);

@@ -1,4 +1,4 @@
-//! Why the log refused or failed.
+//! The errors of the log.
 
 use std::sync::Arc;
 
@@ -6,36 +6,37 @@ use millrace_model::GroupId;
 
 use crate::fault::{Damage, IoFault};
 
-/// Why the log refused or failed. Only `Io`, `Damage`, `Newer`, `Lost` and `Poisoned` speak of the
-/// disk; the others tell the caller of a mistake of its own.
+/// An error of the log. `Io`, `Damage`, `Newer`, `Lost` and `Poisoned` concern the disk. Most
+/// others report a mistake of the caller.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
     /// A system call failed.
     #[error(transparent)]
     Io(#[from] IoFault),
-    /// What is on disk is not what was written.
+    /// Data on disk is corrupt or missing.
     #[error(transparent)]
     Damage(#[from] Damage),
-    /// A newer broker wrote it; says what to do.
+    /// A newer broker wrote the log. The message states the remedy.
     #[error("{0}")]
     Newer(String),
-    /// The log ends before what was once known to be on disk. The node must be re-seeded.
+    /// The log ends before the position that the watermark records as synced. The node must be
+    /// re-seeded.
     #[error("the log has lost acknowledged records: {0}")]
     Lost(String),
     /// Another process has the log open.
     #[error("the log in {0} is in use: stop the broker that is using it, or use another directory")]
     InUse(String),
-    /// An earlier write or sync failed; nothing is written any more. The node must stop.
+    /// An earlier write or sync failed, so the log accepts no more writes. The node must stop.
     #[error("the log has failed and accepts no more writes: {0}")]
     Poisoned(Arc<LogError>),
-    /// The writer thread met a bug. The node must stop.
+    /// The writer thread panicked. The node must stop.
     #[error("the log's writer has panicked")]
     WriterPanicked,
     /// The log was closed.
     #[error("the log is closed")]
     Closed,
-    /// Entries must be appended one after the other.
+    /// The indexes of appended entries are not consecutive.
     #[error("group {group}: entry {got} does not follow {last}")]
     OutOfOrder {
         /// The group written to.
@@ -45,41 +46,41 @@ pub enum LogError {
         /// The index that was to be appended.
         got: u64,
     },
-    /// An entry, vote or the like is larger than a segment takes.
+    /// An entry or a vote exceeds the size limit of a record.
     #[error("{bytes} bytes do not fit into a record of at most {max}")]
     TooLarge {
-        /// Size of what was to be written.
+        /// The size of the rejected body.
         bytes: usize,
-        /// What a record takes.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// No such entry: never written, truncated, or purged and its segment reused.
+    /// The entry was never written, was truncated, or was purged and its segment recycled.
     #[error("group {group}: no entry {index}")]
     Missing {
-        /// The group asked.
+        /// The group that was read.
         group: GroupId,
-        /// The index asked for.
+        /// The requested index.
         index: u64,
     },
-    /// A payload was asked for beyond the end of its entry.
+    /// The requested payload extends beyond the end of its entry.
     #[error("group {group}: entry {index} has {body} bytes, but {end} were requested")]
     OutOfBody {
-        /// The group asked.
+        /// The group that was read.
         group: GroupId,
-        /// The index asked for.
+        /// The requested index.
         index: u64,
-        /// Length of the body.
+        /// The length of the entry's body, in bytes.
         body: u32,
-        /// End of the slice asked for.
+        /// The end offset of the requested payload.
         end: u64,
     },
-    /// The options make no sense.
+    /// The options are invalid.
     #[error("log options: {0}")]
     Options(&'static str),
 }
 
 impl LogError {
-    /// Whether the disk (or a quota) is full.
+    /// Returns whether the disk or a quota is full.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io(fault) if fault.is_full())
     }

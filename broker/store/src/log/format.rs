@@ -1,4 +1,4 @@
-//! The format of a file of the log: the last byte of its magic, a digit.
+//! Checks the format version of a log file, which is the digit at the end of its magic number.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use millrace_model::base::version;
 
 use crate::log::LogError;
 
-/// Refuses a file whose head begins as `magic` does, but with a later digit.
+/// Returns `LogError::Newer` if `head` starts with `magic`, except for a higher version digit.
 pub(crate) fn refuse_newer(path: &Path, head: &[u8], magic: &[u8; 8]) -> Result<(), LogError> {
     let (name, known) = magic.split_at(magic.len() - 1);
     let found = head.strip_prefix(name).and_then(<[u8]>::first);

@@ -1,8 +1,8 @@
-//! One group's view of the log.
+//! [`GroupLog`]: the handle through which one group reads and writes the node's log.
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::mpsc;
 use std::sync::{Arc, MutexGuard};
 
@@ -10,7 +10,8 @@ use bytes::Bytes;
 use millrace_model::GroupId;
 
 use crate::log::group_state::GroupState;
-use crate::log::op::Action;
+use crate::log::index::EntryRun;
+use crate::log::op::{Action, EntryRecord};
 use crate::log::payload::Source;
 use crate::log::record::Body;
 use crate::log::segment::SegmentFile;
@@ -21,13 +22,14 @@ use crate::log::{LogEntry, LogError, LogId, LogPin, SegmentId, Space, read};
 /// The largest vote, in bytes.
 const VOTE_BYTES_MAX: usize = 4096;
 
-/// Called once when an operation is durable (`Ok`) or never will be. Runs on the writer thread, in
-/// the order of the operations over all groups: hand on, do not work or block in it, and do not
-/// call a writing method of the log.
-pub type Done = Box<dyn FnOnce(Result<(), Arc<LogError>>) + Send>;
+/// A callback that is called once, when an operation has become durable or has failed.
+///
+/// Callbacks run on the writer thread, in the order of the operations of all groups. They must not
+/// block, do significant work, or call a method that writes to the log.
+pub type Callback = Box<dyn FnOnce(Result<(), Arc<LogError>>) + Send>;
 
-/// One group's view of the log. Cheap to clone; all clones see the same. Calls that write are to be
-/// made in order by one caller (Raft serialises them); reads may come from anywhere.
+/// One group's view of the log. Clones are cheap and share their state. Writes must come from one
+/// caller at a time (Raft serialises them). Reads may come from any thread.
 #[derive(Clone)]
 pub struct GroupLog {
     pub(super) shared: Arc<Shared>,
@@ -39,27 +41,27 @@ impl GroupLog {
         Self { shared, group }
     }
 
-    /// The largest body of an entry that the log takes, in bytes.
+    /// Returns the size limit of an entry's body, in bytes.
     pub fn body_bytes_max(&self) -> usize {
         self.shared.options.body_bytes_max()
     }
 
-    /// Which group this is.
+    /// Returns the id of the group.
     pub fn id(&self) -> GroupId {
         self.group
     }
 
-    /// Appends `entries`, readable by everybody on return; `done` comes after the fdatasync that
-    /// covers them. Bodies are not copied: they are written from where they are. Blocks only while
-    /// [`LogOptions::queue_bytes`](crate::log::LogOptions::queue_bytes) wait for the disk.
+    /// Appends `entries` without copying their bodies. They are readable on return, and `done` is
+    /// called after the fdatasync that covers them. Blocks only while the write queue holds
+    /// [`LogOptions::queue_bytes`](crate::log::LogOptions::queue_bytes) or more.
     ///
-    /// The first index of an empty log is free; after that they are consecutive (after a purge
-    /// beyond the end: from there).
+    /// An empty log may start at any index. Later indexes must follow the last entry, or the purge
+    /// position if that is beyond the last entry.
     ///
     /// # Errors
-    /// `OutOfOrder`, `TooLarge`, `Poisoned`, `Closed`: nothing was taken and `done` is never
+    /// `OutOfOrder`, `TooLarge`, `Poisoned`, `Closed`. Nothing is appended, and `done` is not
     /// called.
-    pub fn append(&self, entries: Vec<LogEntry>, done: Done) -> Result<(), Arc<LogError>> {
+    pub fn append(&self, entries: Vec<LogEntry>, done: Callback) -> Result<(), Arc<LogError>> {
         let body_max = self.shared.options.body_bytes_max();
         if let Some(large) = entries.iter().find(|entry| entry.body.len() > body_max) {
             return Err(Arc::new(LogError::TooLarge {
@@ -67,48 +69,53 @@ impl GroupLog {
                 max: body_max,
             }));
         }
-        // Checksums are the costly part: made here, on the caller's thread and outside the lock.
+        // Checksums are expensive, so compute them on the caller's thread and outside the lock.
         let records = entries
             .iter()
-            .map(|entry| (entry.id(), entry.tag, Body::new(entry.body.clone())))
+            .map(|entry| EntryRecord {
+                id: entry.id(),
+                tag: entry.tag,
+                body: Body::new(entry.body.clone()),
+            })
             .collect();
         let bytes = entries.iter().map(|entry| entry.body.len()).sum();
-        let mut state = self.wait_for_room()?;
+        let mut state = self.wait_for_queue_capacity()?;
         let last = state.groups.get(&self.group).and_then(|group| group.last);
         check_order(self.group, last, &entries).map_err(Arc::new)?;
         let op = state.submit(self.group, Action::Append(records), bytes, Some(done));
-        state.remember(op, self.group, entries);
-        // The writer takes the lock first: woken under it, it would only fall asleep again.
+        state.cache_entries(op, self.group, entries);
+        // Unlock before notifying, or the writer would wake up only to block on the lock.
         drop(state);
         self.shared.work.notify_all();
         Ok(())
     }
 
-    /// Drops every entry after `index`; `None` drops all that are not purged. Effective for readers
-    /// on return.
+    /// Removes the entries after `index`, or all unpurged entries for `None`. Readers see the
+    /// change on return.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`; `Missing` when `index` was purged or lies beyond the end.
-    pub fn truncate_after(&self, index: Option<u64>, done: Done) -> Result<(), Arc<LogError>> {
+    pub fn truncate_after(&self, index: Option<u64>, done: Callback) -> Result<(), Arc<LogError>> {
         let mut state = self.lock_writable()?;
         let group = state.groups.entry(self.group).or_default();
-        let Some(last) = group.last_if_kept(index) else {
+        let Some(last) = group.last_after_truncation(index) else {
             return Err(Arc::new(LogError::Missing {
                 group: self.group,
                 index: index.unwrap_or(0),
             }));
         };
         let freed = group.truncate(last);
-        state.freed(freed);
+        state.release_cache_bytes(freed);
         state.submit(self.group, Action::Truncate(last), 0, Some(done));
         self.shared.work.notify_all();
         Ok(())
     }
 
-    /// Drops every entry up to `upto`, which may lie beyond the end (a snapshot was installed).
-    /// Logical: the payloads stay readable through [`GroupLog::payload`] while their segment lives.
-    /// Nothing happens if it was purged so far already. Not waited for; made durable with the next
-    /// sync.
+    /// Removes the entries up to `upto`, which may be beyond the last entry after a snapshot was
+    /// installed. Does nothing if they are already purged.
+    ///
+    /// Their payloads stay readable through [`GroupLog::payload`] until their segment is recycled.
+    /// The purge becomes durable with the next sync, which this call does not wait for.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
@@ -122,7 +129,7 @@ impl GroupLog {
             return Ok(());
         }
         let freed = group.purge(upto);
-        state.freed(freed);
+        state.release_cache_bytes(freed);
         state.submit(self.group, Action::Purge(upto), 0, None);
         self.shared.work.notify_all();
         Ok(())
@@ -133,20 +140,20 @@ impl GroupLog {
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
-    pub fn reset(&self, done: Done) -> Result<(), Arc<LogError>> {
+    pub fn reset(&self, done: Callback) -> Result<(), Arc<LogError>> {
         let mut state = self.lock_writable()?;
         let freed = state.groups.entry(self.group).or_default().reset();
-        state.freed(freed);
+        state.release_cache_bytes(freed);
         state.submit(self.group, Action::Reset, 0, Some(done));
         self.shared.work.notify_all();
         Ok(())
     }
 
-    /// Stores the group's vote (1 byte to 4 KiB) and tells `done` when it is durable.
+    /// Stores the group's vote (1 byte to 4 KiB), and calls `done` when it is durable.
     ///
     /// # Errors
     /// `TooLarge`, `Poisoned`, `Closed`.
-    pub fn save_vote(&self, vote: Bytes, done: Done) -> Result<(), Arc<LogError>> {
+    pub fn save_vote(&self, vote: Bytes, done: Callback) -> Result<(), Arc<LogError>> {
         if vote.is_empty() || vote.len() > VOTE_BYTES_MAX {
             return Err(Arc::new(LogError::TooLarge {
                 bytes: vote.len(),
@@ -161,14 +168,14 @@ impl GroupLog {
         Ok(())
     }
 
-    /// The vote saved last.
+    /// Returns the most recently saved vote.
     pub fn read_vote(&self) -> Option<Bytes> {
         self.with(|group| group.vote.clone())
     }
 
-    /// Remembers how far the group has committed. Written along with the next batch, at idle, and
-    /// at close: after a crash an older value may come back, never a newer one. Costs no I/O by
-    /// itself.
+    /// Records the group's committed position, without I/O of its own. The position is written with
+    /// the next batch, when the writer becomes idle, or on close. After a crash, an older position
+    /// may be read, but never a newer one.
     pub fn save_committed(&self, committed: Option<LogId>) {
         let mut state = self.shared.lock();
         let group = state.groups.entry(self.group).or_default();
@@ -177,30 +184,29 @@ impl GroupLog {
         }
     }
 
-    /// The committed position saved last.
+    /// Returns the most recently saved committed position.
     pub fn read_committed(&self) -> Option<LogId> {
         self.with(|group| group.committed)
     }
 
-    /// The last entry, or where the log was purged to when there is none.
+    /// Returns the id of the last entry, or the purge position if there are no entries.
     pub fn last(&self) -> Option<LogId> {
         self.with(|group| group.last)
     }
 
-    /// How far the log was purged.
+    /// Returns the id of the last purged entry.
     pub fn purged(&self) -> Option<LogId> {
         self.with(|group| group.purged)
     }
 
-    /// The position of the entry at `index`, when it is there and not purged. Reads no disk: use it
-    /// for Raft's key log ids.
+    /// Returns the id of the entry at `index`, unless it is missing or purged. Does not read the
+    /// disk, so it is suitable for Raft's key log ids.
     pub fn log_id(&self, index: u64) -> Option<LogId> {
         self.with(|group| group.log_id(index))
     }
 
-    /// The entries of `range` that the log holds, in order, as of the call. Stops once
-    /// `byte_budget` bytes of bodies are exceeded, yet is never empty while the first one exists.
-    /// What was purged or is not there is left out at the ends.
+    /// Reads the entries in `range`, skipping indexes that are purged or beyond the end. Stops
+    /// before the bodies exceed `byte_budget`, but always returns the first entry.
     ///
     /// # Errors
     /// `Io`, `Damage`.
@@ -213,28 +219,29 @@ impl GroupLog {
         for source in self.sources(range, byte_budget) {
             entries.push(match source {
                 Source::Memory(entry) => entry,
-                Source::Disk { file, place } => {
-                    self.count_disk_read(place.slot.body_len as usize);
-                    read::entry(&file, self.group, &place, SegmentFile::read_at)?
+                Source::Disk { file, location } => {
+                    self.count_disk_read(location.slot.body_len as usize);
+                    read::entry(&file, self.group, &location, SegmentFile::read_at)?
                 }
             });
         }
         Ok(entries)
     }
 
-    /// The last index such that it and all before it are on disk; `None` when nothing is. Apply no
-    /// entry beyond it.
+    /// Returns the highest index up to which all entries are on disk. Entries beyond it must not be
+    /// applied.
     pub fn durable_index(&self) -> Option<u64> {
         self.with(GroupState::durable_index)
     }
 
-    /// How much room there is for all groups. Cheap: it takes no lock.
+    /// Returns the free space, which all groups share. Takes no lock.
     pub fn space(&self) -> Space {
         self.shared.space()
     }
 
-    /// Calls `done` when `durable_index` has reached `index`: at once, on this thread, if it has.
-    pub fn when_durable(&self, index: u64, done: Done) {
+    /// Calls `done` once `durable_index` has reached `index`. If it already has, `done` runs
+    /// immediately, on this thread.
+    pub fn when_durable(&self, index: u64, done: Callback) {
         let mut state = self.shared.lock();
         let group = state.groups.entry(self.group).or_default();
         let result = if group.is_durable(index) {
@@ -242,11 +249,8 @@ impl GroupLog {
         } else if let Err(error) = state.check_writable() {
             Err(error)
         } else {
-            state
-                .groups
-                .entry(self.group)
-                .or_default()
-                .wait(index, done);
+            let group = state.groups.entry(self.group).or_default();
+            group.wait(index, done);
             return;
         };
         drop(state);
@@ -258,81 +262,60 @@ impl GroupLog {
     /// # Errors
     /// `Poisoned`, `Closed`.
     pub fn wait_durable(&self, index: u64) -> Result<(), Arc<LogError>> {
-        match self.tell_durable(index) {
-            None => Ok(()),
-            Some(told) => told
-                .recv()
-                .unwrap_or_else(|_| Err(Arc::new(LogError::Closed))),
+        if self.with(|group| Some(group.is_durable(index))) == Some(true) {
+            return Ok(());
         }
-    }
-
-    /// A channel that tells when `index` is durable; `None` if it is already.
-    fn tell_durable(&self, index: u64) -> Option<mpsc::Receiver<Result<(), Arc<LogError>>>> {
-        if self
-            .with(|group| group.is_durable(index).then_some(()))
-            .is_some()
-        {
-            return None;
-        }
-        let (tell, told) = mpsc::sync_channel(1);
-        self.when_durable(
-            index,
-            Box::new(move |result| {
-                // Nobody listens any more: nothing is lost.
-                let _ = tell.send(result);
-            }),
-        );
+        let (sender, receiver) = mpsc::sync_channel(1);
+        // Sending cannot fail, because the receiver waits below.
+        self.when_durable(index, Box::new(move |result| drop(sender.send(result))));
         #[cfg(simulation)]
         self.shared.turn();
-        Some(told)
+        receiver
+            .recv()
+            .unwrap_or_else(|_| Err(Arc::new(LogError::Closed)))
     }
 
-    /// The group's tables are synced with everything up to and including `applied`, and `live` are
-    /// the segments that they refer to: see [`crate::refs`], which this serves. Segments are
-    /// recycled only on the basis of this call.
+    /// Records that the group's tables are synced up to and including `applied`, and refer to the
+    /// segments in `live`. Segments are recycled only on the basis of this call: see
+    /// [`crate::refs`].
     pub fn flushed(&self, applied: u64, live: &BTreeSet<SegmentId>) {
         let mut state = self.shared.lock();
-        if let Some(gone) = live
+        if let Some(missing) = live
             .iter()
             .find(|segment| !state.segments.contains_key(segment))
         {
             tracing::error!(
-                group = %self.group, segment = gone.0,
+                group = %self.group, segment = missing.0,
                 "tables refer to a missing log segment"
             );
         }
-        state
-            .groups
-            .entry(self.group)
-            .or_default()
-            .pins
-            .set_flushed(applied, live.clone());
-        if state.look_for_recyclable() {
+        let group = state.groups.entry(self.group).or_default();
+        group.retention.set_flushed(applied, live.clone());
+        if state.check_recyclable() {
             self.shared.work.notify_all();
         }
     }
 
-    /// The segment that holds entry `index`, purged or not; `None` while it is not yet on disk.
+    /// Returns the segment that holds entry `index`, even if it is purged. Returns `None` until the
+    /// entry is on disk.
     pub fn segment_of(&self, index: u64) -> Option<SegmentId> {
-        self.with(|group| group.index.get(index).map(|place| place.segment))
+        self.with(|group| group.index.get(index).map(|location| location.segment))
     }
 
-    /// The entries in `segments`, purged or not, as runs of consecutive ones in order: first, last,
-    /// and the segment.
-    pub(crate) fn runs_in(&self, segments: &BTreeSet<SegmentId>) -> Vec<(u64, u64, SegmentId)> {
+    /// Returns the runs of entries in `segments`, including purged entries, in index order.
+    pub(crate) fn runs_in(&self, segments: &BTreeSet<SegmentId>) -> Vec<EntryRun> {
         self.with(|group| Some(group.index.runs_in(segments)))
             .unwrap_or_default()
     }
 
-    /// Keeps every segment that is there now from being given back, until the pin is narrowed or
+    /// Prevents all current and future segments from being recycled, until the pin is narrowed or
     /// dropped.
     pub fn pin(&self) -> LogPin {
         LogPin::all(&self.shared)
     }
 
-    /// The last entry of this group that may be purged so that at least `bytes` of log stay behind
-    /// the end of the stream; `None` when there is nothing before them. Counts whole segments, of
-    /// all groups together.
+    /// Returns the last index that this group may purge while retaining the newest `bytes` of the
+    /// log, or `None` if it has no older entries. Counts whole segments, which all groups share.
     pub fn before_last_bytes(&self, bytes: u64) -> Option<u64> {
         let state = self.shared.lock();
         let mut kept = 0;
@@ -343,12 +326,12 @@ impl GroupLog {
         });
         let older: BTreeSet<_> = older.map(|(id, _)| *id).collect();
         let group = state.groups.get(&self.group)?;
-        group.pins.last_index_in(&older)
+        group.retention.last_index_in(&older)
     }
 
-    /// What `ask` finds about this group; nothing when the group has never been heard of.
-    fn with<T>(&self, ask: impl FnOnce(&GroupState) -> Option<T>) -> Option<T> {
-        self.shared.lock().groups.get(&self.group).and_then(ask)
+    /// Reads the group's state under the lock. Returns `None` for an unknown group.
+    fn with<T>(&self, read: impl FnOnce(&GroupState) -> Option<T>) -> Option<T> {
+        self.shared.lock().groups.get(&self.group).and_then(read)
     }
 
     fn lock_writable(&self) -> Result<MutexGuard<'_, State>, Arc<LogError>> {
@@ -357,30 +340,27 @@ impl GroupLog {
         Ok(state)
     }
 
-    /// The lock, once the queue is short enough to take more.
-    fn wait_for_room(&self) -> Result<MutexGuard<'_, State>, Arc<LogError>> {
+    /// Waits until the write queue is below its limit, and returns the locked state.
+    fn wait_for_queue_capacity(&self) -> Result<MutexGuard<'_, State>, Arc<LogError>> {
         let mut state = self.lock_writable()?;
         while state.queue_bytes >= self.shared.options.queue_bytes {
-            state.crowded = true;
-            state = self.shared.wait(&self.shared.room, state);
+            state.has_blocked_appends = true;
+            state = self.shared.wait(&self.shared.queue_drained, state);
             state.check_writable()?;
         }
         Ok(state)
     }
 
-    /// Where the entries of `range` are to be had, up to the budget.
+    /// Locates the entries in `range`, up to the budget.
     fn sources(&self, range: impl RangeBounds<u64>, byte_budget: usize) -> Vec<Source> {
         let state = self.shared.lock();
-        let Some((from, to)) = state
-            .groups
-            .get(&self.group)
-            .and_then(|group| bounds(group, &range))
-        else {
+        let group = state.groups.get(&self.group);
+        let Some(indexes) = group.and_then(|group| clamp_to_log(group, &range)) else {
             return Vec::new();
         };
         let (mut sources, mut bytes) = (Vec::new(), 0);
-        for index in from..=to {
-            // Before the first entry of a log that was never purged there is nothing.
+        for index in indexes {
+            // A log that was never purged may start at an index above 0.
             let Ok(source) = self.source(&state, index) else {
                 continue;
             };
@@ -393,7 +373,7 @@ impl GroupLog {
         sources
     }
 
-    /// Where the entry at `index` is to be had, purged or not.
+    /// Locates the entry at `index`, even if it is purged.
     pub(super) fn source(&self, state: &State, index: u64) -> Result<Source, LogError> {
         let missing = LogError::Missing {
             group: self.group,
@@ -408,24 +388,22 @@ impl GroupLog {
         if group.last.is_none_or(|last| index > last.index) {
             return Err(missing);
         }
-        let place = group.index.get(index).ok_or(missing)?;
+        let location = group.index.get(index).ok_or(missing)?;
         let live = state
             .segments
-            .get(&place.segment)
+            .get(&location.segment)
             .expect("the index knows live segments only");
         Ok(Source::Disk {
             file: Arc::clone(&live.file),
-            place,
+            location,
         })
     }
 
     pub(super) fn count_disk_read(&self, bytes: usize) {
         use std::sync::atomic::Ordering::Relaxed;
-        self.shared.metrics.disk_reads.fetch_add(1, Relaxed);
-        self.shared
-            .metrics
-            .disk_bytes_read
-            .fetch_add(bytes as u64, Relaxed);
+        let metrics = &self.shared.metrics;
+        metrics.disk_reads.fetch_add(1, Relaxed);
+        metrics.disk_bytes_read.fetch_add(bytes as u64, Relaxed);
     }
 }
 
@@ -452,8 +430,8 @@ fn check_order(group: GroupId, last: Option<LogId>, entries: &[LogEntry]) -> Res
     Ok(())
 }
 
-/// The part of `range` that lies within the log: first and last index.
-fn bounds(group: &GroupState, range: &impl RangeBounds<u64>) -> Option<(u64, u64)> {
+/// Returns the indexes of `range` that are neither purged nor beyond the last entry.
+fn clamp_to_log(group: &GroupState, range: &impl RangeBounds<u64>) -> Option<RangeInclusive<u64>> {
     let from = match range.start_bound() {
         Bound::Included(from) => *from,
         Bound::Excluded(before) => before.checked_add(1)?,
@@ -466,5 +444,5 @@ fn bounds(group: &GroupState, range: &impl RangeBounds<u64>) -> Option<(u64, u64
     };
     let first = group.purged.map_or(0, |purged| purged.index + 1);
     let (from, to) = (from.max(first), to.min(group.last?.index));
-    (from <= to).then_some((from, to))
+    (from <= to).then_some(from..=to)
 }

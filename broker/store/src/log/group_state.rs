@@ -1,4 +1,4 @@
-//! The in-memory state of one group.
+//! The in-memory state of one group's log: its positions, cached entries, index and waiters.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,50 +6,48 @@ use bytes::Bytes;
 
 use crate::log::cache::Cache;
 use crate::log::index::Index;
-use crate::log::pins::Pins;
-use crate::log::{Done, LogEntry, LogId, SegmentId};
+use crate::log::retention::Retention;
+use crate::log::{Callback, LogEntry, LogId, SegmentId};
 
 /// Entries of one append that are not yet durable.
 #[derive(Clone, Copy, Debug)]
-struct Pending {
+struct PendingAppend {
     op: u64,
     first: u64,
     last: u64,
 }
 
-/// The in-memory state of one group.
-///
-/// `vote` to `pending` are as of the last call of the group's owner, ahead of the disk; `index`,
-/// `purged_durably` and `pins` are as of the last sync. An entry that is not yet synced is in
-/// `cache`, always.
+/// The fields from `vote` to `pending` reflect the latest call, and may be ahead of the disk.
+/// `index`, `purged_durably` and `retention` reflect the last sync. An unsynced entry is always in
+/// `cache`.
 #[derive(Default)]
 pub(crate) struct GroupState {
     pub(crate) vote: Option<Bytes>,
     pub(crate) committed: Option<LogId>,
-    /// `committed` has changed since it was written.
+    /// Whether `committed` has changed since it was last written.
     pub(crate) committed_is_new: bool,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
     pub(crate) cache: Cache,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingAppend>,
     pub(crate) index: Index,
     pub(crate) purged_durably: Option<LogId>,
-    pub(crate) pins: Pins,
-    /// Who waits for which durable index.
-    waiters: BTreeMap<u64, Vec<Done>>,
+    pub(crate) retention: Retention,
+    /// Callbacks, keyed by the index that must become durable.
+    waiters: BTreeMap<u64, Vec<Callback>>,
 }
 
 impl GroupState {
-    /// The position of the entry at `index`, purged or not.
+    /// Returns the id of the entry at `index`, even if it is purged.
     pub(crate) fn id_of(&self, index: u64) -> Option<LogId> {
         if self.last.is_none_or(|last| index > last.index) {
             return None;
         }
         let cached = self.cache.get(index).map(LogEntry::id);
-        cached.or_else(|| self.index.get(index).map(|place| place.id))
+        cached.or_else(|| self.index.get(index).map(|location| location.id))
     }
 
-    /// The position of the entry at `index` unless it was purged.
+    /// Returns the id of the entry at `index`, unless it is purged.
     pub(crate) fn log_id(&self, index: u64) -> Option<LogId> {
         if self.purged.is_some_and(|purged| index <= purged.index) {
             None
@@ -58,10 +56,10 @@ impl GroupState {
         }
     }
 
-    /// What would be the last entry if all after `keep` were dropped; `None` when `keep` is not in
-    /// the log.
+    /// Returns the id that would be last after truncating the entries after `keep`, or `None` if
+    /// `keep` is not in the log.
     #[expect(clippy::option_option, reason = "the inner one is an empty log")]
-    pub(crate) fn last_if_kept(&self, keep: Option<u64>) -> Option<Option<LogId>> {
+    pub(crate) fn last_after_truncation(&self, keep: Option<u64>) -> Option<Option<LogId>> {
         let Some(keep) = keep else {
             return Some(self.purged);
         };
@@ -72,12 +70,12 @@ impl GroupState {
         kept.map(Some)
     }
 
-    /// Entries `first..=last` wait for the disk.
+    /// Records that operation `op` appended the entries `first..=last`, which are not yet synced.
     pub(crate) fn add_pending(&mut self, op: u64, first: u64, last: u64) {
-        self.pending.push_back(Pending { op, first, last });
+        self.pending.push_back(PendingAppend { op, first, last });
     }
 
-    /// Everything after `last` is gone; returns the bytes freed in the cache.
+    /// Removes the entries after `last`. Returns the bytes freed in the cache.
     pub(crate) fn truncate(&mut self, last: Option<LogId>) -> usize {
         self.last = last;
         let end = last.map(|last| last.index);
@@ -91,14 +89,14 @@ impl GroupState {
         self.cache.truncate_after(end)
     }
 
-    /// Everything up to `upto`, which lies beyond what was purged, is gone; returns the bytes freed
-    /// in the cache.
+    /// Purges up to `upto`, which must be beyond the previous purge. Returns the bytes freed in the
+    /// cache.
     pub(crate) fn purge(&mut self, upto: LogId) -> usize {
         self.purged = Some(upto);
         if self.last.is_some_and(|last| last.index >= upto.index) {
             return 0;
         }
-        // The log continues elsewhere: what is cached would not be consecutive with it.
+        // The log continues after a gap, so new entries would not follow the cached ones.
         self.last = Some(upto);
         self.pending.clear();
         self.cache.truncate_after(None)
@@ -115,44 +113,42 @@ impl GroupState {
     /// Releases all segments, once a reset is durable.
     pub(crate) fn release(&mut self) {
         self.index = Index::default();
-        self.pins = Pins::default();
+        self.retention = Retention::default();
         self.purged_durably = None;
     }
 
-    /// Operations up to `op` are synced.
-    pub(crate) fn settle(&mut self, op: u64) {
-        while self.pending.front().is_some_and(|pending| pending.op <= op) {
-            self.pending.pop_front();
-        }
+    /// Records that the operations up to `op` are synced.
+    pub(crate) fn mark_synced(&mut self, op: u64) {
+        while self.pending.pop_front_if(|it| it.op <= op).is_some() {}
     }
 
-    /// The last index such that it and all before it are on disk.
+    /// Returns the highest index up to which all entries are on disk.
     pub(crate) fn durable_index(&self) -> Option<u64> {
         let Some(pending) = self.pending.front() else {
             return self.last.map(|last| last.index);
         };
         let before = pending.first.checked_sub(1)?;
-        self.last_if_kept(Some(before)).map(|_| before)
+        self.last_after_truncation(Some(before)).map(|_| before)
     }
 
-    /// Whether `index` and all before it are on disk.
+    /// Returns whether all entries up to `index` are on disk.
     pub(crate) fn is_durable(&self, index: u64) -> bool {
         self.durable_index().is_some_and(|durable| durable >= index)
     }
 
-    /// Whether `segment` must not be reused yet.
+    /// Returns whether this group prevents `segment` from being recycled.
     pub(crate) fn needs(&self, segment: SegmentId) -> bool {
-        self.pins
+        self.retention
             .needs(segment, self.purged_durably.map(|purged| purged.index))
     }
 
-    /// `done` is called when `index` is durable.
-    pub(crate) fn wait(&mut self, index: u64, done: Done) {
+    /// Registers `done` to be called when `index` is durable.
+    pub(crate) fn wait(&mut self, index: u64, done: Callback) {
         self.waiters.entry(index).or_default().push(done);
     }
 
-    /// The waiters whose index is durable.
-    pub(crate) fn take_due_waiters(&mut self) -> Vec<Done> {
+    /// Removes and returns the waiters whose index is durable.
+    pub(crate) fn take_due_waiters(&mut self) -> Vec<Callback> {
         if self.waiters.is_empty() {
             return Vec::new();
         }
@@ -166,8 +162,8 @@ impl GroupState {
             .collect()
     }
 
-    /// Everybody who waits: there will be no more syncs.
-    pub(crate) fn take_waiters(&mut self) -> Vec<Done> {
+    /// Removes and returns all waiters, for when there will be no more syncs.
+    pub(crate) fn take_waiters(&mut self) -> Vec<Callback> {
         std::mem::take(&mut self.waiters)
             .into_values()
             .flatten()

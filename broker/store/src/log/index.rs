@@ -1,22 +1,30 @@
-//! Where a group's entries lie on disk: 8 bytes an entry.
+//! The in-memory index from a group's entries to their records on disk, at 8 bytes per entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::log::{LogId, SegmentId};
 
-/// The place of a record in its segment.
+/// The position of a record in its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(crate) offset: u32,
     pub(crate) body_len: u32,
 }
 
-/// Where one entry lies.
+/// The location of an entry on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct EntryLocation {
     pub(crate) id: LogId,
     pub(crate) segment: SegmentId,
     pub(crate) slot: Slot,
+}
+
+/// The consecutive entries `first..=last`, which are all in `segment`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EntryRun {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    pub(crate) segment: SegmentId,
 }
 
 /// Consecutive entries of one term in one segment.
@@ -27,62 +35,64 @@ struct Run {
     slots: Vec<Slot>,
 }
 
-/// Where a group's entries lie. Holds what is on disk: purged entries too, as long as their segment
-/// lives.
+/// The locations of a group's synced entries. Purged entries stay until their segment is recycled.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
-    /// By first index. Runs do not overlap; gaps are where purged segments were given back.
+    /// Keyed by first index. Runs do not overlap. Recycled segments leave gaps.
     runs: BTreeMap<u64, Run>,
 }
 
 impl Index {
-    /// Adds an entry; its index is beyond all others.
-    pub(crate) fn push(&mut self, place: Place) {
+    /// Adds an entry, whose index must be higher than all others.
+    pub(crate) fn push(&mut self, location: EntryLocation) {
         if let Some((first, run)) = self.runs.iter_mut().next_back() {
             let next = first + run.slots.len() as u64;
             assert!(
-                place.id.index >= next,
+                location.id.index >= next,
                 "entry {} overlaps the index, which reaches {next}",
-                place.id.index
+                location.id.index
             );
-            if place.id.index == next && run.term == place.id.term && run.segment == place.segment {
-                run.slots.push(place.slot);
+            if location.id.index == next
+                && run.term == location.id.term
+                && run.segment == location.segment
+            {
+                run.slots.push(location.slot);
                 return;
             }
             run.slots.shrink_to_fit();
         }
         let run = Run {
-            segment: place.segment,
-            term: place.id.term,
-            slots: vec![place.slot],
+            segment: location.segment,
+            term: location.id.term,
+            slots: vec![location.slot],
         };
-        self.runs.insert(place.id.index, run);
+        self.runs.insert(location.id.index, run);
     }
 
-    /// Where the entry at `index` lies.
-    pub(crate) fn get(&self, index: u64) -> Option<Place> {
+    pub(crate) fn get(&self, index: u64) -> Option<EntryLocation> {
         let (first, run) = self.runs.range(..=index).next_back()?;
         let slot = *run.slots.get(usize::try_from(index - first).ok()?)?;
-        Some(Place {
+        Some(EntryLocation {
             id: LogId::new(run.term, index),
             segment: run.segment,
             slot,
         })
     }
 
-    /// The entries in `segments`, as runs of consecutive ones in order: first, last, and the
-    /// segment.
-    pub(crate) fn runs_in(&self, segments: &BTreeSet<SegmentId>) -> Vec<(u64, u64, SegmentId)> {
-        let runs = self.runs.iter();
-        let within = runs.filter(|(_, run)| segments.contains(&run.segment));
-        let bounds =
-            within.map(|(first, run)| (*first, first + run.slots.len() as u64, run.segment));
-        let some = bounds.filter(|(first, end, _)| first < end);
-        some.map(|(first, end, segment)| (first, end - 1, segment))
+    /// Returns the runs of entries in `segments`, in index order.
+    pub(crate) fn runs_in(&self, segments: &BTreeSet<SegmentId>) -> Vec<EntryRun> {
+        self.runs
+            .iter()
+            .filter(|(_, run)| segments.contains(&run.segment) && !run.slots.is_empty())
+            .map(|(first, run)| EntryRun {
+                first: *first,
+                last: first + run.slots.len() as u64 - 1,
+                segment: run.segment,
+            })
             .collect()
     }
 
-    /// Forgets every entry after `last`, or all.
+    /// Removes the entries after `last`, or all entries for `None`.
     pub(crate) fn truncate_after(&mut self, last: Option<u64>) {
         let Some(last) = last else {
             self.runs.clear();
@@ -95,7 +105,7 @@ impl Index {
         }
     }
 
-    /// Forgets every entry after `last`, or all, in the segments before `before`.
+    /// Like [`Self::truncate_after`], but affects only the segments before `before`.
     pub(crate) fn cut(&mut self, before: SegmentId, last: Option<u64>) {
         self.runs.retain(|first, run| {
             if run.segment < before {
@@ -107,27 +117,22 @@ impl Index {
         });
     }
 
-    /// Forgets the entries in `segment`.
+    /// Removes the entries in `segment`.
     pub(crate) fn drop_segment(&mut self, segment: SegmentId) {
         self.runs.retain(|_, run| run.segment != segment);
     }
 
-    /// The first index after `purged` that is missing up to `last`.
+    /// Returns the first missing index after `purged` and up to `last`.
     pub(crate) fn first_gap(&self, purged: Option<u64>, last: u64) -> Option<u64> {
-        let from = purged.map_or(0, |purged| purged + 1);
-        // Before the first purge, the log begins wherever its first entry stands.
-        let start = purged
-            .is_none()
-            .then(|| self.runs.keys().next().copied())
-            .flatten()
-            .unwrap_or(from);
+        let start = match purged {
+            Some(purged) => purged + 1,
+            // A log that was never purged may start at any index.
+            None => self.runs.keys().next().copied().unwrap_or(0),
+        };
+        let run_at_start = self.runs.range(..=start).next_back();
+        let from = run_at_start.map_or(start, |(first, _)| *first);
         let mut next = start;
-        for (first, run) in self.runs.range(
-            self.runs
-                .range(..=start)
-                .next_back()
-                .map_or(start, |(first, _)| *first)..,
-        ) {
+        for (first, run) in self.runs.range(from..) {
             if *first > next || next > last {
                 break;
             }

@@ -1,4 +1,4 @@
-//! What the log counts.
+//! The metrics of the log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -25,38 +25,38 @@ pub struct LogMetrics {
     pub(crate) disk_bytes_read: AtomicU64,
 }
 
-/// The metrics at one moment.
+/// A copy of the current values of [`LogMetrics`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reading {
+pub struct LogStats {
     /// Operations (appends, votes, truncations, purges) that were made durable.
     pub batches: u64,
     /// Records written.
     pub records: u64,
-    /// Bytes written to segments, without pre-zeroing.
+    /// Bytes written to segments, excluding the zeroing of spare segments.
     pub bytes_written: u64,
     /// Segments in use, the active one included.
     pub segments_live: u64,
-    /// Zeroed or recycled segments that stand ready.
+    /// Spare segments, either zeroed or recycled.
     pub segments_free: u64,
-    /// Segments given back for reuse since start.
+    /// Segments recycled since the log was opened.
     pub segments_recycled: u64,
     /// Bytes of bodies in memory.
     pub cache_bytes: u64,
-    /// Bytes that wait for the writer.
+    /// Bytes in the write queue.
     pub queue_bytes: u64,
     /// Reads that missed the cache.
     pub disk_reads: u64,
-    /// Bytes read for them.
+    /// Bytes returned by reads that missed the cache.
     pub disk_bytes_read: u64,
 }
 
 impl LogMetrics {
-    /// fdatasync calls on segments.
+    /// Returns the durations of fdatasync calls on segments.
     pub fn syncs(&self) -> &Histogram {
         &self.syncs
     }
 
-    /// How long the current write has taken so far; zero while the writer is idle.
+    /// Returns how long the current write has taken so far, or zero if the writer is idle.
     pub fn writing_for(&self) -> Duration {
         let since = self.writing_since.lock();
         let since = *since.unwrap_or_else(PoisonError::into_inner);
@@ -68,10 +68,10 @@ impl LogMetrics {
         *since.unwrap_or_else(PoisonError::into_inner) = is_writing.then(Instant::now);
     }
 
-    /// Every metric now. Each is exact; together they are not one moment's.
-    pub fn read(&self) -> Reading {
+    /// Reads all metrics. Each value is read atomically, but they may be from different moments.
+    pub fn read(&self) -> LogStats {
         let get = |value: &AtomicU64| value.load(Ordering::Relaxed);
-        Reading {
+        LogStats {
             batches: get(&self.batches),
             records: get(&self.records),
             bytes_written: get(&self.bytes_written),

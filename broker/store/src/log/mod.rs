@@ -1,31 +1,35 @@
-//! The node's write-ahead log: one ordered stream for all Raft groups of the node, one fdatasync
-//! for many batches.
+//! The node's write-ahead log. All Raft groups of the node share one ordered stream of records, so
+//! that one fdatasync covers many batches.
 //!
-//! # What it keeps
-//! Entries, votes, truncations, purges and committed positions are records of one stream of
-//! fixed-size segments. A payload is stored once, here; tables refer to it by (index, offset,
-//! length) and keep its segment by saying so ([`crate::refs`]).
+//! # Contents
+//! Entries, votes, truncations, purges and committed positions are records in a sequence of
+//! fixed-size segment files. A payload is stored only once, in its entry. The tables refer to it by
+//! index, offset and length, and report which segments they need ([`crate::refs`]).
+//!
+//! Callers queue operations through a [`GroupLog`]. One thread writes them (`writer`), and another
+//! prepares empty segments (`spares`). `recovery` rebuilds the in-memory state at startup.
 //!
 //! # Invariants
-//! 1. A callback with `Ok` means: this operation and every earlier one of the node are on disk.
-//! 2. An entry is readable by everybody from the return of [`GroupLog::append`], before it is
-//!    durable.
-//! 3. The entries of a group are consecutive in `(purged, last]`. A gap found at open is damage.
-//! 4. A segment is reused only when a synced checkpoint no longer lists it; it is dropped from the
-//!    list only when, for every group, its entries are durably purged, applied in the synced
-//!    tables, and not referred to by them ([`GroupLog::flushed`]).
-//! 5. Bytes of a segment's earlier life never look valid: a record's checksum is salted with the
-//!    segment's own random nonce and the record's offset.
-//! 6. After a failed write or sync nothing is written any more. A full disk is no such failure: see
-//!    [`Log::space`].
-//! 7. Opening cuts a torn tail (never acknowledged) of the last segment; anything else unreadable
-//!    refuses to open, or fails [`Log::verify_more`] if the segment was not read. A log shorter
-//!    than the watermark file says refuses to open: it never starts empty when it was not.
-//! 8. Truncated entries never come back, even if the segment with the truncation's record is
-//!    recycled before theirs: checkpoints record the truncations of older segments.
+//! 1. When a callback gets `Ok`, its operation and all earlier operations of the node are on disk.
+//! 2. An entry is readable as soon as [`GroupLog::append`] returns, before it is durable.
+//! 3. A group's entries are consecutive in `(purged, last]`. A gap found at startup is damage.
+//! 4. A segment is reused only after a synced checkpoint no longer lists it. It leaves that list
+//!    only when every group has durably purged its entries, and the synced tables have applied them
+//!    and no longer refer to them ([`GroupLog::flushed`]).
+//! 5. Old records in a reused file never appear valid, because a record's checksum is salted with
+//!    the segment's random nonce and the record's offset.
+//! 6. Nothing is written after a failed write or sync. A full disk does not count as such a
+//!    failure: see [`Log::space`].
+//! 7. Opening the log discards a torn tail of the last segment, which was never acknowledged. Any
+//!    other unreadable record fails [`Log::open`], or [`Log::verify_more`] if its segment was
+//!    skipped at startup. A log that ends before its watermark fails to open, so a lost log is
+//!    never mistaken for a new one.
+//! 8. Truncated entries never reappear, even if the segment with the truncation's record is
+//!    recycled before theirs, because checkpoints record the truncations of older segments.
 
 mod cache;
 mod checkpoint;
+mod cursor;
 mod entry;
 mod error;
 mod format;
@@ -41,12 +45,12 @@ mod pacing;
 mod payload;
 mod pin;
 mod pinned;
-mod pins;
 mod read;
 mod record;
 mod recovery;
 mod replay;
 mod reservations;
+mod retention;
 mod salvage;
 mod scan;
 mod sealed;
@@ -56,7 +60,6 @@ mod shared;
 mod signal;
 #[cfg_attr(simulation, allow(dead_code, reason = "its thread does not run"))]
 mod spares;
-mod start;
 mod state;
 mod tail;
 #[cfg_attr(simulation, path = "threads_simulated.rs")]
@@ -67,9 +70,9 @@ mod writer;
 
 pub use entry::{LogEntry, LogId, SegmentId};
 pub use error::LogError;
-pub use group::{Done, GroupLog};
-pub use metrics::{LogMetrics, Reading};
-pub use millrace_model::PayloadRef as PayloadRange;
+pub use group::{Callback, GroupLog};
+pub(crate) use index::EntryRun;
+pub use metrics::{LogMetrics, LogStats};
 pub use node::{Log, SegmentUse, Space};
 pub use options::{LogOptions, SyncObserver};
 pub use pin::LogPin;

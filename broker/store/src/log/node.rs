@@ -1,4 +1,4 @@
-//! The log of a node.
+//! [`Log`]: opens and closes the log of a node, and reports its disk use.
 
 use std::fmt;
 use std::path::Path;
@@ -15,15 +15,15 @@ use crate::log::{
     GroupLog, LogDamage, LogError, LogMetrics, LogOptions, SegmentId, recovery, salvage,
 };
 
-/// A disk has room for a while with so many free segments, whatever its size.
-const SEGMENTS_COMFORTABLE: u64 = 4;
+/// The minimum number of segments that should fit into the free disk space.
+const FREE_SEGMENTS_MIN: u64 = 4;
 
-/// No disk needs more free room than this, 2 GiB: a node that writes 200 MB a second fills it in
-/// ten seconds.
-const COMFORTABLE_BYTES_MAX: u64 = 2 << 30;
+/// The most free space that any disk should need. A node that writes 200 MB/s fills 2 GiB in ten
+/// seconds.
+const FREE_BYTES_TARGET_MAX: u64 = 2 << 30;
 
-/// The log of a node, shared by all its groups. Dropping it closes it; [`Log::close`] tells whether
-/// that went well.
+/// The log of a node, shared by all its groups. Dropping it closes it. Call [`Log::close`] to get
+/// the result.
 pub struct Log {
     shared: Arc<Shared>,
     is_new: bool,
@@ -32,28 +32,29 @@ pub struct Log {
     lock: recovery::Lock,
 }
 
-/// How much room is left without asking the disk for more.
+/// The space that the log can use without allocating another segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes left in the active segment and in those that stand ready.
+    /// Bytes left in the active segment and in the spare segments.
     pub free_bytes: u64,
     /// The part of `free_bytes` that is set aside for copies.
     pub reserved_bytes: u64,
-    /// No further segment can be had: refuse what adds payload (507 `storage_full`); acks, receives
-    /// and votes may go on in the reserve. Ends by itself.
+    /// Whether no further segment can be allocated. Requests that add payloads must then be refused
+    /// (507 `storage_full`), while acks, receives and votes use the reserve. Clears when space is
+    /// freed.
     pub full: bool,
 }
 
-/// One live segment, for whoever decides what to spill.
+/// The usage of a live segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentUse {
-    /// The segment.
+    /// The segment's number.
     pub id: SegmentId,
     /// Bytes of records in it.
     pub bytes: u64,
     /// How many groups still need it: for entries, or for payloads that their tables refer to.
     pub needed_by: usize,
-    /// Whether it is the one being written.
+    /// Whether it is the segment being written.
     pub active: bool,
 }
 
@@ -61,13 +62,15 @@ impl Log {
     /// The file in its directory that an open log locks exclusively.
     pub const LOCK_FILE: &str = recovery::LOCK;
 
-    /// Opens the log in `dir`, creating it (and the folder) when there is none. Blocks while it
-    /// verifies segments ([`LogOptions::opening_read_bytes`]); starts the writer thread.
+    /// Opens the log in `dir`, or creates it and its directory, and starts the writer thread.
+    /// Blocks while it verifies segments ([`LogOptions::opening_read_bytes`]).
     ///
     /// # Errors
-    /// `Damage`: a record is unreadable that was known to be durable. `Lost`: the log ends before
-    /// the watermark. `InUse`: another process has it. `Io`, also when there is no space for a
-    /// first segment. `Options`.
+    /// - `Damage`: a record that was durable is unreadable.
+    /// - `Lost`: the log ends before the watermark.
+    /// - `InUse`: another process has the log open.
+    /// - `Io`: a system call failed, or there is no space for the first segment.
+    /// - `Options`: the options are invalid.
     pub fn open(dir: impl AsRef<Path>, options: LogOptions) -> Result<Self, LogError> {
         options.check()?;
         let dir = dir.as_ref();
@@ -76,10 +79,10 @@ impl Log {
         Self::start(dir, options, lock, opened)
     }
 
-    /// Opens a copy of a damaged log, which may then have gaps. It changes the files.
+    /// Opens a damaged log, which may then have gaps. This modifies the files, so use it on a copy.
     ///
     /// # Errors
-    /// `InUse`, `Io`, `Options`, or that a newer broker wrote it.
+    /// `InUse`, `Io`, `Options`, `Newer`.
     pub fn salvage(dir: &Path, options: LogOptions) -> Result<(Self, LogDamage), LogError> {
         options.check()?;
         let lock = recovery::lock(dir)?;
@@ -91,12 +94,12 @@ impl Log {
         dir: &Path,
         options: LogOptions,
         lock: recovery::Lock,
-        opened: recovery::Opened,
+        opened: recovery::RecoveredLog,
     ) -> Result<Self, LogError> {
-        let active_left = opened.start.tail.left();
+        let active_left = opened.cursor.tail.left();
         let shared = Arc::new(Shared::new(dir.to_path_buf(), options, opened.state));
-        shared.tell_space(&shared.lock(), active_left);
-        let threads = Threads::start(&shared, opened.start, opened.spare_number)?;
+        shared.publish_space(&shared.lock(), active_left);
+        let threads = Threads::start(&shared, opened.cursor, opened.spare_number)?;
         Ok(Self {
             shared,
             is_new: opened.is_new,
@@ -109,29 +112,29 @@ impl Log {
         &self.shared
     }
 
-    /// Whether another process has the log in `dir` open. Changes nothing.
+    /// Returns whether another process has the log in `dir` open. Modifies no files.
     #[must_use]
     pub fn is_in_use(dir: &Path) -> bool {
         dir.join(recovery::LOCK).is_file() && matches!(recovery::lock(dir), Err(LogError::InUse(_)))
     }
 
-    /// Whether [`Log::open`] found nothing and made a new log. If the node has tables with a
-    /// `last_applied`, that is a loss.
+    /// Returns whether [`Log::open`] created a new log. If the node's tables have applied entries,
+    /// a new log means that data was lost.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// The groups that have ever written here, in order.
+    /// Returns the groups that have ever written to this log, in order.
     pub fn groups(&self) -> Vec<GroupId> {
         self.shared.lock().groups.keys().copied().collect()
     }
 
-    /// The log of one group; it need not have been written to yet. Clones share everything.
+    /// Returns the log of `group`, which is empty if the group has never written.
     pub fn group(&self, group: GroupId) -> GroupLog {
         GroupLog::new(Arc::clone(&self.shared), group)
     }
 
-    /// How much room there is. Cheap: it takes no lock.
+    /// Returns the free space in existing segments. Takes no lock.
     pub fn space(&self) -> Space {
         self.shared.space()
     }
@@ -141,18 +144,17 @@ impl Log {
         self.shared.release_spare();
     }
 
-    /// How full the disk of the log is, in millionths. Segments that the log has prepared count as
-    /// free.
+    /// Returns the used share of the log's disk, in millionths. Spare segments count as free.
     ///
     /// # Errors
-    /// The disk cannot be asked.
+    /// The disk cannot be queried.
     pub fn disk_used(&self) -> Result<u64, Fault> {
         let Disk { size, free } = self.disk()?;
         let used = u128::from(size.saturating_sub(free)) * 1_000_000 / u128::from(size.max(1));
-        Ok(u64::try_from(used).expect("a share of a million"))
+        Ok(u64::try_from(used).expect("at most a million"))
     }
 
-    /// The size and free space of the log's disk. Prepared segments count as free.
+    /// Returns the size and free space of the log's disk. Spare segments count as free.
     ///
     /// # Errors
     /// The disk cannot be queried.
@@ -161,29 +163,31 @@ impl Log {
         let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
         let free = free.saturating_add(self.space().free_bytes);
-        let size = match self.shared.options.reports_ideal_disk {
-            true => free,
-            false => stat.f_blocks.saturating_mul(stat.f_frsize),
+        let size = if self.shared.options.reports_ideal_disk {
+            free
+        } else {
+            stat.f_blocks.saturating_mul(stat.f_frsize)
         };
         Ok(Disk { size, free })
     }
 
-    /// Bytes that the disk lacks until the log can grow for a while without refusing anything.
+    /// Returns how many more bytes must be free for the log to keep growing for a while without
+    /// refusing writes.
     ///
     /// # Errors
-    /// The disk cannot be asked.
+    /// The disk cannot be queried.
     pub fn lacking_bytes(&self) -> Result<u64, Fault> {
         let Disk { size, free } = self.disk()?;
-        let least = self.reserve_with(SEGMENTS_COMFORTABLE);
-        let comfortable = (size / 8).min(COMFORTABLE_BYTES_MAX).max(least);
-        Ok(comfortable.saturating_sub(free))
+        let least = self.reserve_with(FREE_SEGMENTS_MIN);
+        let target = (size / 8).min(FREE_BYTES_TARGET_MAX).max(least);
+        Ok(target.saturating_sub(free))
     }
 
-    /// The free space that a copy must leave on a small disk, so that [`Self::lacking_bytes`] stays
-    /// 0 although the copy begins a segment.
+    /// Returns the free space that a copy must leave on a small disk, so that
+    /// [`Self::lacking_bytes`] stays 0 even if the copy starts a new segment.
     #[must_use]
     pub fn copy_margin_bytes(&self) -> u64 {
-        self.reserve_with(SEGMENTS_COMFORTABLE + 1)
+        self.reserve_with(FREE_SEGMENTS_MIN + 1)
     }
 
     fn reserve_with(&self, segments: u64) -> u64 {
@@ -191,11 +195,11 @@ impl Log {
         options.disk_reserve_bytes + segments * u64::from(options.segment_bytes)
     }
 
-    /// The live segments in order, and who needs them.
+    /// Returns the usage of each live segment, in order.
     pub fn segments(&self) -> Vec<SegmentUse> {
         let state = self.shared.lock();
         let active = state.segments.keys().next_back().copied();
-        let segment_use = |(id, live): (&SegmentId, &crate::log::state::Live)| SegmentUse {
+        let segment_use = |(id, live): (&SegmentId, &crate::log::state::LiveSegment)| SegmentUse {
             id: *id,
             bytes: u64::from(live.end),
             needed_by: state.needed_by(*id),
@@ -204,20 +208,22 @@ impl Log {
         state.segments.iter().map(segment_use).collect()
     }
 
-    /// The sealed segments that are kept for payloads alone, with the size of their files, in
-    /// order: they could be recycled if their payloads were moved out.
-    pub fn kept_for_payloads(&self) -> Vec<(SegmentId, u64)> {
+    /// Returns the id and file size of each sealed segment that is retained only for its payloads,
+    /// in order. Spilling the payloads makes such a segment recyclable.
+    pub fn retained_for_payloads(&self) -> Vec<(SegmentId, u64)> {
         let state = self.shared.lock();
         let active = state.segments.keys().next_back().copied();
-        let segments = state.segments.iter();
-        let sealed = segments.filter(|(id, _)| active != Some(**id));
-        let kept =
-            sealed.filter(|(id, _)| state.needed_by(**id) > 0 && state.holds_payloads_only(**id));
-        kept.map(|(id, live)| (*id, u64::from(live.file.size)))
+        state
+            .segments
+            .iter()
+            .filter(|(id, _)| active != Some(**id))
+            .filter(|(id, _)| state.needed_by(**id) > 0 && state.holds_payloads_only(**id))
+            .map(|(id, live)| (*id, u64::from(live.file.size)))
             .collect()
     }
 
-    /// Releases the segments of pins older than `age`: nobody may hold up the log for ever.
+    /// Releases the segments of pins older than `age`, so that a slow reader cannot block recycling
+    /// forever.
     pub fn expire_pins(&self, age: Duration) {
         let pins = self.shared.lock().pins.clone();
         let expired = pins.iter().filter_map(std::sync::Weak::upgrade);
@@ -225,18 +231,20 @@ impl Log {
             tracing::warn!(
                 "a snapshot was read for too long; the log no longer retains entries for it"
             );
-            self.shared.look_for_recyclable();
+            self.shared.check_recyclable();
         }
     }
 
-    /// The counters of the log.
+    /// Returns the log's counters and gauges.
     pub fn metrics(&self) -> Arc<LogMetrics> {
         Arc::clone(&self.shared.metrics)
     }
 
-    /// Writes and syncs everything that waits, records the end in the watermark, and stops the
-    /// writer. Operations after it get `Closed`, and so does what waits for room that the disk does
-    /// not have: nobody was told that it is written. Reads still work. Further calls do nothing.
+    /// Writes and syncs all queued operations, updates the watermark, and stops the writer. Further
+    /// calls do nothing.
+    ///
+    /// Later operations fail with `Closed`. So do operations that are waiting for disk space, which
+    /// is safe because they were never acknowledged. Reads still work.
     ///
     /// # Errors
     /// The failure of the last write or sync, or an earlier one.
@@ -245,7 +253,7 @@ impl Log {
             let mut state = self.shared.lock();
             state.closing = true;
             self.shared.work.notify_all();
-            self.shared.room.notify_all();
+            self.shared.queue_drained.notify_all();
             self.shared.spares.notify_all();
         }
         let threads = self
@@ -260,10 +268,10 @@ impl Log {
             self.shared.lock().take_waiters(),
             &Err(Arc::new(LogError::Closed)),
         );
-        // Nothing is written from here on: others may have the files.
+        // The writer has stopped, so another process may open the files.
         self.lock.release();
         match written {
-            // The writer gave up waiting for room. All that it wrote before is intact.
+            // The writer gave up waiting for disk space. Its earlier writes are intact.
             Err(error) if matches!(*error, LogError::Closed) => Ok(()),
             written => written,
         }

@@ -1,36 +1,42 @@
-//! What is on its way to the disk.
+//! The operations that are queued for the writer, and their effects on the in-memory state.
 
 use millrace_model::GroupId;
 
 use crate::log::record::Body;
-use crate::log::{Done, LogId};
+use crate::log::{Callback, LogId};
 
 /// One operation in the queue of the writer.
 pub(crate) struct Op {
-    /// Counts all operations of the node; the order of the stream.
+    /// The sequence number among all operations of the node, which is their order on disk.
     pub(crate) number: u64,
     pub(crate) group: GroupId,
     pub(crate) action: Action,
-    /// Bytes of bodies that it holds in the queue.
+    /// The size of its bodies, which counts against the queue's limit.
     pub(crate) bytes: usize,
-    pub(crate) done: Option<Done>,
+    pub(crate) done: Option<Callback>,
 }
 
-/// What an operation does.
+/// An entry whose checksums have been computed.
+pub(crate) struct EntryRecord {
+    pub(crate) id: LogId,
+    pub(crate) tag: u8,
+    pub(crate) body: Body,
+}
+
+/// The kind of an operation, with its arguments.
 pub(crate) enum Action {
-    /// Entries with the caller's tag.
-    Append(Vec<(LogId, u8, Body)>),
+    Append(Vec<EntryRecord>),
     Vote(Body),
-    /// What is the last entry afterwards.
+    /// Holds the id of the last entry that remains.
     Truncate(Option<LogId>),
     Purge(LogId),
     Reset,
 }
 
-/// The change in memory that a record makes once it is synced. Changes are made in the order of the
-/// stream.
+/// A change to the in-memory state, applied once its record is synced. Effects are applied in log
+/// order.
 pub(crate) enum Effect {
-    Entry(GroupId, super::index::Place),
+    Entry(GroupId, super::index::EntryLocation),
     Truncate(GroupId, Option<LogId>),
     Purge(GroupId, LogId),
     Reset(GroupId),
@@ -39,6 +45,6 @@ pub(crate) enum Effect {
         number: u64,
         group: GroupId,
         bytes: usize,
-        done: Option<Done>,
+        done: Option<Callback>,
     },
 }

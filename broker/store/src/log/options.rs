@@ -1,4 +1,4 @@
-//! What can be set about a log.
+//! The options of the log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,83 +6,84 @@ use std::time::Duration;
 
 use crate::log::LogError;
 
-/// Called with the time of each fdatasync, on the writer thread: must be quick.
+/// Called with the duration of each fdatasync. Runs on the writer thread, so it must be fast.
 pub type SyncObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 
-/// What can be set about a log. `LogOptions::default()` is for production; tests make segments
-/// small.
+/// The options of the log. The defaults are for production. Tests use smaller segments.
 #[derive(Clone)]
 pub struct LogOptions {
-    /// Size of a segment file, 64 MiB. A log written with one size is read with any other.
+    /// The size of a segment file, 64 MiB. Existing segments of other sizes stay readable.
     pub segment_bytes: u32,
-    /// Size of the first segment and of the spare beside it, 8 MiB: a log that is hardly used takes
-    /// little room. Once half of a segment is full, or an entry does not fit, spares have the size
-    /// that `segment_bytes` says, and all segments after these. More than `segment_bytes` counts as
-    /// that.
+    /// The size of the first segment and of its spare, 8 MiB, so that a rarely used log needs
+    /// little space. Once a segment is half full or an entry does not fit, new segments have
+    /// `segment_bytes`. Capped at `segment_bytes`.
     pub first_segment_bytes: u32,
-    /// Pre-zeroed segments kept ready beside the active one, 2. One of them is the reserve that
-    /// small commands may still use when the disk is full, so at least 1.
+    /// The number of zeroed segments to keep ready, 2. Must be at least 1, because one is the
+    /// reserve for small commands when the disk is full.
     pub spare_segments: usize,
     /// Unused segment files kept for reuse, 4; others are removed unless they are reserved.
     /// At least `spare_segments`.
     pub free_segments_max: usize,
-    /// Room on the disk that the log leaves to others when it takes a further segment, 128 MiB.
-    /// With less, the disk is full as far as the log goes.
+    /// The free disk space that must remain after allocating a segment, 128 MiB. With less, the log
+    /// treats the disk as full.
     pub disk_reserve_bytes: u64,
-    /// How long unused segments beyond `spare_segments` are kept once nothing happens, 30 s.
+    /// How long an idle log keeps unused segments beyond `spare_segments`, 30 s.
     pub idle_after: Duration,
-    /// Most segment files, live and free together; reaching it is the same as a full disk. None:
-    /// what the disk takes.
+    /// The maximum number of segment files, live and spare. Reaching it counts as a full disk. By
+    /// default there is no limit.
     pub segments_max: Option<usize>,
-    /// Bytes of recent bodies kept in memory, 32 MiB. What is not yet on disk is kept beyond it.
+    /// The cache budget for recent bodies, 32 MiB. Unsynced entries stay cached even beyond it.
     pub cache_bytes: usize,
-    /// Bytes waiting for the writer before an append blocks its caller, 64 MiB.
+    /// The size of the write queue at which appends block, 64 MiB.
     pub queue_bytes: usize,
-    /// How often allocating a segment is tried again while the disk is full, 1 s.
+    /// The interval between attempts to allocate a segment while the disk is full, 1 s.
     pub full_retry: Duration,
-    /// The bytes of the newest segments that an opening reads and verifies; by default all. It
-    /// takes older ones from their outlines, and leaves them to [`Log::verify_more`](super::Log).
+    /// How many bytes of the newest segments are read and verified at startup; by default all.
+    /// Older segments are loaded from their outlines, and verified later by
+    /// [`Log::verify_more`](super::Log).
     pub opening_read_bytes: Option<u64>,
-    /// Sees the time of each fdatasync, for a histogram.
+    /// Receives the duration of each fdatasync, for a histogram.
     pub on_sync: Option<SyncObserver>,
-    /// For tests on a disk that others use too: its size is reported as its free space, and its
-    /// writes as fast. A disk without space is still full.
+    /// For tests on a shared disk: reports the free space as the disk's size, and all writes as
+    /// fast. A disk without space is still reported as full.
     pub reports_ideal_disk: bool,
-    /// For salvage: makes what stands in for a payload of this length that cannot be read.
+    /// For salvage: builds a replacement of the given length for an unreadable payload.
     pub substitute: Option<fn(u32) -> bytes::Bytes>,
 }
 
 impl LogOptions {
-    /// The smallest segment that has room for a record and the bookkeeping around it, in bytes.
+    /// The smallest allowed segment, in bytes. It fits a record, checkpoints and the end record.
     pub const SEGMENT_BYTES_MIN: u32 = 64 << 10;
     /// The largest segment, in bytes: offsets are 32 bits wide.
     pub const SEGMENT_BYTES_MAX: u32 = 1 << 30;
 
-    /// The largest body of an entry, in bytes: three quarters of a segment, the rest is left to
-    /// bookkeeping.
+    /// Returns the size limit of an entry's body: three quarters of a segment. The rest is left for
+    /// headers and checkpoints.
     pub const fn body_bytes_max(&self) -> usize {
         (self.segment_bytes / 4 * 3) as usize
     }
 
-    /// The space that a copy leaves to receives and acks.
+    /// Returns the bytes that a copy must leave for receives and acks.
     pub fn settlement_bytes(&self) -> u64 {
         u64::from(self.first_bytes() / 2)
     }
 
-    /// The duration to report for a sync that `took` so long.
+    /// Returns the duration to report for a sync whose real duration is `took`.
     pub(crate) fn reported_sync(&self, took: Duration) -> Duration {
-        match self.reports_ideal_disk {
-            true => took.min(Duration::from_millis(1)),
-            false => took,
+        if self.reports_ideal_disk {
+            took.min(Duration::from_millis(1))
+        } else {
+            took
         }
     }
 
-    /// The bytes of sealed segments that an opening reads, beside an active one of this size.
+    /// Returns how many bytes of sealed segments are read at startup, given the size of the active
+    /// segment.
     pub(crate) fn sealed_bytes_read(&self, active_bytes: u32) -> Option<u64> {
         Some(self.opening_read_bytes?.saturating_sub(active_bytes.into()))
     }
 
-    /// Bytes of the first segment.
+    /// Returns the effective size of the first segment.
     pub(crate) fn first_bytes(&self) -> u32 {
         self.first_segment_bytes.min(self.segment_bytes)
     }
@@ -90,10 +91,7 @@ impl LogOptions {
     pub(crate) fn check(&self) -> Result<(), LogError> {
         let sizes = Self::SEGMENT_BYTES_MIN..=Self::SEGMENT_BYTES_MAX;
         let is_size = |bytes: u32| sizes.contains(&bytes) && bytes.is_multiple_of(4096);
-        if ![self.segment_bytes, self.first_segment_bytes]
-            .into_iter()
-            .all(is_size)
-        {
+        if !is_size(self.segment_bytes) || !is_size(self.first_segment_bytes) {
             return Err(LogError::Options(
                 "the sizes of segments must be multiples of 4096 from 64 KiB to 1 GiB",
             ));

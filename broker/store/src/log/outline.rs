@@ -1,7 +1,9 @@
-//! The outline of a sealed segment: its records without the bodies of entries, in a file beside it.
+//! Outlines: sidecar files that list the records of a sealed segment, without the bodies of
+//! entries.
 //!
-//! A start replays the outline instead of reading the segment. The file is only a cache, and is not
-//! synced: if it is missing or damaged, the start reads the segment and writes it again.
+//! At startup, the log replays the outline instead of reading the segment. An outline is only a
+//! cache, and is not synced. If it is missing or damaged, the segment is read and the outline is
+//! written again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read as _, Write as _};
@@ -13,21 +15,23 @@ use millrace_model::GroupId;
 use crate::disk::{self, File};
 use crate::log::LogId;
 use crate::log::record::{Header, Kind};
-use crate::log::scan::{Found, Scan};
+use crate::log::scan::{Scan, ScannedRecord};
 use crate::log::segment::SegmentFile;
 
-/// The end of the file's name, in place of `seg`.
+/// Replaces `seg` in the segment's file name.
 pub(crate) const EXTENSION: &str = "outline";
 
-/// A later format must change it. An unknown one counts as a missing file.
+/// Must change with the format. A file with an unknown magic number is treated as missing.
 const MAGIC: &[u8; 8] = b"millrol1";
 
-/// Marks an entry that follows the last one of its group, in the same term.
+/// The record code for an entry that directly follows its group's previous entry, in the same term.
 const FOLLOWS: u64 = 0;
 
-/// An outline that grows with its segment. Each record is a series of variable-length numbers:
-/// kind, group, distance from the record before and length of the body; then tag, term and index,
-/// unless it [`FOLLOWS`]; then the body of a vote or checkpoint. An entry takes about five bytes.
+/// Builds an outline while its segment is written. An entry takes about five bytes.
+///
+/// Each record is a series of varints: the kind, the group, the distance from the previous record,
+/// and the body length. Next come the tag, term and index, unless the kind is [`FOLLOWS`]. Votes
+/// and checkpoints end with their body.
 #[derive(Debug, Default)]
 pub(crate) struct Outline {
     bytes: Vec<u8>,
@@ -38,38 +42,40 @@ pub(crate) struct Outline {
 }
 
 impl Outline {
-    pub(crate) fn of(scan: &Scan) -> Self {
+    pub(crate) fn from_scan(scan: &Scan) -> Self {
         let mut outline = Self::default();
-        for found in &scan.records {
-            outline.note(&found.header, found.offset, found.body.as_deref());
+        for record in &scan.records {
+            outline.add(&record.header, record.offset, record.body.as_deref());
         }
         outline
     }
 
     /// Adds the next record of the segment.
-    pub(crate) fn note(&mut self, header: &Header, offset: u32, body: Option<&[u8]>) {
+    pub(crate) fn add(&mut self, header: &Header, offset: u32, body: Option<&[u8]>) {
         let Header {
             kind, group, id, ..
         } = *header;
-        // The next checkpoint has the committed positions. Only that the group exists matters.
+        // The next checkpoint has the committed positions, so the outline only has to show that the
+        // group exists.
         if kind == Kind::Seal || (kind == Kind::Committed && self.groups.contains_key(&group)) {
             return;
         }
         let mut follows = false;
         if !matches!(kind, Kind::Checkpoint | Kind::End) {
             let last = self.groups.entry(group).or_default();
-            follows = kind == Kind::Entry && last.replace(id).map(after) == Some(id);
+            follows = kind == Kind::Entry && last.replace(id).map(next_id) == Some(id);
         }
         let code = if follows { FOLLOWS } else { kind as u64 };
-        let place = [group.0, offset - self.end, header.body_len].map(u64::from);
-        self.put([code].into_iter().chain(place));
+        let fields = [group.0, offset - self.end, header.body_len].map(u64::from);
+        self.put([code].into_iter().chain(fields));
         if !follows {
             self.put([header.tag.into(), id.term, id.index]);
         }
         if kind.has_control_body() {
             self.bytes.extend_from_slice(body.unwrap_or_default());
         }
-        self.end = offset + u32::try_from(header.record_bytes()).expect("it lies in a segment");
+        self.end =
+            offset + u32::try_from(header.record_bytes()).expect("a record fits its segment");
     }
 
     fn put(&mut self, numbers: impl IntoIterator<Item = u64>) {
@@ -82,10 +88,10 @@ impl Outline {
         }
     }
 
-    /// The file for `segment`, which has its end record.
-    pub(crate) fn finish(self, segment: &SegmentFile) -> Unwritten {
+    /// Encodes the outline file for `segment`, which must have its end record.
+    pub(crate) fn finish(self, segment: &SegmentFile) -> OutlineFile {
         let sum = segment.salt.sum(&self.bytes).to_le_bytes();
-        Unwritten {
+        OutlineFile {
             segment: segment.path.clone(),
             segment_bytes: segment.size,
             contents: [&MAGIC[..], &sum, &self.bytes].concat(),
@@ -93,19 +99,19 @@ impl Outline {
     }
 }
 
-fn after(id: LogId) -> LogId {
+fn next_id(id: LogId) -> LogId {
     LogId::new(id.term, id.index + 1)
 }
 
-/// The contents of an outline's file.
+/// An encoded outline that has not been written yet.
 #[derive(Debug)]
-pub(crate) struct Unwritten {
+pub(crate) struct OutlineFile {
     segment: PathBuf,
     segment_bytes: u32,
     contents: Vec<u8>,
 }
 
-impl Unwritten {
+impl OutlineFile {
     /// Writes the file, unless its segment was recycled. A failure only slows the next start.
     fn write(&self) {
         if !disk::exists(&self.segment) {
@@ -119,34 +125,31 @@ impl Unwritten {
     }
 }
 
-/// The outlines of the newest sealed segments, oldest first. A start reads these segments whole,
-/// and most are recycled before they need an outline.
+/// The unwritten outlines of the newest sealed segments, oldest first. These segments are read in
+/// full at startup, and most are recycled before they need an outline.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(VecDeque<Unwritten>);
+pub(crate) struct PendingOutlines(VecDeque<OutlineFile>);
 
-impl Recent {
+impl PendingOutlines {
     /// Adds an outline, and writes the oldest ones until the segments of the rest fit into `bytes`.
-    pub(crate) fn push(&mut self, outline: Unwritten, bytes: u64) {
+    pub(crate) fn push(&mut self, outline: OutlineFile, bytes: u64) {
         self.0.push_back(outline);
-        while self
-            .0
-            .iter()
-            .map(|it| u64::from(it.segment_bytes))
-            .sum::<u64>()
-            > bytes
-        {
-            self.0.pop_front().iter().for_each(Unwritten::write);
+        let segment_bytes = |files: &VecDeque<OutlineFile>| -> u64 {
+            files.iter().map(|file| u64::from(file.segment_bytes)).sum()
+        };
+        while segment_bytes(&self.0) > bytes {
+            self.0.pop_front().iter().for_each(OutlineFile::write);
         }
     }
 }
 
 /// Deletes the outline of a segment, if it has one.
 pub(crate) fn remove(segment: &Path) {
-    // One that stays is deleted at the next start.
+    // If the removal fails, the next startup deletes the file.
     let _ = disk::remove_file(segment.with_extension(EXTENSION));
 }
 
-/// The records of `segment`, if it has an intact outline.
+/// Reads the records of `segment` from its outline. Returns `None` if that is missing or damaged.
 pub(crate) fn read(segment: &SegmentFile) -> Option<Scan> {
     let mut contents = Vec::new();
     let read = |mut file: File| -> io::Result<usize> { file.read_to_end(&mut contents) };
@@ -154,28 +157,32 @@ pub(crate) fn read(segment: &SegmentFile) -> Option<Scan> {
         .and_then(read)
         .ok()?;
     let (sum, records) = contents.strip_prefix(MAGIC)?.split_first_chunk()?;
-    (u32::from_le_bytes(*sum) == segment.salt.sum(records)).then_some(())?;
-    let (mut rest, mut last, mut scan) = (Rest(records), BTreeMap::new(), Scan::empty());
+    if u32::from_le_bytes(*sum) != segment.salt.sum(records) {
+        return None;
+    }
+    let mut decoder = Decoder(records);
+    let mut last = BTreeMap::new();
+    let mut scan = Scan::empty();
     let mut end = 0;
-    while !rest.0.is_empty() {
-        let found = rest.record(end, &mut last)?;
-        end = found.offset + u32::try_from(found.header.record_bytes()).ok()?;
-        scan.add(found, end);
+    while !decoder.0.is_empty() {
+        let record = decoder.record(end, &mut last)?;
+        end = record.offset + u32::try_from(record.header.record_bytes()).ok()?;
+        scan.add(record, end);
     }
     scan.ended.then_some(scan)
 }
 
-/// What is left to decode.
-struct Rest<'a>(&'a [u8]);
+/// Reads records from the front of the remaining bytes.
+struct Decoder<'a>(&'a [u8]);
 
-impl Rest<'_> {
-    fn record(&mut self, end: u32, last: &mut BTreeMap<GroupId, LogId>) -> Option<Found> {
+impl Decoder<'_> {
+    fn record(&mut self, end: u32, last: &mut BTreeMap<GroupId, LogId>) -> Option<ScannedRecord> {
         let (code, group) = (self.number::<u8>()?, GroupId(self.number()?));
         let (offset, body_len) = (end.checked_add(self.number()?)?, self.number::<u32>()?);
         let (kind, tag, id) = match u64::from(code) {
-            FOLLOWS => (Kind::Entry, 0, after(*last.get(&group)?)),
+            FOLLOWS => (Kind::Entry, 0, next_id(*last.get(&group)?)),
             _ => (
-                Kind::of(code)?,
+                Kind::from_byte(code)?,
                 self.number()?,
                 LogId::new(self.number()?, self.number()?),
             ),
@@ -193,7 +200,7 @@ impl Rest<'_> {
             body_len,
             ..Header::bare(kind, group, Some(id))
         };
-        Some(Found {
+        Some(ScannedRecord {
             header,
             offset,
             body,

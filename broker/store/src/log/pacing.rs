@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
-/// Above this rate of the log, in bytes a second, writing every block twice costs more than the
-/// simpler syncs save.
+/// The log's write rate, in bytes per second, above which writing every block twice costs more than
+/// the cheaper syncs save.
 const BUSY_RATE: f64 = (16 << 20) as f64;
-/// The rate is averaged over at least this time, so that one large entry is not taken for a load.
+/// The rate is averaged over at least this time, so that one large entry does not count as a heavy
+/// load.
 const WINDOW_MIN: Duration = Duration::from_millis(100);
 /// While the log is in use, zeroing takes a quarter of the disk's time.
-const REST_FACTOR: u32 = 3;
-const REST_MAX: Duration = Duration::from_millis(20);
+const PAUSE_FACTOR: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// The pause before the next piece of zeros, or `None` to leave the rest merely allocated. The log
-/// has written `log_bytes` in the `elapsed` time since the first piece, and the last one
-/// `took` so long.
+/// Returns the pause before the next chunk of zeros, or `None` to leave the rest of the file
+/// allocated but not zeroed. The log has written `log_bytes` in the time `elapsed` since the first
+/// chunk. `took` is the duration of the previous chunk.
 pub(super) fn pause(log_bytes: u64, elapsed: Duration, took: Duration) -> Option<Duration> {
     if log_bytes == 0 {
         return Some(Duration::ZERO);
     }
     let rate = log_bytes as f64 / elapsed.max(WINDOW_MIN).as_secs_f64();
-    (rate < BUSY_RATE).then(|| (took * REST_FACTOR).min(REST_MAX))
+    (rate < BUSY_RATE).then(|| (took * PAUSE_FACTOR).min(PAUSE_MAX))
 }
 
 #[cfg(test)]

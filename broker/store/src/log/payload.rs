@@ -1,4 +1,4 @@
-//! Payloads, which are slices of entries: where they come from, and which are read together.
+//! Reads payloads, which are slices of entries. Neighbouring payloads are read together.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::{Fault, GroupId, PayloadRef};
 
-use crate::log::index::Place;
-use crate::log::read::{self, Fill};
+use crate::log::index::EntryLocation;
+use crate::log::read::{self, ReadFn};
 use crate::log::record::BLOCK_BYTES;
 use crate::log::segment::SegmentFile;
 use crate::log::{GroupLog, LogEntry, LogError};
 
-/// Bytes between two payloads of an entry up to which one read is cheaper than two.
+/// The largest gap between two payloads of an entry for which one read is cheaper than two.
 const GAP_BYTES: usize = 64 << 10;
 
 /// Where an entry can be read from.
@@ -22,7 +22,7 @@ pub(crate) enum Source {
     /// Holding the file keeps its segment from being reused.
     Disk {
         file: Arc<SegmentFile>,
-        place: Place,
+        location: EntryLocation,
     },
 }
 
@@ -30,71 +30,71 @@ impl Source {
     pub(crate) fn body_len(&self) -> usize {
         match self {
             Self::Memory(entry) => entry.body.len(),
-            Self::Disk { place, .. } => place.slot.body_len as usize,
+            Self::Disk { location, .. } => location.slot.body_len as usize,
         }
     }
 }
 
 impl GroupLog {
-    /// `len` bytes from `offset` of the body of entry `index`, purged or not. From memory it costs
-    /// no copy; else the 16 KiB blocks around it are read and their checksums verified.
+    /// Reads `len` bytes at `offset` in the body of entry `index`, even if it is purged. A cached
+    /// entry is not copied. Otherwise, the enclosing 16 KiB blocks are read and verified.
     ///
     /// # Errors
     /// `Missing`, `OutOfBody`, `Io`, `Damage`.
     pub fn payload(&self, index: u64, offset: u32, len: u32) -> Result<Bytes, LogError> {
-        let place = PayloadRef { index, offset, len };
+        let location = PayloadRef { index, offset, len };
         let source = self.source(&self.shared.lock(), index)?;
-        check(self.group, &source, &place)?;
+        check_bounds(self.group, &source, &location)?;
         let from = offset as usize;
         self.resolve(&source, from, from + len as usize, SegmentFile::read_at)
     }
 
-    /// Many payloads, answered in the order asked; neighbours are read from disk together.
+    /// Reads several payloads, and returns them in the requested order.
     ///
     /// # Errors
     /// As [`GroupLog::payload`], for the first that fails.
-    pub fn payloads(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, LogError> {
-        let sources = self.sources_of(places)?;
-        self.resolve_all(&sources, places, |source, from, to| {
+    pub fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, LogError> {
+        let sources = self.locate_entries(locations)?;
+        self.resolve_all(&sources, locations, |source, from, to| {
             self.resolve(source, from, to, SegmentFile::read_at)
         })
     }
 
-    /// As [`GroupLog::payloads`], of those that are in memory or in the page cache: waits for no
-    /// disk. `None` when one of them is not there, or anything else is wrong, which
-    /// [`GroupLog::payloads`] tells.
-    pub fn payloads_at_hand(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
-        let sources = self.sources_of(places).ok()?;
-        let found = self.resolve_all(&sources, places, |source, from, to| {
+    /// Like [`GroupLog::payloads`], but reads only from memory and the page cache. Returns `None`
+    /// on a cache miss or any error. Call [`GroupLog::payloads`] to get the error.
+    pub fn cached_payloads(&self, locations: &[PayloadRef]) -> Option<Vec<Bytes>> {
+        let sources = self.locate_entries(locations).ok()?;
+        let payloads = self.resolve_all(&sources, locations, |source, from, to| {
             self.resolve_cached(source, from, to)
         });
-        found.ok()
+        payloads.ok()
     }
 
-    /// The result of reading `places` together. In a log that was opened for salvage, a failure is
-    /// replaced by what `one` can read of them, and substitutes for the rest.
+    /// Returns `read`, the result of reading all `locations` together. If it failed and the log is
+    /// open for salvage, retries each payload with `read_one`, and substitutes those that are
+    /// unreadable.
     pub(crate) fn or_substitutes(
         &self,
         read: Result<Vec<Bytes>, Fault>,
-        places: &[PayloadRef],
-        one: impl Fn(PayloadRef) -> Result<Bytes, Fault>,
+        locations: &[PayloadRef],
+        read_one: impl Fn(PayloadRef) -> Result<Bytes, Fault>,
     ) -> Result<Vec<Bytes>, Fault> {
         let Some(substitute) = self.shared.options.substitute.filter(|_| read.is_err()) else {
             return read;
         };
-        let each = places
-            .iter()
-            .map(|it| one(*it).unwrap_or_else(|_| substitute(it.len)));
-        Ok(each.collect())
+        let read_or_substitute = |location: &PayloadRef| {
+            read_one(*location).unwrap_or_else(|_| substitute(location.len))
+        };
+        Ok(locations.iter().map(read_or_substitute).collect())
     }
 
-    /// Where the entries of `places` are to be had.
-    fn sources_of(&self, places: &[PayloadRef]) -> Result<BTreeMap<u64, Source>, LogError> {
+    /// Locates the entries that contain the payloads, keyed by index.
+    fn locate_entries(&self, locations: &[PayloadRef]) -> Result<BTreeMap<u64, Source>, LogError> {
         let mut sources = BTreeMap::new();
         let state = self.shared.lock();
-        for place in places {
-            if let Entry::Vacant(vacant) = sources.entry(place.index) {
-                vacant.insert(self.source(&state, place.index)?);
+        for location in locations {
+            if let Entry::Vacant(vacant) = sources.entry(location.index) {
+                vacant.insert(self.source(&state, location.index)?);
             }
         }
         Ok(sources)
@@ -103,38 +103,42 @@ impl GroupLog {
     fn resolve_all(
         &self,
         sources: &BTreeMap<u64, Source>,
-        places: &[PayloadRef],
+        locations: &[PayloadRef],
         resolve: impl Fn(&Source, usize, usize) -> Result<Bytes, LogError>,
     ) -> Result<Vec<Bytes>, LogError> {
-        for place in places {
-            check(self.group, &sources[&place.index], place)?;
+        for location in locations {
+            check_bounds(self.group, &sources[&location.index], location)?;
         }
-        let mut found = vec![Bytes::new(); places.len()];
-        for neighbours in neighbours(places) {
+        let mut payloads = vec![Bytes::new(); locations.len()];
+        for neighbours in neighbours(locations) {
             let source = &sources[&neighbours.index];
             let bytes = resolve(source, neighbours.from, neighbours.to)?;
             for at in neighbours.members {
-                let from = places[at].offset as usize - neighbours.from;
-                found[at] = bytes.slice(from..from + places[at].len as usize);
+                let from = locations[at].offset as usize - neighbours.from;
+                payloads[at] = bytes.slice(from..from + locations[at].len as usize);
             }
         }
-        Ok(found)
+        Ok(payloads)
     }
 
-    /// A queue with keys takes single events from many blocks, each of which is verified whole. The
-    /// blocks are kept, since the next keys often need them too.
+    /// Reads a slice without waiting for the disk. Small slices go through the block cache: a queue
+    /// with keys reads single events from many blocks, each block must be verified in full, and the
+    /// next keys often need the same blocks.
     fn resolve_cached(&self, source: &Source, from: usize, to: usize) -> Result<Bytes, LogError> {
         let read = |from, to| self.resolve(source, from, to, SegmentFile::read_cached);
         let is_small = from < to && (to - from) * 4 <= source.body_len().min(BLOCK_BYTES);
-        let (Source::Disk { file, place }, true) = (source, is_small) else {
-            return read(from, to);
+        let (file, location) = match source {
+            Source::Disk { file, location } if is_small => (file, location),
+            _ => return read(from, to),
         };
         let part = |start: usize| {
             let end = (start + BLOCK_BYTES).min(source.body_len());
             let block = self
                 .shared
                 .blocks
-                .get_or_insert_with(&(file.id.0, place.slot.offset, start), || read(start, end))?;
+                .get_or_insert_with(&(file.id.0, location.slot.offset, start), || {
+                    read(start, end)
+                })?;
             Ok::<_, LogError>(block.slice(from.max(start) - start..to.min(end) - start))
         };
         let start = from - from % BLOCK_BYTES;
@@ -149,12 +153,12 @@ impl GroupLog {
         source: &Source,
         from: usize,
         to: usize,
-        fill: Fill,
+        fill: ReadFn,
     ) -> Result<Bytes, LogError> {
         match source {
             Source::Memory(entry) => Ok(entry.body.slice(from..to)),
-            Source::Disk { file, place } => {
-                let bytes = read::slice(file, self.group, place, from, to, fill)?;
+            Source::Disk { file, location } => {
+                let bytes = read::slice(file, self.group, location, from, to, fill)?;
                 self.count_disk_read(to - from);
                 Ok(bytes)
             }
@@ -162,16 +166,20 @@ impl GroupLog {
     }
 }
 
-/// Refuses a payload that does not lie within its entry.
-pub(crate) fn check(group: GroupId, source: &Source, place: &PayloadRef) -> Result<(), LogError> {
-    let end = u64::from(place.offset) + u64::from(place.len);
+/// Returns `OutOfBody` if the payload extends beyond its entry.
+pub(crate) fn check_bounds(
+    group: GroupId,
+    source: &Source,
+    location: &PayloadRef,
+) -> Result<(), LogError> {
+    let end = u64::from(location.offset) + u64::from(location.len);
     if end <= source.body_len() as u64 {
         return Ok(());
     }
     let body = u32::try_from(source.body_len()).expect("a body is smaller than a segment");
     Err(LogError::OutOfBody {
         group,
-        index: place.index,
+        index: location.index,
         body,
         end,
     })
@@ -181,34 +189,32 @@ pub(crate) fn check(group: GroupId, source: &Source, place: &PayloadRef) -> Resu
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Neighbours {
     pub(crate) index: u64,
-    /// The bytes of the body that hold them all.
+    /// `from..to` is the range of the body that covers all members.
     pub(crate) from: usize,
     pub(crate) to: usize,
-    /// Which of the places asked for.
+    /// The positions of the members in the list of requested payloads.
     pub(crate) members: Vec<usize>,
 }
 
-/// Groups `places` by what is best read at once.
-pub(crate) fn neighbours(places: &[PayloadRef]) -> Vec<Neighbours> {
-    let mut order: Vec<usize> = (0..places.len()).collect();
-    order.sort_by_key(|at| places[*at]);
+/// Groups the payloads that are cheaper to read together.
+pub(crate) fn neighbours(locations: &[PayloadRef]) -> Vec<Neighbours> {
+    let mut order: Vec<usize> = (0..locations.len()).collect();
+    order.sort_by_key(|at| locations[*at]);
     let mut groups: Vec<Neighbours> = Vec::new();
     for at in order {
-        let place = places[at];
-        let (from, to) = (
-            place.offset as usize,
-            place.offset as usize + place.len as usize,
-        );
+        let location = locations[at];
+        let from = location.offset as usize;
+        let to = from + location.len as usize;
         match groups
             .last_mut()
-            .filter(|last| last.index == place.index && from <= last.to + GAP_BYTES)
+            .filter(|last| last.index == location.index && from <= last.to + GAP_BYTES)
         {
             Some(last) => {
                 last.to = last.to.max(to);
                 last.members.push(at);
             }
             None => groups.push(Neighbours {
-                index: place.index,
+                index: location.index,
                 from,
                 to,
                 members: vec![at],

@@ -1,24 +1,26 @@
-//! Keeping segments for somebody who reads them over a longer time.
+//! Pins: keep segments from being recycled during a long read, such as a snapshot.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use crate::log::SegmentId;
-use crate::log::pinned::{Files, PinnedSegments};
+use crate::log::pinned::{PinnedFiles, PinnedSegments};
 use crate::log::shared::Shared;
 
-/// Keeps segments from being given back, whatever the groups need: those in use when it was made
-/// and, until it is narrowed, those that began since. Dropping it releases them, and so does
-/// [`Log::expire_pins`](crate::log::Log::expire_pins): what is read from them after that may be
-/// missing.
+/// Prevents segments from being recycled, even if no group needs them. It holds the segments that
+/// existed when it was created and, until it is narrowed, all later ones.
+///
+/// The segments are released when the pin is dropped, or by
+/// [`Log::expire_pins`](crate::log::Log::expire_pins). Reads from them may then fail with
+/// `Missing`.
 pub struct LogPin {
     shared: Arc<Shared>,
     held: Arc<PinnedSegments>,
 }
 
 impl LogPin {
-    /// Every segment that is in use now or begins from now on.
+    /// Pins all current and future segments.
     pub(crate) fn all(shared: &Arc<Shared>) -> Self {
         let mut state = shared.lock();
         let segments = state.segments.iter();
@@ -33,20 +35,20 @@ impl LogPin {
         }
     }
 
-    /// Releases all but `segments`, and holds no further ones.
+    /// Releases all segments except `segments`, and stops pinning new ones.
     pub fn narrow(&mut self, segments: &BTreeSet<SegmentId>) {
         let mut files = self.held.files();
         files.held.retain(|id, _| segments.contains(id));
         files.grows = false;
         drop(files);
-        self.shared.look_for_recyclable();
+        self.shared.check_recyclable();
     }
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        *self.held.files() = Files::default();
-        self.shared.look_for_recyclable();
+        *self.held.files() = PinnedFiles::default();
+        self.shared.check_recyclable();
     }
 }
 

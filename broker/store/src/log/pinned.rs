@@ -12,31 +12,31 @@ use crate::log::segment::SegmentFile;
 /// `State::take_recyclable`.
 pub(crate) struct PinnedSegments {
     began: Instant,
-    files: Mutex<Files>,
+    files: Mutex<PinnedFiles>,
 }
 
 #[derive(Default)]
-pub(crate) struct Files {
+pub(crate) struct PinnedFiles {
     pub(crate) held: BTreeMap<SegmentId, Arc<SegmentFile>>,
-    /// Whether segments that begin from now on are held too.
+    /// Whether new segments are pinned too.
     pub(crate) grows: bool,
 }
 
 impl PinnedSegments {
-    /// Holds `held`, and every segment that begins from now on.
+    /// Pins `held` and all future segments.
     pub(crate) fn new(held: BTreeMap<SegmentId, Arc<SegmentFile>>) -> Self {
         Self {
             began: Instant::now(),
-            files: Mutex::new(Files { held, grows: true }),
+            files: Mutex::new(PinnedFiles { held, grows: true }),
         }
     }
 
-    pub(crate) fn files(&self) -> MutexGuard<'_, Files> {
+    pub(crate) fn files(&self) -> MutexGuard<'_, PinnedFiles> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A segment begins.
-    pub(crate) fn begins(&self, file: &Arc<SegmentFile>) {
+    /// Pins a new segment, unless the pin was narrowed.
+    pub(crate) fn add_segment(&self, file: &Arc<SegmentFile>) {
         let mut files = self.files();
         if files.grows {
             files.held.insert(file.id, Arc::clone(file));

@@ -4,32 +4,32 @@ use bytes::Bytes;
 use millrace_model::GroupId;
 
 use crate::fault::{Damage, IoFault};
-use crate::log::index::{Place, Slot};
+use crate::log::index::{EntryLocation, Slot};
 use crate::log::record::{
-    BLOCK_BYTES, HEADER_BYTES, Header, Kind, blocks_are_sound, body_is_sound, record_bytes,
+    BLOCK_BYTES, HEADER_BYTES, Header, Kind, blocks_are_valid, body_is_valid, record_bytes,
     table_bytes,
 };
 use crate::log::segment::SegmentFile;
 use crate::log::{LogEntry, LogError};
 
-/// How bytes of a segment are read: [`SegmentFile::read_at`], or [`SegmentFile::read_cached`].
-pub(crate) type Fill = fn(&SegmentFile, &mut [u8], u32) -> Result<(), IoFault>;
+/// Reads bytes of a segment: either [`SegmentFile::read_at`] or [`SegmentFile::read_cached`].
+pub(crate) type ReadFn = fn(&SegmentFile, &mut [u8], u32) -> Result<(), IoFault>;
 
-/// Reads the entry of `group` at `place`.
+/// Reads and verifies the entry of `group` at `location`.
 pub(crate) fn entry(
     file: &SegmentFile,
     group: GroupId,
-    place: &Place,
-    fill: Fill,
+    location: &EntryLocation,
+    fill: ReadFn,
 ) -> Result<LogEntry, LogError> {
-    let Slot { offset, body_len } = place.slot;
+    let Slot { offset, body_len } = location.slot;
     let mut record = vec![0; record_bytes(body_len as usize)];
     fill(file, &mut record, offset)?;
-    let header = check_header(file, group, place, &record)?;
+    let header = check_header(file, group, location, &record)?;
     let start = HEADER_BYTES + table_bytes(body_len as usize);
     let end = start + body_len as usize;
-    if !body_is_sound(&header, &record[HEADER_BYTES..start], &record[start..end]) {
-        return Err(damaged(file, place, "the checksum of the body is wrong"));
+    if !body_is_valid(&header, &record[HEADER_BYTES..start], &record[start..end]) {
+        return Err(damaged(file, location, "the checksum of the body is wrong"));
     }
     let body = Bytes::from(record).slice(start..end);
     Ok(LogEntry {
@@ -40,33 +40,33 @@ pub(crate) fn entry(
     })
 }
 
-/// Reads bytes `from..to` of the body of the entry at `place`. Of a large body only the blocks
-/// around them are read.
+/// Reads the bytes `from..to` of an entry's body. Of a large body, only the enclosing blocks are
+/// read and verified.
 pub(crate) fn slice(
     file: &SegmentFile,
     group: GroupId,
-    place: &Place,
+    location: &EntryLocation,
     from: usize,
     to: usize,
-    fill: Fill,
+    fill: ReadFn,
 ) -> Result<Bytes, LogError> {
-    let Slot { offset, body_len } = place.slot;
+    let Slot { offset, body_len } = location.slot;
     let body_len = body_len as usize;
     assert!(
         from <= to && to <= body_len,
         "the caller compared {from}..{to} with the length {body_len}"
     );
     if body_len <= BLOCK_BYTES {
-        return Ok(entry(file, group, place, fill)?.body.slice(from..to));
+        return Ok(entry(file, group, location, fill)?.body.slice(from..to));
     }
     let mut head = vec![0; HEADER_BYTES + table_bytes(body_len)];
     fill(file, &mut head, offset)?;
-    let header = check_header(file, group, place, &head)?;
+    let header = check_header(file, group, location, &head)?;
     let table = &head[HEADER_BYTES..];
     if crc32c::crc32c(table) != header.body_sum {
         return Err(damaged(
             file,
-            place,
+            location,
             "the checksum of the block checksums is wrong",
         ));
     }
@@ -80,8 +80,8 @@ pub(crate) fn slice(
         &mut blocks,
         offset + u32::try_from(at).expect("the body lies within the segment"),
     )?;
-    if !blocks_are_sound(table, first, &blocks) {
-        return Err(damaged(file, place, "the checksum of a block is wrong"));
+    if !blocks_are_valid(table, first, &blocks) {
+        return Err(damaged(file, location, "the checksum of a block is wrong"));
     }
     Ok(Bytes::from(blocks).slice(from - start..to - start))
 }
@@ -89,27 +89,27 @@ pub(crate) fn slice(
 fn check_header(
     file: &SegmentFile,
     group: GroupId,
-    place: &Place,
+    location: &EntryLocation,
     bytes: &[u8],
 ) -> Result<Header, LogError> {
-    let header = Header::decode(bytes, file.salt, place.slot.offset);
+    let header = Header::decode(bytes, file.salt, location.slot.offset);
     let expected = |header: &Header| {
         (header.kind, header.group, header.id, header.body_len)
-            == (Kind::Entry, group, place.id, place.slot.body_len)
+            == (Kind::Entry, group, location.id, location.slot.body_len)
     };
     header.filter(expected).ok_or_else(|| {
         damaged(
             file,
-            place,
+            location,
             "the header of the record does not match the index",
         )
     })
 }
 
-fn damaged(file: &SegmentFile, place: &Place, reason: &str) -> LogError {
+fn damaged(file: &SegmentFile, location: &EntryLocation, reason: &str) -> LogError {
     let reason = format!(
         "entry {} of term {}: {reason}",
-        place.id.index, place.id.term
+        location.id.index, location.id.term
     );
-    Damage::new(&file.path, place.slot.offset.into(), reason).into()
+    Damage::new(&file.path, location.slot.offset.into(), reason).into()
 }

@@ -1,12 +1,11 @@
-//! The frame of a record: 40 bytes of header, block checksums of a large body, the body, zeros up
-//! to 8 bytes.
+//! The on-disk format of a record: a 40-byte header, the block checksums of a large body, the body,
+//! and zero padding to a multiple of 8 bytes.
 
 use bytes::Bytes;
 use millrace_model::GroupId;
 
 use crate::log::LogId;
 
-/// Bytes of a record's header.
 pub(crate) const HEADER_BYTES: usize = 40;
 /// Every record begins at a multiple of this.
 pub(crate) const ALIGN: usize = 8;
@@ -14,10 +13,10 @@ pub(crate) const ALIGN: usize = 8;
 /// verified alone.
 pub(crate) const BLOCK_BYTES: usize = 16 << 10;
 
-/// Speeds up the search for records behind a damaged place.
+/// Speeds up the search for valid records after a damaged region.
 const MAGIC: [u8; 2] = *b"mr";
 
-/// What a record says.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
@@ -25,29 +24,29 @@ pub(crate) enum Kind {
     Entry = 1,
     /// The group's vote, in the body.
     Vote = 2,
-    /// Entries after (term, index) are gone; all of them when the tag is 0.
+    /// Removes the entries after (term, index), or all entries if the tag is 0.
     Truncate = 3,
-    /// Entries up to (term, index) are gone.
+    /// Removes the entries up to (term, index).
     Purge = 4,
-    /// The group has committed (term, index); nothing when the tag is 0.
+    /// The group's committed position is (term, index), or unset if the tag is 0.
     Committed = 5,
-    /// Nothing but the `synced` hint.
+    /// Carries only the header's `synced` offset.
     Seal = 6,
     /// The state of all groups and the list of live segments, in the body.
     Checkpoint = 7,
     /// The last record of a full segment.
     End = 8,
-    /// The group is empty again: no entries, no vote, no positions. Since format 2.
+    /// Deletes the group's entries, vote and positions. Since format 2.
     Reset = 9,
 }
 
 impl Kind {
-    /// Whether a replay needs the body.
+    /// Returns whether replaying a record of this kind needs its body.
     pub(crate) fn has_control_body(self) -> bool {
         matches!(self, Self::Vote | Self::Checkpoint)
     }
 
-    pub(crate) fn of(byte: u8) -> Option<Self> {
+    pub(crate) fn from_byte(byte: u8) -> Option<Self> {
         const ALL: [Kind; 9] = [
             Kind::Entry,
             Kind::Vote,
@@ -75,34 +74,33 @@ impl Salt {
         ))
     }
 
-    /// A checksum that is valid for this use of the segment only.
+    /// Returns a checksum that is valid only for this use of the segment file.
     pub(crate) fn sum(self, bytes: &[u8]) -> u32 {
         crc32c::crc32c_append(self.0, bytes)
     }
 
-    /// The offset is part of the salt: a record is valid in its own place only.
+    /// Mixes in the offset, so that a record is valid only at its own position.
     fn at(self, offset: u32) -> u32 {
         crc32c::crc32c_append(self.0, &offset.to_le_bytes())
     }
 }
 
-/// The header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) kind: Kind,
-    /// The caller's mark of an entry; elsewhere 1 when `id` is meant and 0 when there is none.
+    /// For an entry, the caller's tag. For other kinds, 1 if `id` is set and 0 if not.
     pub(crate) tag: u8,
     pub(crate) group: GroupId,
     pub(crate) id: LogId,
     pub(crate) body_len: u32,
     /// Checksum of the body, or of its block checksums when it is larger than a block.
     pub(crate) body_sum: u32,
-    /// Up to where this segment was known to be on disk when the record was written.
+    /// The offset up to which this segment was synced when the record was written.
     pub(crate) synced: u32,
 }
 
 impl Header {
-    /// A record of `kind` with no body, about `id`.
+    /// Creates the header of a record without a body.
     pub(crate) fn bare(kind: Kind, group: GroupId, id: Option<LogId>) -> Self {
         let tag = u8::from(id.is_some());
         let id = id.unwrap_or(LogId::new(0, 0));
@@ -117,7 +115,7 @@ impl Header {
         }
     }
 
-    /// The same header for a record with `body`.
+    /// Adds the length and checksum of `body`.
     pub(crate) fn with_body(self, body: &Body) -> Self {
         let body_len = u32::try_from(body.bytes.len()).expect("a body is smaller than a segment");
         Self {
@@ -127,7 +125,7 @@ impl Header {
         }
     }
 
-    /// The id of a kind whose tag says whether there is one.
+    /// Returns `id` if the tag marks it as set. Does not apply to entries.
     pub(crate) fn optional_id(&self) -> Option<LogId> {
         (self.tag != 0).then_some(self.id)
     }
@@ -148,7 +146,7 @@ impl Header {
         bytes
     }
 
-    /// The header at `offset`, unless `bytes` are anything else.
+    /// Decodes the header that was read at `offset`. Returns `None` if it is not valid there.
     pub(crate) fn decode(bytes: &[u8], salt: Salt, offset: u32) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         if bytes[4..6] != MAGIC
@@ -157,7 +155,7 @@ impl Header {
             return None;
         }
         Some(Self {
-            kind: Kind::of(bytes[6])?,
+            kind: Kind::from_byte(bytes[6])?,
             tag: bytes[7],
             group: GroupId(u32_at(bytes, 16)),
             id: LogId::new(u64_at(bytes, 24), u64_at(bytes, 32)),
@@ -167,18 +165,18 @@ impl Header {
         })
     }
 
-    /// Bytes of the whole record.
+    /// Returns the size of the whole record, including padding.
     pub(crate) fn record_bytes(&self) -> usize {
         record_bytes(self.body_len as usize)
     }
 }
 
-/// Bytes of a record whose body has `body_len`.
+/// Returns the size of a record whose body has `body_len` bytes.
 pub(crate) fn record_bytes(body_len: usize) -> usize {
     (HEADER_BYTES + table_bytes(body_len) + body_len).next_multiple_of(ALIGN)
 }
 
-/// Bytes of block checksums in front of a body of `body_len`.
+/// Returns the size of the table of block checksums that precedes a body of `body_len` bytes.
 pub(crate) fn table_bytes(body_len: usize) -> usize {
     if body_len <= BLOCK_BYTES {
         0
@@ -215,16 +213,16 @@ impl Body {
     }
 }
 
-/// Whether `body` is what `header` was written with; `table` are the bytes between the two.
-pub(crate) fn body_is_sound(header: &Header, table: &[u8], body: &[u8]) -> bool {
+/// Verifies `body` and its `table` of block checksums against `header`.
+pub(crate) fn body_is_valid(header: &Header, table: &[u8], body: &[u8]) -> bool {
     if body.len() <= BLOCK_BYTES {
         return crc32c::crc32c(body) == header.body_sum;
     }
-    crc32c::crc32c(table) == header.body_sum && blocks_are_sound(table, 0, body)
+    crc32c::crc32c(table) == header.body_sum && blocks_are_valid(table, 0, body)
 }
 
-/// Whether `blocks` are the blocks of a body from number `first` on.
-pub(crate) fn blocks_are_sound(table: &[u8], first: usize, blocks: &[u8]) -> bool {
+/// Verifies consecutive blocks of a body against `table`, starting with block number `first`.
+pub(crate) fn blocks_are_valid(table: &[u8], first: usize, blocks: &[u8]) -> bool {
     let mut blocks = blocks.chunks(BLOCK_BYTES).enumerate();
     blocks.all(|(n, block)| {
         let at = (first + n) * 4;
@@ -232,16 +230,13 @@ pub(crate) fn blocks_are_sound(table: &[u8], first: usize, blocks: &[u8]) -> boo
     })
 }
 
-/// The little-endian number at `at`.
+/// Reads a little-endian `u32` at offset `at`.
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("a slice of four bytes"))
 }
 
-/// The little-endian number at `at`.
+/// Reads a little-endian `u64` at offset `at`.
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(
-        bytes[at..at + 8]
-            .try_into()
-            .expect("a slice of eight bytes"),
-    )
+    let field = bytes[at..at + 8].try_into();
+    u64::from_le_bytes(field.expect("a slice of eight bytes"))
 }

@@ -1,4 +1,4 @@
-//! Opens what is on disk: finds the segments that are live, verifies and replays them, and cuts a
+//! Recovers the log at startup: finds the live segments, verifies and replays them, and discards a
 //! torn tail.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,28 +8,28 @@ use std::sync::Arc;
 use crate::disk::{self, File, OpenOptions};
 use crate::fault::{Damage, IoFault};
 use crate::log::checkpoint::Checkpoint;
-use crate::log::outline::{self, Outline, Recent};
-use crate::log::replay::{Replay, decode_checkpoint};
-use crate::log::scan::{Scan, look_behind, scan};
-use crate::log::sealed::Sealed;
+use crate::log::cursor::WriteCursor;
+use crate::log::outline::{self, Outline, PendingOutlines};
+use crate::log::replay::{Replay, ReplayedState, decode_checkpoint};
+use crate::log::scan::{Scan, SyncProof, scan, scan_trailing};
+use crate::log::sealed::SealedSegments;
 use crate::log::segment::{SegmentFile, Spare, live_name, parse_live_name, random, sync_dir};
-use crate::log::spares::{free_name, make};
-use crate::log::start::Start;
-use crate::log::state::{Live, State};
+use crate::log::spares::{create_spare, free_name};
+use crate::log::state::{LiveSegment, State};
 use crate::log::tail::Tail;
 use crate::log::watermark::{Mark, Watermark};
 use crate::log::{LogError, LogOptions, SegmentId};
 
-/// Length of the zeros that overwrite a torn tail beyond its visible end, in bytes.
+/// The minimum number of bytes that are zeroed at a torn tail.
 const TORN_BYTES: u32 = 4096;
 
 /// A log that was opened and is not yet running.
-pub(crate) struct Opened {
+pub(crate) struct RecoveredLog {
     pub(crate) state: State,
-    pub(crate) start: Start,
-    /// No log was here.
+    pub(crate) cursor: WriteCursor,
+    /// Whether no log existed before.
     pub(crate) is_new: bool,
-    /// The next number for a file that the spare maker makes.
+    /// The number of the next spare segment file.
     pub(crate) spare_number: u64,
 }
 
@@ -41,12 +41,12 @@ struct Files {
     spare_number: u64,
 }
 
-/// The right to use a folder, by a lock on a file in it.
+/// An exclusive lock on the log's directory, held through a lock file.
 pub(crate) struct Lock(File);
 
 impl Lock {
-    /// Lets others have the folder. Closing the file would not do: a program that another thread
-    /// starts at this moment holds it for a while, too.
+    /// Unlocks explicitly. Closing the file is not enough, because a child process that another
+    /// thread is spawning briefly shares the descriptor.
     pub(crate) fn release(&self) {
         let _ = disk::flock(&self.0, rustix::fs::FlockOperation::Unlock);
     }
@@ -58,10 +58,9 @@ impl Drop for Lock {
     }
 }
 
-/// The name of the file that is locked.
 pub(crate) const LOCK: &str = "lock";
 
-/// Takes the lock of a folder, which is made if it is not there.
+/// Locks `dir`, creating it if necessary.
 pub(crate) fn lock(dir: &Path) -> Result<Lock, LogError> {
     disk::create_dir_all(dir).map_err(IoFault::at("create", dir))?;
     let path = dir.join(LOCK);
@@ -79,7 +78,7 @@ pub(crate) fn lock(dir: &Path) -> Result<Lock, LogError> {
 }
 
 /// Opens or creates the log in `dir`, which is locked.
-pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<Opened, LogError> {
+pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, LogError> {
     // Receives and acks go on when the disk is full only if overwriting a segment needs no space.
     if disk::is_copy_on_write(dir)
         && let Err(error) = disk::disable_copy_on_write(dir)
@@ -115,68 +114,72 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<Opened, LogError>
     let Some((last, scan)) = last else {
         if !is_new {
             let missing = format!("{} and all segments before it", live_name(mark.segment));
-            return Err(lost(&mark, &missing));
+            return Err(lost_error(&mark, &missing));
         }
         return create(dir, options, files, watermark, &mark);
     };
     // A crash may have come between the rename of the segment and the update of the watermark.
     sync_dir(dir)?;
     let mut opened = replay(files, last, &scan, watermark, &mark, options)?;
-    name_last_segment(&mut opened.start, &mark)?;
+    watermark_last_segment(&mut opened.cursor, &mark)?;
     opened.is_new = is_new && opened.state.groups.is_empty();
     Ok(opened)
 }
 
-/// What is acknowledged from here on lies in the last segment: the watermark must know of that
-/// segment, or its loss would look like a crash in which it was begun.
-fn name_last_segment(start: &mut Start, mark: &Mark) -> Result<(), IoFault> {
-    if mark.segment == start.tail.file.id {
+/// Makes the watermark name the last segment before anything is acknowledged in it. Otherwise, the
+/// loss of that segment would look like a crash during its creation.
+fn watermark_last_segment(cursor: &mut WriteCursor, mark: &Mark) -> Result<(), IoFault> {
+    if mark.segment == cursor.tail.file.id {
         return Ok(());
     }
-    start.known.extend(start.stream.groups.keys());
-    start.watermark.set(&Mark::of(&start.tail, &start.stream))
+    cursor
+        .watermarked_groups
+        .extend(cursor.checkpoint.groups.keys());
+    cursor
+        .watermark
+        .set(&Mark::at_tail(&cursor.tail, &cursor.checkpoint))
 }
 
-/// Begins a log with one segment.
+/// Creates a log with one segment.
 fn create(
     dir: &Path,
     options: &LogOptions,
     mut files: Files,
     mut watermark: Watermark,
     mark: &Mark,
-) -> Result<Opened, LogError> {
+) -> Result<RecoveredLog, LogError> {
     let free = match files.free.pop() {
         Some(free) => free,
-        None => make(dir, files.spare_number, options.first_bytes(), || false)?,
+        None => create_spare(dir, files.spare_number, options.first_bytes(), || false)?,
     };
     let id = SegmentId(mark.segment.0.max(files.highest()) + 1);
-    let stream = Checkpoint {
+    let checkpoint = Checkpoint {
         live: BTreeSet::from([id]),
         ..Checkpoint::default()
     };
-    let tail = Tail::begin(&free, id, mark.log, &stream)?;
+    let tail = Tail::begin(&free, id, mark.log, &checkpoint)?;
     sync_dir(dir)?;
-    watermark.set(&Mark::of(&tail, &stream))?;
+    watermark.set(&Mark::at_tail(&tail, &checkpoint))?;
     let segments = BTreeMap::from([(
         id,
-        Live {
+        LiveSegment {
             file: Arc::clone(&tail.file),
             end: tail.next,
         },
     )]);
     let state = State::new(BTreeMap::new(), segments, files.free, options);
-    let start = Start {
+    let cursor = WriteCursor {
         watermark,
         log: mark.log,
-        known: BTreeSet::new(),
-        stream,
+        watermarked_groups: BTreeSet::new(),
+        checkpoint,
         tail,
         next_id: id.0 + 1,
-        outlines: Recent::default(),
+        outlines: PendingOutlines::default(),
     };
-    Ok(Opened {
+    Ok(RecoveredLog {
         state,
-        start,
+        cursor,
         is_new: true,
         spare_number: files.spare_number + 1,
     })
@@ -189,7 +192,7 @@ fn replay(
     watermark: Watermark,
     mark: &Mark,
     options: &LogOptions,
-) -> Result<Opened, LogError> {
+) -> Result<RecoveredLog, LogError> {
     let next_id = files.highest().max(mark.segment.0) + 1;
     let newest = last_scan
         .checkpoints()
@@ -200,38 +203,38 @@ fn replay(
     let ids = inventory.live.iter().filter(|id| **id != last.id);
     let sealed = ids.map(|id| files.sealed(*id, &last, mark));
     let sealed = sealed.collect::<Result<_, _>>()?;
-    let Sealed {
+    let SealedSegments {
         mut segments,
         unverified,
         outlines,
-    } = Sealed::replay(sealed, options.sealed_bytes_read(last.size), &mut replay)?;
+    } = SealedSegments::replay(sealed, options.sealed_bytes_read(last.size), &mut replay)?;
     replay.segment(&last, last_scan)?;
-    let (groups, stream) = replay.finish(&last)?;
-    files.free_the_rest(&segments, &last, options)?;
+    let ReplayedState { groups, checkpoint } = replay.finish(&last)?;
+    files.free_unlisted(&segments, &last, options)?;
     let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.ended);
-    tail.outline = Outline::of(last_scan);
+    tail.outline = Outline::from_scan(last_scan);
     segments.insert(
         tail.file.id,
-        Live {
+        LiveSegment {
             file: Arc::clone(&tail.file),
             end: tail.next,
         },
     );
-    let known = mark.groups.iter().map(|(id, _)| *id).collect();
+    let watermarked_groups = mark.groups.iter().map(|(id, _)| *id).collect();
     let mut state = State::new(groups, segments, files.free, options);
     state.unverified = unverified;
-    let start = Start {
+    let cursor = WriteCursor {
         watermark,
         log: mark.log,
-        known,
-        stream,
+        watermarked_groups,
+        checkpoint,
         tail,
         next_id,
         outlines,
     };
-    Ok(Opened {
+    Ok(RecoveredLog {
         state,
-        start,
+        cursor,
         is_new: false,
         spare_number: files.spare_number,
     })
@@ -245,14 +248,12 @@ impl Files {
         };
         for entry in disk::read_dir(dir).map_err(IoFault::at("list", dir))? {
             let entry = entry.map_err(IoFault::at("list", dir))?;
-            let (path, name) = (
-                entry.path(),
-                entry.file_name().to_string_lossy().into_owned(),
-            );
+            let path = entry.path();
+            let name = entry.file_name().to_string_lossy().into_owned();
             if let Some(id) = parse_live_name(&name) {
                 files.live.insert(id, path);
             } else if name.ends_with(".free") {
-                files.spare_number = files.spare_number.max(number_of(&name) + 1);
+                files.spare_number = files.spare_number.max(parse_spare_number(&name) + 1);
                 files.keep_free(path, options)?;
             } else if path.extension().is_some_and(|it| it == outline::EXTENSION) {
                 // An older broker recycles segments without their outlines.
@@ -260,7 +261,7 @@ impl Files {
                     outline::remove(&path);
                 }
             } else if name.ends_with(".new") {
-                // Left over from a crash while it was being made.
+                // A crash interrupted the creation of this file.
                 disk::remove_file(&path).map_err(IoFault::at("remove", &path))?;
             }
         }
@@ -271,8 +272,8 @@ impl Files {
         self.live.keys().next_back().map_or(0, |id| id.0)
     }
 
-    /// Keeps a free file of a size that segments have, which a move may have reserved. Removes any
-    /// other.
+    /// Keeps a free file as a spare if it has a configured segment size, because a move may have
+    /// reserved it. Deletes it otherwise.
     fn keep_free(&mut self, path: PathBuf, options: &LogOptions) -> Result<(), LogError> {
         let bytes = disk::metadata(&path)
             .map_err(IoFault::at("inspect", &path))?
@@ -287,7 +288,8 @@ impl Files {
         Ok(())
     }
 
-    /// The last segment that was begun for good, verified, with its torn tail cut.
+    /// Finds and verifies the last segment whose creation was completed, and discards its torn
+    /// tail.
     fn last_segment(&self, mark: &Mark) -> Result<Option<(SegmentFile, Scan)>, LogError> {
         for (id, path) in self.live.iter().rev() {
             let mut buffer = Vec::new();
@@ -334,10 +336,11 @@ impl Files {
         Ok(file)
     }
 
-    /// Frees the segment files that are not live: they were given back, or begun and never used.
-    fn free_the_rest(
+    /// Turns the segment files that are not live into spares. They were either released, or created
+    /// but never used.
+    fn free_unlisted(
         &mut self,
-        segments: &BTreeMap<SegmentId, Live>,
+        segments: &BTreeMap<SegmentId, LiveSegment>,
         last: &SegmentFile,
         options: &LogOptions,
     ) -> Result<(), LogError> {
@@ -355,7 +358,7 @@ impl Files {
     }
 }
 
-fn number_of(free: &str) -> u64 {
+fn parse_spare_number(free: &str) -> u64 {
     let digits = free.split('.').next().unwrap_or_default();
     let number = u64::from_str_radix(digits, 16).unwrap_or(0);
     if free_name(number) == free { number } else { 0 }
@@ -372,8 +375,8 @@ fn check_log(file: &SegmentFile, mark: &Mark) -> Result<(), Damage> {
     ))
 }
 
-/// Decides whether what follows the last sound record was torn off by a crash, which is cut, or
-/// damaged, which is refused.
+/// Discards the data after the last valid record if it is a torn write. Fails if it is damage to
+/// synced data.
 fn cut_torn_tail(
     file: &SegmentFile,
     scan: Scan,
@@ -381,13 +384,13 @@ fn cut_torn_tail(
     mark: &Mark,
 ) -> Result<Scan, LogError> {
     if mark.segment > file.id {
-        return Err(lost(mark, &live_name(mark.segment)));
+        return Err(lost_error(mark, &live_name(mark.segment)));
     }
     if !scan.ended {
         refuse_damage(file, &scan, buffer, mark)?;
     }
-    // After a failed sync the page cache may hold what the disk does not: what is counted as
-    // durable from now on is written once more, so that this sync covers it.
+    // After a failed sync, the page cache may hold data that the disk lacks. Rewrite the records
+    // that are not known to be synced, so that the following sync covers them.
     let unsure = scan.synced.min(scan.end);
     file.write_bytes_at(&buffer[unsure as usize..scan.end as usize], unsure)?;
     file.sync()?;
@@ -403,8 +406,8 @@ fn refuse_damage(
     mark: &Mark,
 ) -> Result<(), LogError> {
     let bad = scan.end;
-    let behind = look_behind(file, buffer, bad);
-    if let Some((at, synced)) = behind.proof {
+    let trailing = scan_trailing(file, buffer, bad);
+    if let Some(SyncProof { offset: at, synced }) = trailing.proof {
         let reason = format!(
             "{}, but the record at {at} shows that data before {synced} was synced",
             scan.reason
@@ -412,14 +415,14 @@ fn refuse_damage(
         return Err(Damage::new(&file.path, bad.into(), reason).into());
     }
     if mark.segment == file.id && mark.offset > bad {
-        return Err(lost(
+        return Err(lost_error(
             mark,
             &format!("{} from offset {bad} ({})", live_name(file.id), scan.reason),
         ));
     }
-    // Old records behind the new ones would come back to life if the new ones ended just before
-    // them.
-    let torn_end = behind
+    // Erase all trailing records. Otherwise one would become valid again if new records happened to
+    // end exactly at its offset.
+    let torn_end = trailing
         .end
         .max(bad.saturating_add(TORN_BYTES))
         .min(file.size);
@@ -427,7 +430,7 @@ fn refuse_damage(
     Ok(())
 }
 
-fn lost(mark: &Mark, missing: &str) -> LogError {
+fn lost_error(mark: &Mark, missing: &str) -> LogError {
     let reached = mark.groups.iter().map(|(id, last)| match last {
         Some(last) => format!(
             "group {id} had reached entry {} of term {}",

@@ -1,29 +1,35 @@
-//! Makes the state of memory from the records of the live segments.
+//! Rebuilds the in-memory state from the records of the live segments.
 
 use std::collections::BTreeMap;
 
 use millrace_model::GroupId;
 
 use crate::fault::Damage;
-use crate::log::checkpoint::{Checkpoint, GroupPoint};
+use crate::log::checkpoint::{Checkpoint, GroupCheckpoint};
 use crate::log::group_state::GroupState;
-use crate::log::index::{Place, Slot};
+use crate::log::index::{EntryLocation, Slot};
 use crate::log::record::Kind;
-use crate::log::scan::{Found, Scan};
+use crate::log::scan::{Scan, ScannedRecord};
 use crate::log::segment::SegmentFile;
 use crate::log::{LogError, SegmentId};
 
-/// The state so far.
+/// The state that results from the records replayed so far.
 #[derive(Default)]
 pub(crate) struct Replay {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
-    stream: Checkpoint,
+    checkpoint: Checkpoint,
     last_segment: Option<SegmentId>,
     is_lenient: bool,
 }
 
+/// The result of a replay.
+pub(crate) struct ReplayedState {
+    pub(crate) groups: BTreeMap<GroupId, GroupState>,
+    pub(crate) checkpoint: Checkpoint,
+}
+
 impl Replay {
-    /// For a damaged log, whose gaps are no errors.
+    /// Creates a replay for salvage, which tolerates gaps.
     pub(crate) fn lenient() -> Self {
         Self {
             is_lenient: true,
@@ -31,150 +37,158 @@ impl Replay {
         }
     }
 
-    /// Takes in what is left of the next segment of a damaged log.
-    pub(crate) fn survivors(&mut self, file: &SegmentFile, records: &[Found]) {
-        for found in records {
-            // Only a checkpoint can fail here, and the records around it say the same.
-            let _ = self.record(file, found, false);
+    /// Replays the readable records of the next segment of a damaged log.
+    pub(crate) fn replay_surviving(&mut self, file: &SegmentFile, records: &[ScannedRecord]) {
+        for record in records {
+            // Only a checkpoint can fail here, and the surrounding records hold the same state.
+            let _ = self.apply(file, record, false);
         }
     }
 
-    /// Takes in the records of the next segment.
+    /// Replays the records of the next segment.
     pub(crate) fn segment(&mut self, file: &SegmentFile, scan: &Scan) -> Result<(), LogError> {
-        // Between segments that do not follow each other, others were given back: their records are
-        // not to be had, and the checkpoint at the start stands for them.
+        // If the ids are not consecutive, the segments in between were recycled. The checkpoint at
+        // the start of this segment then replaces their records.
         let mut follows = self
             .last_segment
             .is_some_and(|last| last.0 + 1 == file.id.0);
-        for found in &scan.records {
-            self.record(file, found, follows)?;
+        for record in &scan.records {
+            self.apply(file, record, follows)?;
             follows = true;
         }
         self.last_segment = Some(file.id);
         Ok(())
     }
 
-    fn record(&mut self, file: &SegmentFile, found: &Found, follows: bool) -> Result<(), LogError> {
-        let header = &found.header;
+    fn apply(
+        &mut self,
+        file: &SegmentFile,
+        record: &ScannedRecord,
+        follows: bool,
+    ) -> Result<(), LogError> {
+        let header = &record.header;
         match header.kind {
-            Kind::Checkpoint => return self.checkpoint(file, found, follows),
+            Kind::Checkpoint => return self.apply_checkpoint(file, record, follows),
             Kind::Seal | Kind::End => return Ok(()),
             _ => {}
         }
-        let point = self.stream.groups.entry(header.group).or_default();
+        let saved = self.checkpoint.groups.entry(header.group).or_default();
         let group = self.groups.entry(header.group).or_default();
         match header.kind {
             Kind::Entry => {
                 if self.is_lenient {
                     // The record of a truncation may be lost.
                     group.index.truncate_after(header.id.index.checked_sub(1));
-                } else if point
+                } else if saved
                     .last
                     .is_some_and(|last| last.index + 1 != header.id.index)
                 {
                     let reason = format!(
                         "{:?} of group {} does not follow {:?}",
-                        header.id, header.group, point.last
+                        header.id, header.group, saved.last
                     );
-                    return Err(Damage::new(&file.path, found.offset.into(), reason).into());
+                    return Err(Damage::new(&file.path, record.offset.into(), reason).into());
                 }
-                point.last = Some(header.id);
+                saved.last = Some(header.id);
                 let slot = Slot {
-                    offset: found.offset,
+                    offset: record.offset,
                     body_len: header.body_len,
                 };
-                group.index.push(Place {
+                group.index.push(EntryLocation {
                     id: header.id,
                     segment: file.id,
                     slot,
                 });
-                group.pins.hold(file.id, header.id.index);
+                group.retention.hold(file.id, header.id.index);
             }
-            Kind::Vote => point.vote.clone_from(&found.body),
+            Kind::Vote => saved.vote.clone_from(&record.body),
             Kind::Truncate => {
                 let last = header.optional_id();
-                point.truncate(last, file.id);
+                saved.truncate(last, file.id);
                 group.index.truncate_after(last.map(|last| last.index));
             }
-            Kind::Purge => point.purge(header.id),
+            Kind::Purge => saved.purge(header.id),
             Kind::Reset => {
-                point.reset(file.id);
+                saved.reset(file.id);
                 group.release();
             }
-            Kind::Committed => point.committed = header.optional_id(),
+            Kind::Committed => saved.committed = header.optional_id(),
             Kind::Seal | Kind::End | Kind::Checkpoint => {}
         }
         Ok(())
     }
 
-    fn checkpoint(
+    fn apply_checkpoint(
         &mut self,
         file: &SegmentFile,
-        found: &Found,
+        record: &ScannedRecord,
         follows: bool,
     ) -> Result<(), LogError> {
-        let written = decode_checkpoint(file, found)?;
-        self.stream.set_live(written.live.clone());
+        let written = decode_checkpoint(file, record)?;
+        self.checkpoint.set_live(written.live.clone());
         if follows && !self.agrees_with(&written) {
             let reason = "a checkpoint does not match the preceding records";
-            return Err(Damage::new(&file.path, found.offset.into(), reason).into());
+            return Err(Damage::new(&file.path, record.offset.into(), reason).into());
         }
-        for (id, point) in &written.groups {
+        for (id, saved) in &written.groups {
             let group = self.groups.entry(*id).or_default();
-            for cut in &point.cuts {
+            for cut in &saved.cuts {
                 group.index.cut(cut.before, cut.last);
                 if cut.last.is_none() {
-                    group.pins.forget_before(cut.before);
+                    group.retention.forget_before(cut.before);
                 }
             }
         }
-        self.stream = written;
+        self.checkpoint = written;
         Ok(())
     }
 
-    /// Committed positions are left out: one that found no room for its record is in the checkpoint
-    /// alone.
+    /// Compares a stored checkpoint with the replayed state. Committed positions are ignored,
+    /// because a position whose record did not fit into the segment is only in the checkpoint.
     fn agrees_with(&self, written: &Checkpoint) -> bool {
-        let blank = |(id, point): (&GroupId, &GroupPoint)| {
+        let without_committed = |(id, saved): (&GroupId, &GroupCheckpoint)| {
             (
                 *id,
-                GroupPoint {
+                GroupCheckpoint {
                     committed: None,
-                    ..point.clone()
+                    ..saved.clone()
                 },
             )
         };
-        self.stream
+        self.checkpoint
             .groups
             .iter()
-            .map(blank)
-            .eq(written.groups.iter().map(blank))
+            .map(without_committed)
+            .eq(written.groups.iter().map(without_committed))
     }
 
-    /// The state at the end of the stream, gaps and all.
-    pub(crate) fn finish_leniently(mut self) -> (BTreeMap<GroupId, GroupState>, Checkpoint) {
-        for (id, point) in &mut self.stream.groups {
+    /// Returns the final state without checking for gaps.
+    pub(crate) fn finish_leniently(mut self) -> ReplayedState {
+        for (id, saved) in &mut self.checkpoint.groups {
             let group = self.groups.entry(*id).or_default();
-            // The committed position stands in the stream before the entries that it names, and
-            // these may have been torn off.
-            point.committed = point.committed.min(point.last.or(point.purged));
-            (group.vote, group.committed) = (point.vote.clone(), point.committed);
-            (group.purged, group.last, group.purged_durably) =
-                (point.purged, point.last, point.purged);
+            // A committed position may be written before the entries that it covers, and a torn
+            // write may have lost those.
+            saved.committed = saved.committed.min(saved.last.or(saved.purged));
+            group.vote.clone_from(&saved.vote);
+            group.committed = saved.committed;
+            group.last = saved.last;
+            group.purged = saved.purged;
+            group.purged_durably = saved.purged;
         }
-        (self.groups, self.stream)
+        ReplayedState {
+            groups: self.groups,
+            checkpoint: self.checkpoint,
+        }
     }
 
-    /// The state at the end of the stream, in the segment `end`.
-    pub(crate) fn finish(
-        self,
-        end: &SegmentFile,
-    ) -> Result<(BTreeMap<GroupId, GroupState>, Checkpoint), LogError> {
-        let (groups, stream) = self.finish_leniently();
-        for (id, point) in &stream.groups {
-            let group = &groups[id];
-            let purged = point.purged.map(|purged| purged.index);
-            let Some(last) = point.last.map(|last| last.index) else {
+    /// Returns the final state. A gap in a group's entries is reported as damage in `end`, the last
+    /// segment.
+    pub(crate) fn finish(self, end: &SegmentFile) -> Result<ReplayedState, LogError> {
+        let state = self.finish_leniently();
+        for (id, saved) in &state.checkpoint.groups {
+            let group = &state.groups[id];
+            let purged = saved.purged.map(|purged| purged.index);
+            let Some(last) = saved.last.map(|last| last.index) else {
                 continue;
             };
             if let Some(gap) = group.index.first_gap(purged, last) {
@@ -184,17 +198,20 @@ impl Replay {
                 return Err(Damage::new(&end.path, 0, reason).into());
             }
         }
-        Ok((groups, stream))
+        Ok(state)
     }
 }
 
-/// The checkpoint in `found`.
-pub(crate) fn decode_checkpoint(file: &SegmentFile, found: &Found) -> Result<Checkpoint, Damage> {
-    let decoded = found.body.as_deref().and_then(Checkpoint::decode);
+/// Decodes the body of a checkpoint record.
+pub(crate) fn decode_checkpoint(
+    file: &SegmentFile,
+    record: &ScannedRecord,
+) -> Result<Checkpoint, Damage> {
+    let decoded = record.body.as_deref().and_then(Checkpoint::decode);
     decoded.ok_or_else(|| {
         Damage::new(
             &file.path,
-            found.offset.into(),
+            record.offset.into(),
             "a checkpoint cannot be decoded",
         )
     })

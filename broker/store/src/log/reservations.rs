@@ -11,19 +11,19 @@ use crate::log::shared::Shared;
 use crate::log::state::State;
 use crate::log::{GroupLog, Log};
 
-/// What became of a request for space.
+/// The result of a request for space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reservation {
     /// The segments exist.
     Ready,
-    /// The segments are being allocated: ask again.
+    /// The segments are still being allocated. The caller should retry.
     Pending,
     /// The disk lacks the space, and nothing is reserved.
     Refused,
 }
 
 impl Log {
-    /// Sets `bytes` aside for the copy `id`, in place of an earlier reservation for it.
+    /// Reserves `bytes` for the copy `id`, replacing its earlier reservation.
     ///
     /// # Errors
     /// The disk cannot be queried.
@@ -37,25 +37,26 @@ impl Log {
         let needed = missing + u64::from(options.segment_bytes) + options.disk_reserve_bytes;
         let reservation = if missing == 0 {
             Reservation::Ready
-        } else if state.starved || unallocated < needed {
+        } else if state.allocation_failed || unallocated < needed {
             state.reservations.remove(&id);
             Reservation::Refused
         } else {
-            state.grown |= shared.bytes_to_keep(&state) > options.first_bytes().into();
+            state.uses_full_size |= shared.bytes_to_keep(&state) > options.first_bytes().into();
             Reservation::Pending
         };
-        shared.tell_reserved(&state);
+        shared.publish_reserved(&state);
         Ok(reservation)
     }
 
-    /// Gives the copy `id` the segments that nothing else claims, unless it has a reservation.
+    /// Reserves all unclaimed spare segments for the copy `id`, unless it already has a
+    /// reservation.
     pub fn reserve_surplus(&self, id: u64) {
         let shared = self.shared();
         let mut state = shared.lock();
         let claimed = state.reserved_bytes() + shared.options.settlement_bytes();
         let surplus = state.ready_bytes().saturating_sub(claimed);
         state.reservations.entry(id).or_insert(surplus);
-        shared.tell_reserved(&state);
+        shared.publish_reserved(&state);
     }
 
     /// Releases the reservations for which `keep` returns false.
@@ -63,24 +64,24 @@ impl Log {
         let mut state = self.shared().lock();
         if !state.reservations.is_empty() {
             state.reservations.retain(|id, _| keep(*id));
-            self.shared().tell_reserved(&state);
+            self.shared().publish_reserved(&state);
         }
     }
 }
 
 impl GroupLog {
-    /// Deducts what the copy `id` has written from its reservation.
+    /// Deducts `bytes`, which the copy `id` has written, from its reservation.
     pub fn use_reservation(&self, id: u64, bytes: u64) {
         let mut state = self.shared.lock();
         if let Some(left) = state.reservations.get_mut(&id) {
             *left = left.saturating_sub(bytes);
-            self.shared.tell_reserved(&state);
+            self.shared.publish_reserved(&state);
         }
     }
 }
 
 impl Shared {
-    /// The size of the spare segments that the reservations need.
+    /// Returns the bytes of spare segments that the reservations need.
     pub(crate) fn bytes_to_keep(&self, state: &State) -> u64 {
         if state.reservations.is_empty() {
             return 0;
@@ -88,21 +89,21 @@ impl Shared {
         state.reserved_bytes() + self.options.settlement_bytes()
     }
 
-    /// How much of that does not exist yet.
+    /// Returns the bytes of spare segments that must still be allocated for the reservations.
     pub(crate) fn missing_bytes(&self, state: &State) -> u64 {
         self.bytes_to_keep(state)
             .saturating_sub(state.ready_bytes())
     }
 
-    /// Whether the reservations can do without the smallest spare segment.
+    /// Returns whether the reservations would still be covered without the smallest spare segment.
     pub(crate) fn has_surplus(&self, state: &State) -> bool {
         let smallest = state.free.iter().map(|it| u64::from(it.size)).min();
         smallest.is_some_and(|it| state.ready_bytes() - it >= self.bytes_to_keep(state))
     }
 
-    fn tell_reserved(&self, state: &State) {
+    fn publish_reserved(&self, state: &State) {
         self.reserved_bytes.store(state.reserved_bytes(), Relaxed);
-        self.tell_full(state);
+        self.publish_full(state);
         self.spares.notify_all();
     }
 }
@@ -112,7 +113,7 @@ impl State {
         self.reservations.values().sum()
     }
 
-    /// The size of all spare segments.
+    /// Returns the total size of the spare segments.
     pub(crate) fn ready_bytes(&self) -> u64 {
         self.free.iter().map(|it| u64::from(it.size)).sum()
     }

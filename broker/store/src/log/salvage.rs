@@ -1,6 +1,7 @@
 //! Opens a copy of a damaged log, with the records that can still be read.
 //!
-//! Such a log has gaps, and must never serve. It is read to save what is left.
+//! Such a log has gaps, so it must never serve clients. It is only read to rescue the remaining
+//! data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,29 +9,32 @@ use std::sync::Arc;
 
 use crate::disk;
 use crate::fault::IoFault;
-use crate::log::outline::Recent;
+use crate::log::cursor::WriteCursor;
+use crate::log::outline::PendingOutlines;
 use crate::log::record::{ALIGN, Header, Kind};
-use crate::log::recovery::Opened;
-use crate::log::replay::Replay;
-use crate::log::scan::{Found, next};
+use crate::log::recovery::RecoveredLog;
+use crate::log::replay::{Replay, ReplayedState};
+use crate::log::scan::{ScannedRecord, record_at};
 use crate::log::segment::{FIRST_RECORD, SegmentFile, live_name, parse_live_name, random};
-use crate::log::spares::make;
-use crate::log::start::Start;
-use crate::log::state::{Live, State};
+use crate::log::spares::create_spare;
+use crate::log::state::{LiveSegment, State};
 use crate::log::tail::Tail;
 use crate::log::watermark::{Mark, Watermark};
 use crate::log::{LogError, LogOptions, SegmentId};
 
-/// What is wrong with a log that was opened for salvage.
+/// The damage found in a log that was opened for salvage.
 #[derive(Clone, Debug, Default)]
 pub struct LogDamage {
-    /// The damaged places, in words.
+    /// A description of each damaged region.
     pub places: Vec<String>,
     /// Whether the last entries of any group may be missing without leaving a gap.
     pub may_lack_end: bool,
 }
 
-pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<(Opened, LogDamage), LogError> {
+pub(crate) fn open(
+    dir: &Path,
+    options: &LogOptions,
+) -> Result<(RecoveredLog, LogDamage), LogError> {
     let mut paths = BTreeMap::new();
     for entry in disk::read_dir(dir).map_err(IoFault::at("list", dir))? {
         let entry = entry.map_err(IoFault::at("list", dir))?;
@@ -43,29 +47,32 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<(Opened, LogDamag
     let last = paths.keys().next_back().copied().unwrap_or_default();
     for (id, path) in paths {
         let Some(file) = SegmentFile::open(&path, id)? else {
-            damage.note(id, "has a damaged header", true);
+            damage.record(id, "has a damaged header", true);
             continue;
         };
-        let (records, end) = survivors(&file, &mut damage)?;
+        let (records, end) = read_surviving_records(&file, &mut damage)?;
         let is_ended = records.last().is_some_and(|it| it.header.kind == Kind::End);
         let is_cut = mark
             .as_ref()
             .is_some_and(|it| it.segment == id && it.offset > end);
         if is_cut || (id < last && !is_ended) {
-            damage.note(id, &format!("ends early, at offset {end}"), true);
+            damage.record(id, &format!("ends early, at offset {end}"), true);
         }
-        replay.survivors(&file, &records);
+        replay.replay_surviving(&file, &records);
         let file = Arc::new(file);
-        segments.insert(id, Live { file, end });
+        segments.insert(id, LiveSegment { file, end });
     }
-    let (groups, mut stream) = replay.finish_leniently();
-    let known = stream
+    let ReplayedState {
+        groups,
+        mut checkpoint,
+    } = replay.finish_leniently();
+    let expected = checkpoint
         .live
         .iter()
         .copied()
         .chain(mark.as_ref().map(|it| it.segment));
-    for id in &known.collect::<BTreeSet<_>>() - &segments.keys().copied().collect() {
-        damage.note(id, "cannot be used", true);
+    for id in &expected.collect::<BTreeSet<_>>() - &segments.keys().copied().collect() {
+        damage.record(id, "cannot be used", true);
     }
     if mark.is_none() {
         damage
@@ -75,27 +82,23 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<(Opened, LogDamag
     }
     // New records go to a new segment, whatever state the last one is in.
     let (id, log) = (SegmentId(last.0 + 1), random());
-    stream.live = segments.keys().copied().chain([id]).collect();
-    let tail = Tail::begin(
-        &make(dir, u64::MAX, options.first_bytes(), || false)?,
-        id,
-        log,
-        &stream,
-    )?;
+    checkpoint.live = segments.keys().copied().chain([id]).collect();
+    let spare = create_spare(dir, u64::MAX, options.first_bytes(), || false)?;
+    let tail = Tail::begin(&spare, id, log, &checkpoint)?;
     let (file, end) = (Arc::clone(&tail.file), tail.next);
-    segments.insert(id, Live { file, end });
-    let start = Start {
-        watermark: Watermark::create(dir, &Mark::of(&tail, &stream))?,
+    segments.insert(id, LiveSegment { file, end });
+    let cursor = WriteCursor {
+        watermark: Watermark::create(dir, &Mark::at_tail(&tail, &checkpoint))?,
         log,
-        known: stream.groups.keys().copied().collect(),
-        stream,
+        watermarked_groups: checkpoint.groups.keys().copied().collect(),
+        checkpoint,
         tail,
         next_id: id.0 + 1,
-        outlines: Recent::default(),
+        outlines: PendingOutlines::default(),
     };
-    let opened = Opened {
+    let opened = RecoveredLog {
         state: State::new(groups, segments, Vec::new(), options),
-        start,
+        cursor,
         is_new: false,
         spare_number: u64::MAX / 2,
     };
@@ -103,15 +106,19 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<(Opened, LogDamag
 }
 
 impl LogDamage {
-    fn note(&mut self, segment: SegmentId, what: &str, may_hide_entries: bool) {
-        self.places.push(format!("{} {what}", live_name(segment)));
+    fn record(&mut self, segment: SegmentId, problem: &str, may_hide_entries: bool) {
+        self.places
+            .push(format!("{} {problem}", live_name(segment)));
         self.may_lack_end |= may_hide_entries;
     }
 }
 
-/// The records whose headers are intact, and the end of the last one. An entry with a damaged body
-/// stays, since its other blocks can be read.
-fn survivors(file: &SegmentFile, damage: &mut LogDamage) -> Result<(Vec<Found>, u32), IoFault> {
+/// Returns the records whose headers are intact, and the end offset of the last one. An entry with
+/// a damaged body is included, because its other blocks are still readable.
+fn read_surviving_records(
+    file: &SegmentFile,
+    damage: &mut LogDamage,
+) -> Result<(Vec<ScannedRecord>, u32), IoFault> {
     let mut buffer = vec![0; file.size as usize];
     file.read_at(&mut buffer, 0)?;
     let (mut records, mut end, mut offset) = (Vec::new(), FIRST_RECORD, FIRST_RECORD);
@@ -126,22 +133,22 @@ fn survivors(file: &SegmentFile, damage: &mut LogDamage) -> Result<(Vec<Found>, 
             continue;
         };
         if offset > end {
-            damage.note(
+            damage.record(
                 file.id,
                 &format!("is damaged from offset {end} to {offset}"),
                 true,
             );
         }
-        if let Ok((found, _)) = next(file, &buffer, offset) {
-            records.push(found);
+        if let Ok(record) = record_at(file, &buffer[offset as usize..], offset) {
+            records.push(record);
         } else {
-            damage.note(
+            damage.record(
                 file.id,
                 &format!("has a damaged record at offset {offset}"),
                 false,
             );
             let body = None;
-            records.extend((header.kind == Kind::Entry).then_some(Found {
+            records.extend((header.kind == Kind::Entry).then_some(ScannedRecord {
                 header,
                 offset,
                 body,

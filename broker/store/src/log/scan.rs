@@ -1,51 +1,69 @@
-//! Reads a segment record by record, and tells a torn tail from damage.
+//! Reads a segment record by record, and finds the evidence that distinguishes a torn tail from
+//! damage.
 
 use bytes::Bytes;
 
 use crate::fault::IoFault;
-use crate::log::record::{ALIGN, HEADER_BYTES, Header, Kind, body_is_sound, table_bytes};
+use crate::log::record::{ALIGN, HEADER_BYTES, Header, Kind, body_is_valid, table_bytes};
 use crate::log::segment::{FIRST_RECORD, SegmentFile};
 
 /// A record of a segment.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct ScannedRecord {
     pub(crate) header: Header,
     pub(crate) offset: u32,
     /// The body, for votes and checkpoints only.
     pub(crate) body: Option<Bytes>,
 }
 
-/// What a segment holds.
+impl ScannedRecord {
+    /// Returns the offset just after this record.
+    pub(crate) fn end(&self) -> u32 {
+        self.offset + u32::try_from(self.header.record_bytes()).expect("a record fits its segment")
+    }
+}
+
+/// The valid records at the start of a segment.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    pub(crate) records: Vec<Found>,
-    /// Behind the last sound record.
+    pub(crate) records: Vec<ScannedRecord>,
+    /// The offset just after the last valid record.
     pub(crate) end: u32,
-    /// The last sound record is the end record.
+    /// Whether the last valid record is the segment's end record.
     pub(crate) ended: bool,
-    /// What is at `end` instead of a record.
+    /// Why no further record could be read at `end`.
     pub(crate) reason: &'static str,
-    /// The highest `synced` of the sound records.
+    /// The highest `synced` offset among the valid records.
     pub(crate) synced: u32,
 }
 
-/// The findings behind the end of a scan.
+/// The valid record headers that follow the first unreadable record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Behind {
-    /// A record that says that more was synced than can be read, and where it is.
-    pub(crate) proof: Option<(u32, u32)>,
-    /// Behind the last thing that looks like a record.
+pub(crate) struct TrailingRecords {
+    pub(crate) proof: Option<SyncProof>,
+    /// The offset just after the last trailing record.
     pub(crate) end: u32,
 }
 
-/// Reads `file` into `buffer` and its records up to the first that is not sound.
+/// A later record whose header proves that the unreadable record had been synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SyncProof {
+    pub(crate) offset: u32,
+    pub(crate) synced: u32,
+}
+
+/// Reads `file` into `buffer`, and decodes its records up to the first invalid one.
 pub(crate) fn scan(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, IoFault> {
     buffer.resize(file.size as usize, 0);
     file.read_at(buffer, 0)?;
     let mut scan = Scan::empty();
     while !scan.ended {
-        match next(file, buffer, scan.end) {
-            Ok((found, end)) => scan.add(found, end),
+        let rest = buffer.get(scan.end as usize..).unwrap_or_default();
+        match record_at(file, rest, scan.end) {
+            Ok(record) => {
+                let end = record.end();
+                scan.add(record, end);
+            }
             Err(reason) => {
                 scan.reason = reason;
                 break;
@@ -66,64 +84,48 @@ impl Scan {
         }
     }
 
-    pub(crate) fn add(&mut self, found: Found, end: u32) {
-        self.ended = found.header.kind == Kind::End;
-        self.synced = self.synced.max(found.header.synced);
-        self.records.push(found);
+    pub(crate) fn add(&mut self, record: ScannedRecord, end: u32) {
+        self.ended = record.header.kind == Kind::End;
+        self.synced = self.synced.max(record.header.synced);
+        self.records.push(record);
         self.end = end;
     }
 
-    /// The records that are checkpoints.
-    pub(crate) fn checkpoints(&self) -> impl DoubleEndedIterator<Item = &Found> {
+    pub(crate) fn checkpoints(&self) -> impl DoubleEndedIterator<Item = &ScannedRecord> {
         self.records
             .iter()
-            .filter(|found| found.header.kind == Kind::Checkpoint)
+            .filter(|record| record.header.kind == Kind::Checkpoint)
     }
 }
 
-pub(crate) fn next(
-    file: &SegmentFile,
-    buffer: &[u8],
-    at: u32,
-) -> Result<(Found, u32), &'static str> {
-    record_at(file, buffer.get(at as usize..).unwrap_or_default(), at)
-}
-
-/// The record that `rest` begins with, which was read from the offset `at`, and its end.
+/// Decodes and verifies the record at the start of `rest`, which was read from offset `at`.
 pub(crate) fn record_at(
     file: &SegmentFile,
     rest: &[u8],
     at: u32,
-) -> Result<(Found, u32), &'static str> {
+) -> Result<ScannedRecord, &'static str> {
     let header = Header::decode(rest, file.salt, at).ok_or("no valid record header")?;
-    let record = rest
+    let bytes = rest
         .get(..header.record_bytes())
         .ok_or("a record reaches beyond the end of the segment")?;
-    let (table, body) = (
-        table_bytes(header.body_len as usize),
-        header.body_len as usize,
-    );
-    let (table, body) = record[HEADER_BYTES..HEADER_BYTES + table + body].split_at(table);
-    if !body_is_sound(&header, table, body) {
+    let body_len = header.body_len as usize;
+    let table_len = table_bytes(body_len);
+    let (table, body) = bytes[HEADER_BYTES..][..table_len + body_len].split_at(table_len);
+    if !body_is_valid(&header, table, body) {
         return Err("the checksum of a record's body is wrong");
     }
-    let control = header.kind.has_control_body();
-    let body = control.then(|| Bytes::copy_from_slice(body));
-    let end = at + u32::try_from(record.len()).expect("it lies within the segment");
-    Ok((
-        Found {
-            header,
-            offset: at,
-            body,
-        },
-        end,
-    ))
+    let needs_body = header.kind.has_control_body();
+    Ok(ScannedRecord {
+        header,
+        offset: at,
+        body: needs_body.then(|| Bytes::copy_from_slice(body)),
+    })
 }
 
 /// Searches after `bad`, the end of a scan, for records written since the file was last reused. A
 /// client cannot forge such a record in a body, since the salt of the checksum is secret.
-pub(crate) fn look_behind(file: &SegmentFile, buffer: &[u8], bad: u32) -> Behind {
-    let mut behind = Behind {
+pub(crate) fn scan_trailing(file: &SegmentFile, buffer: &[u8], bad: u32) -> TrailingRecords {
+    let mut trailing = TrailingRecords {
         proof: None,
         end: bad,
     };
@@ -131,13 +133,16 @@ pub(crate) fn look_behind(file: &SegmentFile, buffer: &[u8], bad: u32) -> Behind
         let Some(header) = Header::decode(&buffer[at as usize..], file.salt, at) else {
             continue;
         };
-        if header.synced > bad && behind.proof.is_none() {
-            behind.proof = Some((at, header.synced));
+        if header.synced > bad && trailing.proof.is_none() {
+            trailing.proof = Some(SyncProof {
+                offset: at,
+                synced: header.synced,
+            });
         }
         let end = u64::from(at) + header.record_bytes() as u64;
-        behind.end = behind
+        trailing.end = trailing
             .end
             .max(u32::try_from(end).unwrap_or(u32::MAX).min(file.size));
     }
-    behind
+    trailing
 }

@@ -1,29 +1,29 @@
-//! Replays the sealed segments at an opening: the newest from their records, the others from their
+//! Replays the sealed segments at startup: the newest from their records, and the others from their
 //! outlines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::fault::Damage;
-use crate::log::outline::{self, Outline, Recent};
+use crate::log::outline::{self, Outline, PendingOutlines};
 use crate::log::replay::Replay;
 use crate::log::scan::{Scan, scan};
 use crate::log::segment::{FIRST_RECORD, SegmentFile};
-use crate::log::state::Live;
+use crate::log::state::LiveSegment;
 use crate::log::{LogError, SegmentId};
 
 /// The sealed segments of a log that is being opened.
 #[derive(Default)]
-pub(crate) struct Sealed {
-    pub(crate) segments: BTreeMap<SegmentId, Live>,
-    /// Those that were not read, with the offset at which their verification begins.
+pub(crate) struct SealedSegments {
+    pub(crate) segments: BTreeMap<SegmentId, LiveSegment>,
+    /// The segments that were loaded from outlines, with the offset at which to start verifying.
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
-    pub(crate) outlines: Recent,
+    pub(crate) outlines: PendingOutlines,
 }
 
-impl Sealed {
-    /// Replays `files` in order. Reads the last of them that fit into `read_bytes`, and those that
-    /// lack an outline.
+impl SealedSegments {
+    /// Replays `files` in order. Only the newest `read_bytes`, and segments without an outline, are
+    /// read in full.
     pub(crate) fn replay(
         files: Vec<SegmentFile>,
         read_bytes: Option<u64>,
@@ -43,17 +43,17 @@ impl Sealed {
                 let kept_bytes = if is_old { 0 } else { bytes };
                 sealed
                     .outlines
-                    .push(Outline::of(&scan).finish(&file), kept_bytes);
+                    .push(Outline::from_scan(&scan).finish(&file), kept_bytes);
             }
             left -= u64::from(file.size);
             let (file, end) = (Arc::new(file), scan.end);
-            sealed.segments.insert(file.id, Live { file, end });
+            sealed.segments.insert(file.id, LiveSegment { file, end });
         }
         Ok(sealed)
     }
 }
 
-/// The records of a segment that must be whole.
+/// Scans a sealed segment. A missing end record is damage.
 fn read(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, LogError> {
     let scan = scan(file, buffer)?;
     if !scan.ended {

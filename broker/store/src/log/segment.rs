@@ -1,4 +1,5 @@
-//! A segment file: a header, then records. Files are reused, and each use is called a *life*.
+//! Segment files: a 64-byte header followed by records. A file is reused under a new segment id and
+//! with a new checksum salt.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -13,22 +14,21 @@ use crate::log::format;
 use crate::log::record::{Salt, u32_at, u64_at};
 use crate::log::{LogError, SegmentId};
 
-/// Where the first record of a segment begins.
+/// The offset of a segment's first record.
 pub(crate) const FIRST_RECORD: u32 = 64;
 
-/// Its last byte is the format of the file, of all kinds of records in it and of their bodies but
-/// entries.
+/// The last byte is the format version. It covers the file, all kinds of records, and all bodies
+/// except those of entries.
 const MAGIC: &[u8; 8] = b"millrlg1";
 const SUMMED_BYTES: usize = 36;
 /// Bytes written at once when a file is filled with zeros.
 const ZERO_BYTES: usize = 128 << 10;
-/// Bytes after which a file being filled is synced: a sync of it all would hold up the writer's
-/// syncs behind it.
+/// A file is synced after this many zeros, because one large sync would delay the writer's syncs.
 const PACE_BYTES: usize = 4 << 20;
-/// What buffers and offsets of direct writes are multiples of: no less than the blocks of common
-/// disks and file systems, and the pages that Linux caches files in.
+/// The alignment of buffers and offsets for direct writes. It is at least the block size of common
+/// disks and file systems, and the page size of Linux.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// IoSlices that Linux takes in one call.
+/// The most `IoSlice`s that Linux accepts in one call.
 const SLICES_MAX: usize = 1024;
 
 /// A file that can become a segment.
@@ -38,22 +38,22 @@ pub(crate) struct Spare {
     pub(crate) size: u32,
 }
 
-/// One life of a segment file.
+/// An open segment.
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
     pub(crate) id: SegmentId,
-    /// The log that it belongs to.
+    /// The random id of the log that the segment belongs to.
     pub(crate) log: u64,
     pub(crate) salt: Salt,
-    /// Bytes that may be used, header included.
+    /// The usable size in bytes, including the header.
     pub(crate) size: u32,
     pub(crate) path: PathBuf,
     file: File,
 }
 
 impl SegmentFile {
-    /// Begins a new life of the zeroed or recycled file at `free`, under the name of `id`. The
-    /// caller writes the header ([`SegmentFile::header`]) and syncs file and folder.
+    /// Turns the spare file at `free` into segment `id`. Returns the segment and its encoded
+    /// header. The caller must write the header, and sync the file and its directory.
     pub(crate) fn begin(
         free: &Path,
         id: SegmentId,
@@ -83,10 +83,10 @@ impl SegmentFile {
         Ok((segment, header))
     }
 
-    /// Opens a segment; `None` when its header was never completed.
+    /// Opens a segment. Returns `None` if its header is incomplete or invalid.
     ///
     /// # Errors
-    /// The disk refused, or a newer broker wrote it.
+    /// `Io`, or `Newer` if a newer broker wrote the segment.
     pub(crate) fn open(path: &Path, id: SegmentId) -> Result<Option<Self>, LogError> {
         let file = OpenOptions::new()
             .read(true)
@@ -105,11 +105,9 @@ impl SegmentFile {
         {
             return Ok(None);
         }
-        let (log, nonce, size) = (
-            u64_at(&header, 16),
-            u64_at(&header, 24),
-            u32_at(&header, 32),
-        );
+        let log = u64_at(&header, 16);
+        let nonce = u64_at(&header, 24);
+        let size = u32_at(&header, 32);
         Ok(Some(Self {
             id,
             log,
@@ -132,22 +130,20 @@ impl SegmentFile {
         header
     }
 
-    /// Fills `buffer` from `offset`, if all of it is in the page cache.
+    /// Fills `buffer` from `offset`, using only the page cache.
     ///
     /// # Errors
-    /// It is not, or the file system cannot tell.
+    /// Some of the data is not cached, or the file system does not support non-blocking reads.
     pub(crate) fn read_cached(&self, buffer: &mut [u8], offset: u32) -> Result<(), IoFault> {
-        let read = disk::read_cached(&self.file, buffer, offset.into());
-        let whole = read.and_then(|count| {
-            let is_whole = count == buffer.len();
-            is_whole
-                .then_some(())
-                .ok_or_else(|| io::ErrorKind::WouldBlock.into())
-        });
-        whole.map_err(|error| IoFault::at("read", &self.path)(error))
+        let error = match disk::read_cached(&self.file, buffer, offset.into()) {
+            Ok(count) if count == buffer.len() => return Ok(()),
+            Ok(_) => io::ErrorKind::WouldBlock.into(),
+            Err(error) => error,
+        };
+        Err(IoFault::at("read", &self.path)(error))
     }
 
-    /// Fills `buffer` from `offset`; what lies beyond the end of the file reads as zeros.
+    /// Fills `buffer` from `offset`. Bytes beyond the end of the file read as zeros.
     pub(crate) fn read_at(&self, buffer: &mut [u8], offset: u32) -> Result<(), IoFault> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -167,18 +163,18 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Writes all of `slices` at `offset`, in as few calls as the system takes.
+    /// Writes all of `slices` at `offset`, in as few system calls as possible.
     pub(crate) fn write_at(
         &self,
         mut slices: &mut [IoSlice<'_>],
         offset: u32,
     ) -> Result<(), IoFault> {
         let mut offset = u64::from(offset);
-        // Slices in front that are empty would make a complete write look like "nothing written".
+        // Skip leading empty slices, so that writing only those is not mistaken for `WriteZero`.
         IoSlice::advance_slices(&mut slices, 0);
         while !slices.is_empty() {
-            let some = &slices[..slices.len().min(SLICES_MAX)];
-            match disk::pwritev(&self.file, some, offset) {
+            let batch = &slices[..slices.len().min(SLICES_MAX)];
+            match disk::pwritev(&self.file, batch, offset) {
                 Ok(0) => {
                     return Err(IoFault::at("write", &self.path)(io::Error::from(
                         io::ErrorKind::WriteZero,
@@ -195,12 +191,11 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Writes `bytes` at `offset`.
     pub(crate) fn write_bytes_at(&self, bytes: &[u8], offset: u32) -> Result<(), IoFault> {
         self.write_at(&mut [IoSlice::new(bytes)], offset)
     }
 
-    /// fdatasync.
+    /// Calls fdatasync.
     pub(crate) fn sync(&self) -> Result<(), IoFault> {
         self.file
             .sync_data()
@@ -208,28 +203,33 @@ impl SegmentFile {
     }
 }
 
-/// Makes a file of `size` zeros at `path`, written out block by block: overwriting them later needs
-/// no metadata in the fdatasync, which a file that was merely allocated or extended would. When
-/// `hurry` says so, the rest is left allocated: slower syncs for once are better than a writer that
-/// waits.
-pub(crate) fn make_zeroed(
+/// Creates a file of `size` zeros at `path`. The zeros are written explicitly, so that a later
+/// fdatasync need not update metadata, as it must for blocks that are only allocated.
+///
+/// Once `should_stop` returns true, the rest of the file is only allocated: slower syncs for one
+/// segment are better than a blocked writer.
+pub(crate) fn create_zeroed(
     path: &Path,
     size: u32,
-    hurry: impl FnMut() -> bool,
+    should_stop: impl FnMut() -> bool,
 ) -> Result<(), IoFault> {
-    let made = fill_zeroed(path, size, hurry);
+    let made = fill_zeroed(path, size, should_stop);
     if made.is_err() {
-        // Others may need the room that was allocated so far. If the removal fails, the next open
-        // removes the file.
+        // Free the space that was allocated so far. If the removal fails, the next startup removes
+        // the file.
         let _ = disk::remove_file(path);
     }
     made
 }
 
-fn fill_zeroed(path: &Path, size: u32, mut hurry: impl FnMut() -> bool) -> Result<(), IoFault> {
+fn fill_zeroed(
+    path: &Path,
+    size: u32,
+    mut should_stop: impl FnMut() -> bool,
+) -> Result<(), IoFault> {
     let file = File::create(path).map_err(IoFault::at("create", path))?;
-    // Learns of a full disk before anything is written; where it is not possible, writing will
-    // tell.
+    // Allocating detects a full disk before anything is written. Without `fallocate`, the writes
+    // detect it.
     let allocated = match disk::fallocate(&file, FallocateFlags::empty(), 0, u64::from(size)) {
         Ok(()) => true,
         Err(rustix::io::Errno::OPNOTSUPP) => false,
@@ -237,7 +237,7 @@ fn fill_zeroed(path: &Path, size: u32, mut hurry: impl FnMut() -> bool) -> Resul
     };
     let mut zeros = Zeros::new(&file, path);
     let mut at = 0;
-    while at < size as usize && !(allocated && hurry()) {
+    while at < size as usize && !(allocated && should_stop()) {
         let len = ZERO_BYTES.min(size as usize - at);
         zeros
             .write(len, at as u64)
@@ -250,13 +250,12 @@ fn fill_zeroed(path: &Path, size: u32, mut hurry: impl FnMut() -> bool) -> Resul
     file.sync_all().map_err(IoFault::at("sync", path))
 }
 
-/// Writes zeros past the page cache where the file system lets it: they are never read from there,
-/// and to copy them into it was a quarter of all the processor time of a broker that is filled with
-/// large batches.
+/// Writes zeros with direct I/O where the file system supports it. Copying them into the page cache
+/// would take a quarter of the CPU time of a broker that receives large batches.
 struct Zeros<'a> {
     file: &'a File,
     direct: Option<File>,
-    /// Somewhere in it begins a run of [`ZERO_BYTES`] that is aligned.
+    /// Oversized, so that it contains [`ZERO_BYTES`] at a page-aligned address.
     block: Vec<u8>,
 }
 
@@ -277,7 +276,7 @@ impl<'a> Zeros<'a> {
         let zeros = &self.block[from..from + len];
         if let Some(direct) = &self.direct {
             match direct.write_all_at(zeros, at) {
-                // The file system has another idea of alignment, or none of direct writes.
+                // The file system needs another alignment, or does not support direct I/O.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct = None,
                 written => return written,
             }
@@ -292,7 +291,7 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), IoFault> {
     sync().map_err(IoFault::at("sync", dir))
 }
 
-/// A sound header of a later format is no damage.
+/// Reports an intact header of a later format as `Newer`, not as damage.
 fn refuse_newer(path: &Path, header: &[u8; FIRST_RECORD as usize]) -> Result<(), LogError> {
     if crc32c::crc32c(&header[..SUMMED_BYTES]) != u32_at(header, SUMMED_BYTES) {
         return Ok(());
@@ -300,12 +299,12 @@ fn refuse_newer(path: &Path, header: &[u8; FIRST_RECORD as usize]) -> Result<(),
     format::refuse_newer(path, header, MAGIC)
 }
 
-/// The file name of a live segment.
+/// Returns the file name of a live segment.
 pub(crate) fn live_name(id: SegmentId) -> String {
     format!("{:016x}.seg", id.0)
 }
 
-/// The segment that a file name stands for.
+/// Parses a file name that [`live_name`] returned.
 pub(crate) fn parse_live_name(name: &str) -> Option<SegmentId> {
     let digits = name.strip_suffix(".seg")?;
     u64::from_str_radix(digits, 16)
@@ -314,12 +313,11 @@ pub(crate) fn parse_live_name(name: &str) -> Option<SegmentId> {
         .filter(|id| live_name(*id) == name)
 }
 
-/// A number that nobody can foresee: clients choose bodies, and must not be able to write a body
-/// that looks like a record.
+/// Returns an unpredictable number. Clients choose the bodies of entries, and must not be able to
+/// forge a record inside a body.
 #[cfg(not(simulation))]
 pub(crate) fn random() -> u64 {
-    // The standard library seeds it from the system; the only door to randomness that costs no
-    // dependency.
+    // `RandomState` is seeded by the operating system, and needs no extra dependency.
     use std::hash::{BuildHasher as _, Hasher as _, RandomState};
     RandomState::new().build_hasher().finish()
 }

@@ -1,4 +1,5 @@
-//! The state with its lock, its signals and what is read without the lock.
+//! The data that a log's handles and threads share: the locked state, its condition variables, and
+//! the values that are read without the lock.
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
@@ -8,15 +9,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::log::signal::{Engine, Signal};
 use crate::log::state::State;
-use crate::log::{Done, LogError, LogMetrics, LogOptions, Space};
+use crate::log::{Callback, LogError, LogMetrics, LogOptions, Space};
 
-/// A ready segment that payloads may not use once the disk is full: it is left to acks, receives
-/// and votes.
+/// The spare segments that payloads may not use once the disk is full. They are left for acks,
+/// receives and votes.
 pub(crate) const RESERVE_SEGMENTS: usize = 1;
-/// Up to 16 MiB.
+/// The capacity of the block cache: up to 16 MiB.
 const BLOCKS_MAX: usize = 1_024;
+/// The panic message for a poisoned lock.
+pub(crate) const POISONED: &str =
+    "a panic under the log's lock is a bug, and nothing may be written after it";
 
-/// What one log's handles and threads share.
 pub(crate) struct Shared {
     pub(crate) dir: PathBuf,
     pub(crate) options: LogOptions,
@@ -24,18 +27,18 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     /// Verified blocks of entries, by segment, offset of the record, and offset in its body.
     pub(crate) blocks: Cache<(u64, u32, usize), Bytes>,
-    /// The writer has something to do.
+    /// Wakes the writer when there is work.
     pub(crate) work: Signal,
-    /// The queue has become shorter.
-    pub(crate) room: Signal,
-    /// A free segment was taken, or the log closes.
+    /// Wakes blocked appenders when the write queue has shrunk.
+    pub(crate) queue_drained: Signal,
+    /// Wakes the spare allocator when a spare was taken or the log is closing.
     pub(crate) spares: Signal,
-    /// The writer has no segment to go on with.
+    /// Whether the writer is blocked because no free segment is available.
     pub(crate) writer_waits: AtomicBool,
     free_bytes: AtomicU64,
     pub(crate) reserved_bytes: AtomicU64,
     full: AtomicBool,
-    /// What a simulated log has in place of threads.
+    /// Replaces the threads in a simulation.
     #[cfg_attr(not(simulation), allow(dead_code))]
     pub(crate) engine: Engine,
 }
@@ -55,7 +58,7 @@ impl Shared {
                 Default::default(),
             ),
             work: engine.signal(),
-            room: engine.signal(),
+            queue_drained: engine.signal(),
             spares: engine.signal(),
             writer_waits: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
@@ -66,29 +69,25 @@ impl Shared {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state
-            .lock()
-            .expect("a panic under the log's lock is a bug, and nothing may be written after it")
+        self.state.lock().expect(POISONED)
     }
 
-    /// Waits on `signal`, with the lock given up meanwhile.
+    /// Releases the lock, waits for `signal`, and locks again.
     #[cfg(not(simulation))]
     pub(crate) fn wait<'a>(
         &self,
         signal: &Signal,
         state: MutexGuard<'a, State>,
     ) -> MutexGuard<'a, State> {
-        signal
-            .wait(state)
-            .expect("a panic under the log's lock is a bug, and nothing may be written after it")
+        signal.wait(state).expect(POISONED)
     }
 
-    /// Publishes how much room there is; to be called whenever segments come or go.
-    pub(crate) fn tell_space(&self, state: &State, active_left: u32) {
+    /// Publishes the free space. Must be called whenever segments are added or removed.
+    pub(crate) fn publish_space(&self, state: &State, active_left: u32) {
         let free = state.free.len() as u64;
         let ready = state.ready_bytes() + u64::from(active_left);
         self.free_bytes.store(ready, Relaxed);
-        self.tell_full(state);
+        self.publish_full(state);
         self.metrics
             .segments_live
             .store(state.segments.len() as u64, Relaxed);
@@ -102,10 +101,12 @@ impl Shared {
     }
 
     /// Publishes whether the disk is full.
-    pub(crate) fn tell_full(&self, state: &State) {
+    pub(crate) fn publish_full(&self, state: &State) {
         let is_low = state.free.len() <= RESERVE_SEGMENTS || self.missing_bytes(state) > 0;
-        self.full
-            .store((state.starved && is_low) || state.stuck, Relaxed);
+        self.full.store(
+            (state.allocation_failed && is_low) || state.write_blocked,
+            Relaxed,
+        );
     }
 
     pub(crate) fn space(&self) -> Space {
@@ -117,24 +118,25 @@ impl Shared {
     }
 
     /// Wakes the writer if a segment can be recycled. Called when a pin releases segments.
-    pub(crate) fn look_for_recyclable(&self) {
-        if self.lock().look_for_recyclable() {
+    pub(crate) fn check_recyclable(&self) {
+        if self.lock().check_recyclable() {
             self.work.notify_all();
         }
     }
 
-    /// Nothing is written from now on; tells everybody who waits.
+    /// Stops all further writes, and fails every waiting operation.
     pub(crate) fn fail(&self, error: &Arc<LogError>) {
         let waiting = self.lock().fail(Arc::clone(error));
-        for signal in [&self.work, &self.room, &self.spares] {
+        for signal in [&self.work, &self.queue_drained, &self.spares] {
             signal.notify_all();
         }
         call_all(waiting, &Err(Arc::clone(error)));
     }
 }
 
-/// Calls every callback with `result`. Never under the lock: they may read the log.
-pub(crate) fn call_all(callbacks: Vec<Done>, result: &Result<(), Arc<LogError>>) {
+/// Calls every callback with `result`. The lock must not be held, because callbacks may read the
+/// log.
+pub(crate) fn call_all(callbacks: Vec<Callback>, result: &Result<(), Arc<LogError>>) {
     for callback in callbacks {
         callback(result.clone());
     }

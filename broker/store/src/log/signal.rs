@@ -2,7 +2,6 @@
 
 use std::sync::Condvar;
 
-/// What threads wait on.
 pub(crate) type Signal = Condvar;
 
 /// Creates signals. The simulated version also holds the writer.
@@ -13,7 +12,7 @@ impl Engine {
         Self
     }
 
-    #[allow(clippy::unused_self, reason = "a simulated one is told")]
+    #[allow(clippy::unused_self, reason = "the simulated version needs `self`")]
     pub(crate) fn signal(&self) -> Signal {
         Condvar::new()
     }

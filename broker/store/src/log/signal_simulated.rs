@@ -8,13 +8,13 @@ use tokio::sync::Notify;
 use crate::log::LogError;
 use crate::log::state::{State, Work};
 
-/// Wakes the task.
+/// Wakes the task that replaces the log's threads.
 pub(crate) struct Signal(Arc<Notify>);
 
 /// The result of a wait, which always times out in a simulation.
-pub(crate) struct Waited;
+pub(crate) struct WaitResult;
 
-impl Waited {
+impl WaitResult {
     pub(crate) fn timed_out(&self) -> bool {
         true
     }
@@ -25,13 +25,13 @@ impl Signal {
         self.0.notify_one();
     }
 
-    /// Nobody waits in a simulation.
+    /// Returns immediately, because a simulation must not block.
     pub(crate) fn wait_timeout<'a>(
         &self,
         state: MutexGuard<'a, State>,
         _: Duration,
-    ) -> LockResult<(MutexGuard<'a, State>, Waited)> {
-        Ok((state, Waited))
+    ) -> LockResult<(MutexGuard<'a, State>, WaitResult)> {
+        Ok((state, WaitResult))
     }
 }
 
@@ -41,15 +41,15 @@ pub(crate) trait Worker: Send {
     fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>>;
 }
 
-/// The writer, when it is not at work, and what became of it.
+/// Holds the writer between its turns, and the signal that wakes its task.
 #[derive(Default)]
 pub(crate) struct Engine {
     pub(crate) wake: Arc<Notify>,
-    at_rest: Mutex<Rest>,
+    idle: Mutex<IdleWriter>,
 }
 
 #[derive(Default)]
-pub(crate) struct Rest {
+pub(crate) struct IdleWriter {
     pub(crate) writer: Option<Box<dyn Worker>>,
     pub(crate) spare_number: u64,
     pub(crate) ended: Option<Result<(), Arc<LogError>>>,
@@ -64,7 +64,7 @@ impl Engine {
         Signal(Arc::clone(&self.wake))
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Rest> {
-        self.at_rest.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn lock(&self) -> MutexGuard<'_, IdleWriter> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,70 +1,70 @@
-//! Makes zeroed segments ahead of need, so that the writer never waits for 64 MiB of zeros.
+//! Allocates zeroed segments in advance, so that the writer never waits for 64 MiB of zeros.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use crate::disk;
 use crate::fault::IoFault;
 use crate::log::LogError;
 use crate::log::pacing;
-use crate::log::segment::{Spare, make_zeroed};
-use crate::log::shared::{RESERVE_SEGMENTS, Shared};
+use crate::log::segment::{Spare, create_zeroed};
+use crate::log::shared::{POISONED, RESERVE_SEGMENTS, Shared};
 use crate::log::state::State;
 
-/// The name of a file that can become a segment.
+/// Returns the file name of a spare segment.
 pub(crate) fn free_name(number: u64) -> String {
     format!("{number:016x}.free")
 }
 
-/// The name of a file that is being filled with zeros.
-fn making_name(number: u64) -> String {
+/// Returns the file name of a spare segment that is still being zeroed.
+fn temporary_name(number: u64) -> String {
     format!("{number:016x}.new")
 }
 
-/// The thread that keeps [`spare_segments`](crate::log::LogOptions::spare_segments) ready, or one
-/// of the first size until the log needs more. Sleeps while there are enough.
+/// Runs the allocator thread. It keeps [`spare_segments`](crate::log::LogOptions::spare_segments)
+/// ready, or one small spare until the log needs full-size segments.
 pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
     let mut state = shared.lock();
     while !state.closing && state.poison.is_none() {
         if !shared.lacks_spare(&state) {
-            state.starved = false;
-            shared.tell_full(&state);
-            state = rest(shared, state);
+            state.allocation_failed = false;
+            shared.publish_full(&state);
+            state = wait_until_needed(shared, state);
         } else if is_at_limit(shared, &state) {
-            state = starve(shared, state);
+            state = wait_for_space(shared, state);
         } else {
-            let (size, stranded) = (shared.spare_bytes(&state), state.stranded);
+            let size = shared.spare_bytes(&state);
+            let needs_larger_segment = state.needs_larger_segment;
             drop(state);
-            let hurry = pace(shared);
-            let made = has_room(shared, size, stranded)
-                .and_then(|()| make(&shared.dir, number, size, hurry));
+            let should_stop = pace(shared);
+            let made = check_disk_space(shared, size, needs_larger_segment)
+                .and_then(|()| create_spare(&shared.dir, number, size, should_stop));
             state = shared.lock();
             match made {
                 Ok(spare) => {
                     state.free.push(spare);
                     shared.add_free_bytes(size.into());
                     number += 1;
-                    shared
-                        .metrics
-                        .segments_free
-                        .store(state.free.len() as u64, Relaxed);
-                    shared.tell_full(&state);
+                    let free = state.free.len() as u64;
+                    shared.metrics.segments_free.store(free, Relaxed);
+                    shared.publish_full(&state);
                     shared.work.notify_all();
                 }
                 Err(fault) => {
-                    if !state.starved {
+                    if !state.allocation_failed {
                         tracing::warn!(%fault, "cannot allocate a log segment; retrying");
                     }
-                    state = starve(shared, state);
+                    state = wait_for_space(shared, state);
                 }
             }
         }
     }
 }
 
-/// Called before each piece of zeros: pauses, or returns true if the rest is to be skipped.
+/// Returns the callback that runs before each chunk of zeros. It either pauses, or returns true to
+/// skip the remaining chunks.
 fn pace(shared: &Shared) -> impl FnMut() -> bool {
     let written = || shared.metrics.bytes_written.load(Relaxed);
     let (before, began) = (written(), Instant::now());
@@ -83,33 +83,34 @@ fn pace(shared: &Shared) -> impl FnMut() -> bool {
 }
 
 impl Shared {
-    /// The size that spares have now.
+    /// Returns the size for new spare segments.
     pub(crate) fn spare_bytes(&self, state: &State) -> u32 {
-        if state.grown {
+        if state.uses_full_size {
             self.options.segment_bytes
         } else {
             self.options.first_bytes()
         }
     }
 
-    /// Whether fewer spares stand ready than should.
+    /// Returns whether another spare segment should be allocated.
     pub(crate) fn lacks_spare(&self, state: &State) -> bool {
         let size = self.spare_bytes(state);
         let ready = state.free.iter().filter(|spare| spare.size == size);
         ready.count() < self.spares_wanted(state) || self.missing_bytes(state) > 0
     }
 
-    /// Called by the writer before it retries a write that failed for lack of space. That happens
-    /// only where overwriting needs new blocks, so a spare reserves nothing there: removing it lets
-    /// the writer use its blocks. Without a spare, waits for somebody else to free space.
+    /// Frees disk space before the writer retries a write that failed for lack of it. That happens
+    /// only on copy-on-write file systems, where a spare reserves no blocks for its own
+    /// overwriting. So this deletes a spare. If there is none, it waits for space to be freed
+    /// elsewhere.
     ///
     /// # Errors
     /// The log is closing.
     pub(crate) fn make_space(&self, fault: &IoFault) -> Result<(), LogError> {
         let mut state = self.lock();
         if let Some(Spare { path, .. }) = state.take_smallest(0) {
-            state.starved = true;
-            self.tell_full(&state);
+            state.allocation_failed = true;
+            self.publish_full(&state);
             let free = state.free.len() as u64;
             self.metrics.segments_free.store(free, Relaxed);
             drop(state);
@@ -123,14 +124,14 @@ impl Shared {
         drop(state);
         tracing::warn!(%fault, "the disk is full; log writes are blocked");
         let mut state = self.lock();
-        state.stuck = true;
-        self.tell_full(&state);
-        let waited = self.work.wait_timeout(state, self.options.full_retry);
-        state = waited
-            .expect("a panic under the log's lock is a bug, and nothing may be written after it")
-            .0;
-        state.stuck = false;
-        self.tell_full(&state);
+        state.write_blocked = true;
+        self.publish_full(&state);
+        (state, _) = self
+            .work
+            .wait_timeout(state, self.options.full_retry)
+            .expect(POISONED);
+        state.write_blocked = false;
+        self.publish_full(&state);
         if state.closing {
             return Err(LogError::Closed);
         }
@@ -155,9 +156,9 @@ impl Shared {
         self.spares.notify_all();
     }
 
-    /// How many spares are to stand ready.
+    /// Returns the target number of spare segments.
     fn spares_wanted(&self, state: &State) -> usize {
-        if state.grown {
+        if state.uses_full_size {
             self.options.spare_segments
         } else {
             1
@@ -165,19 +166,18 @@ impl Shared {
     }
 }
 
-/// Waits until a segment is taken. When none was for a while, those that were kept for a burst are
-/// removed.
-fn rest<'a>(
+/// Waits until a spare is taken. After `idle_after` without that, deletes the surplus spares that a
+/// burst left behind.
+fn wait_until_needed<'a>(
     shared: &'a Shared,
-    state: std::sync::MutexGuard<'a, State>,
-) -> std::sync::MutexGuard<'a, State> {
+    state: MutexGuard<'a, State>,
+) -> MutexGuard<'a, State> {
     let spares = shared.spares_wanted(&state);
     if state.free.len() <= spares || !shared.has_surplus(&state) {
         return shared.wait(&shared.spares, state);
     }
     let waited = shared.spares.wait_timeout(state, shared.options.idle_after);
-    let (mut state, waited) =
-        waited.expect("a panic under the log's lock is a bug, and nothing may be written after it");
+    let (mut state, waited) = waited.expect(POISONED);
     while waited.timed_out() && state.free.len() > spares && shared.has_surplus(&state) {
         if let Some(Spare { path, .. }) = state.take_smallest(0)
             && let Err(error) = disk::remove_file(&path)
@@ -190,13 +190,19 @@ fn rest<'a>(
     state
 }
 
-/// Leaves room on the disk to others: to the tables above all, without which nothing can be acked.
-/// The check is skipped if the writer's next record is too large for the present segments
-/// (`stranded`). A log without any spare may take one from the reserve: it needs two segments to
-/// reuse one, while consumers free what other groups deliver.
-pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(), IoFault> {
+/// Checks that allocating `size` bytes leaves the disk reserve free. The tables need that space,
+/// and nothing can be acked without them.
+///
+/// The check is skipped if the writer `needs_larger_segment` for its next record. A log without any
+/// spare may allocate one from the reserve: recycling needs two segments, and must continue while
+/// consumers free what other groups deliver.
+pub(crate) fn check_disk_space(
+    shared: &Shared,
+    size: u32,
+    needs_larger_segment: bool,
+) -> Result<(), IoFault> {
     let reserve = shared.options.disk_reserve_bytes;
-    if reserve == 0 || stranded {
+    if reserve == 0 || needs_larger_segment {
         return Ok(());
     }
     let stat =
@@ -214,32 +220,27 @@ fn is_at_limit(shared: &Shared, state: &State) -> bool {
     shared
         .options
         .segments_max
-        .is_some_and(|max| state.segments.len() + state.free.len() + state.moving >= max)
+        .is_some_and(|max| state.segments.len() + state.free.len() + state.in_transition >= max)
 }
 
-/// Says that the disk is full and waits before the next attempt; a segment given back ends it
-/// early.
-fn starve<'a>(
-    shared: &Shared,
-    mut state: std::sync::MutexGuard<'a, State>,
-) -> std::sync::MutexGuard<'a, State> {
-    state.starved = true;
-    shared.tell_full(&state);
+/// Reports the disk as full, and waits until the next retry or until a segment is recycled.
+fn wait_for_space<'a>(shared: &Shared, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    state.allocation_failed = true;
+    shared.publish_full(&state);
     let waited = shared.spares.wait_timeout(state, shared.options.full_retry);
-    waited
-        .expect("a panic under the log's lock is a bug, and nothing may be written after it")
-        .0
+    waited.expect(POISONED).0
 }
 
-/// Makes one free segment; `hurry` ends the zeroing early.
-pub(crate) fn make(
+/// Creates one spare segment. `should_stop` ends the zeroing early.
+pub(crate) fn create_spare(
     dir: &Path,
     number: u64,
     size: u32,
-    hurry: impl FnMut() -> bool,
+    should_stop: impl FnMut() -> bool,
 ) -> Result<Spare, IoFault> {
-    let (making, free) = (dir.join(making_name(number)), dir.join(free_name(number)));
-    make_zeroed(&making, size, hurry)?;
-    disk::rename(&making, &free).map_err(IoFault::at("rename", &making))?;
+    let temporary = dir.join(temporary_name(number));
+    let free = dir.join(free_name(number));
+    create_zeroed(&temporary, size, should_stop)?;
+    disk::rename(&temporary, &free).map_err(IoFault::at("rename", &temporary))?;
     Ok(Spare { path: free, size })
 }

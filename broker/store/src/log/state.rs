@@ -1,4 +1,4 @@
-//! Everything that the callers, the writer and the spare maker share, under one lock.
+//! The state that callers, the writer and the spare allocator share under one lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,77 +7,77 @@ use std::sync::{Arc, Weak};
 use millrace_model::GroupId;
 
 use crate::log::group_state::GroupState;
-use crate::log::index::Place;
+use crate::log::index::EntryLocation;
 use crate::log::op::{Action, Effect, Op};
 use crate::log::pinned::PinnedSegments;
 use crate::log::segment::{SegmentFile, Spare};
-use crate::log::{Done, LogEntry, LogError, LogId, LogMetrics, LogOptions, SegmentId};
+use crate::log::{Callback, LogEntry, LogError, LogId, LogMetrics, LogOptions, SegmentId};
 
-/// Bytes of bodies that the writer takes from the queue for one sync: beyond a few MiB a longer
-/// batch only adds latency.
+/// The most bytes of bodies that one sync covers. Beyond a few MiB, a larger batch only adds
+/// latency.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// A segment in use.
 #[derive(Debug)]
-pub(crate) struct Live {
+pub(crate) struct LiveSegment {
     pub(crate) file: Arc<SegmentFile>,
-    /// Up to where it holds records.
+    /// The offset just after its last record.
     pub(crate) end: u32,
 }
 
-/// What the writer is to do next.
+/// The writer's next task.
 pub(crate) enum Work {
-    /// Write these and sync once; first a checkpoint without the retired segments, if there are
-    /// any.
+    /// Write the operations and sync once. If segments are `retired`, first write a checkpoint
+    /// without them.
     Batch {
         ops: Vec<Op>,
         committed: Vec<(GroupId, Option<LogId>)>,
-        retired: Vec<Live>,
+        retired: Vec<LiveSegment>,
     },
-    /// Nothing to do: leave a seal behind.
+    /// The queue is empty: write a seal record.
     Seal {
         committed: Vec<(GroupId, Option<LogId>)>,
     },
-    /// Everything is written: close.
+    /// The queue is empty and the log is closing.
     Close,
 }
 
-/// What the callers, the writer and the spare maker share.
 pub(crate) struct State {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
-    pub(crate) segments: BTreeMap<SegmentId, Live>,
+    pub(crate) segments: BTreeMap<SegmentId, LiveSegment>,
     /// Segments that were skipped at startup, with the offset up to which each is verified.
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
-    /// Who reads segments over a longer time.
+    /// The pins of long-running readers.
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
-    /// Ready for use, zeroed or recycled.
+    /// The spare segments, either zeroed or recycled.
     pub(crate) free: Vec<Spare>,
     /// The bytes of `free` that are set aside for each copy.
     pub(crate) reservations: BTreeMap<u64, u64>,
-    /// The log has outgrown its first segments.
-    pub(crate) grown: bool,
-    /// The writer waits with a record that no segment of the present size has room for.
-    pub(crate) stranded: bool,
-    /// Files on their way from `free` to `segments` or back: they count against the most there may
-    /// be.
-    pub(crate) moving: usize,
-    /// The last attempt to get a further segment failed for lack of space.
-    pub(crate) starved: bool,
-    /// A write found the disk full, which an overwriting file system never does; the writer waits.
-    pub(crate) stuck: bool,
+    /// Whether the log has outgrown the small first segments.
+    pub(crate) uses_full_size: bool,
+    /// Whether the writer is waiting with a record that is too large for the current segment size.
+    pub(crate) needs_larger_segment: bool,
+    /// The number of files that are moving between `free` and `segments`. They count against
+    /// `segments_max`.
+    pub(crate) in_transition: usize,
+    /// Whether the last attempt to allocate a segment failed for lack of space.
+    pub(crate) allocation_failed: bool,
+    /// Whether the writer is waiting because a write found the disk full. This cannot happen on a
+    /// file system that overwrites in place.
+    pub(crate) write_blocked: bool,
     pub(super) queue: VecDeque<Op>,
     pub(crate) queue_bytes: usize,
-    /// Somebody waits for the queue to become shorter. The writer signals only then, to save a
-    /// system call for each batch.
-    pub(crate) crowded: bool,
+    /// Whether an append is waiting for the queue to shrink. The writer signals only then, which
+    /// saves a system call per batch.
+    pub(crate) has_blocked_appends: bool,
     last_op: u64,
     synced_op: u64,
-    /// Which group's cache is to be evicted next, oldest first.
+    /// The operation number and group of each cached append, in eviction order.
     cached: VecDeque<(u64, GroupId)>,
     cache_bytes: usize,
-    /// A segment can be given back.
+    /// Whether a segment can be recycled.
     recycle: bool,
-    /// Nothing was written since the last seal.
+    /// Whether nothing has been written since the last seal record.
     pub(crate) sealed: bool,
     pub(crate) closing: bool,
     pub(crate) poison: Option<Arc<LogError>>,
@@ -86,13 +86,13 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn new(
         groups: BTreeMap<GroupId, GroupState>,
-        segments: BTreeMap<SegmentId, Live>,
+        segments: BTreeMap<SegmentId, LiveSegment>,
         free: Vec<Spare>,
         options: &LogOptions,
     ) -> Self {
         let first = options.first_bytes();
-        let is_large = |live: &Live| live.file.size > first;
-        let grown = first == options.segment_bytes || segments.values().any(is_large);
+        let is_large = |live: &LiveSegment| live.file.size > first;
+        let uses_full_size = first == options.segment_bytes || segments.values().any(is_large);
         Self {
             groups,
             segments,
@@ -100,14 +100,14 @@ impl State {
             pins: Vec::new(),
             free,
             reservations: BTreeMap::new(),
-            grown,
-            stranded: false,
-            moving: 0,
-            starved: false,
-            stuck: false,
+            uses_full_size,
+            needs_larger_segment: false,
+            in_transition: 0,
+            allocation_failed: false,
+            write_blocked: false,
             queue: VecDeque::new(),
             queue_bytes: 0,
-            crowded: false,
+            has_blocked_appends: false,
             last_op: 0,
             synced_op: 0,
             cached: VecDeque::new(),
@@ -119,7 +119,7 @@ impl State {
         }
     }
 
-    /// Whether writes are still taken.
+    /// Fails if the log has failed or is closing.
     pub(crate) fn check_writable(&self) -> Result<(), Arc<LogError>> {
         if let Some(poison) = &self.poison {
             return Err(Arc::new(LogError::Poisoned(Arc::clone(poison))));
@@ -131,25 +131,24 @@ impl State {
         }
     }
 
-    /// Adds the new segment `live`.
-    pub(crate) fn begin_segment(&mut self, live: Live) {
+    pub(crate) fn begin_segment(&mut self, live: LiveSegment) {
         for pin in self.pins.iter().filter_map(Weak::upgrade) {
-            pin.begins(&live.file);
+            pin.add_segment(&live.file);
         }
         self.segments.insert(live.file.id, live);
-        self.moving -= 1;
+        self.in_transition -= 1;
     }
 
-    /// Takes a ready segment into use that has room for `bytes` of records.
+    /// Takes a spare segment of at least `bytes` for the writer.
     pub(crate) fn take_free(&mut self, bytes: usize) -> Option<Spare> {
         let spare = self.take_smallest(bytes)?;
-        self.stranded = false;
-        self.moving += 1;
+        self.needs_larger_segment = false;
+        self.in_transition += 1;
         Some(spare)
     }
 
-    /// Takes out the smallest ready segment of `bytes` or more. Of several, the one that was given
-    /// back last: what was zeroed ahead stays.
+    /// Removes the smallest spare segment of at least `bytes`. Among equals it takes the most
+    /// recently added, so that freshly zeroed spares stay in reserve.
     pub(crate) fn take_smallest(&mut self, bytes: usize) -> Option<Spare> {
         let last_first = self.free.iter().enumerate().rev();
         let fitting = last_first.filter(|(_, spare)| spare.size as usize >= bytes);
@@ -157,13 +156,13 @@ impl State {
         Some(self.free.remove(at))
     }
 
-    /// Gives `action` its place in the stream.
+    /// Queues `action` for the writer. Returns the number of the operation.
     pub(crate) fn submit(
         &mut self,
         group: GroupId,
         action: Action,
         bytes: usize,
-        done: Option<Done>,
+        done: Option<Callback>,
     ) -> u64 {
         self.last_op += 1;
         self.queue_bytes += bytes;
@@ -177,8 +176,8 @@ impl State {
         self.last_op
     }
 
-    /// Puts the entries of operation `op` into memory, behind those that are there.
-    pub(crate) fn remember(&mut self, op: u64, group: GroupId, entries: Vec<LogEntry>) {
+    /// Adds the entries of operation `op` to the group's cache, and marks them as pending.
+    pub(crate) fn cache_entries(&mut self, op: u64, group: GroupId, entries: Vec<LogEntry>) {
         let state = self.groups.entry(group).or_default();
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
@@ -191,12 +190,12 @@ impl State {
         self.cached.push_back((op, group));
     }
 
-    /// Bytes of the cache were freed by a truncation or a purge.
-    pub(crate) fn freed(&mut self, bytes: usize) {
+    /// Accounts for cache bytes that a truncation or a purge freed.
+    pub(crate) fn release_cache_bytes(&mut self, bytes: usize) {
         self.cache_bytes -= bytes;
     }
 
-    /// Waits for nothing: what the writer is to do now, if there is anything.
+    /// Returns the writer's next task, if any, without waiting.
     pub(crate) fn next_work(&mut self) -> Option<Work> {
         let retired = if self.recycle {
             self.take_recyclable()
@@ -223,10 +222,10 @@ impl State {
         })
     }
 
-    /// Bytes that all that waits takes in a segment, at most.
+    /// Returns an upper bound of the segment space that the queued operations need.
     #[cfg(simulation)]
     pub(crate) fn queue_bytes(&self) -> usize {
-        /// More than a record takes beside its body.
+        /// An upper bound of a record's overhead.
         const RECORD_BYTES: usize = 256;
         let bytes = self.queue.iter().map(|op| match &op.action {
             Action::Append(entries) => op.bytes + entries.len() * RECORD_BYTES,
@@ -248,7 +247,7 @@ impl State {
         ops
     }
 
-    /// The committed positions that are to be written.
+    /// Returns the committed positions that changed since the last call.
     pub(crate) fn take_committed(&mut self) -> Vec<(GroupId, Option<LogId>)> {
         let changed = |(id, group): (&GroupId, &mut GroupState)| {
             std::mem::take(&mut group.committed_is_new).then_some((*id, group.committed))
@@ -256,13 +255,9 @@ impl State {
         self.groups.iter_mut().filter_map(changed).collect()
     }
 
-    /// Looks for segments to give back; true when there are and the writer is to be woken.
-    pub(crate) fn look_for_recyclable(&mut self) -> bool {
-        self.recycle = self.recycle
-            || self
-                .segments
-                .keys()
-                .any(|segment| self.is_recyclable(*segment));
+    /// Returns whether a segment can be recycled, in which case the caller must wake the writer.
+    pub(crate) fn check_recyclable(&mut self) -> bool {
+        self.recycle = self.recycle || self.segments.keys().any(|id| self.is_recyclable(*id));
         self.recycle
     }
 
@@ -271,7 +266,7 @@ impl State {
         !active && !self.groups.values().any(|group| group.needs(segment))
     }
 
-    /// How many groups still need `segment`.
+    /// Returns how many groups still need `segment`.
     pub(crate) fn needed_by(&self, segment: SegmentId) -> usize {
         self.groups
             .values()
@@ -279,51 +274,47 @@ impl State {
             .count()
     }
 
-    /// Whether no group needs `segment` for anything but payloads.
+    /// Returns whether `segment` is needed for nothing but payloads.
     pub(crate) fn holds_payloads_only(&self, segment: SegmentId) -> bool {
         self.groups.values().all(|group| {
             let purged = group.purged_durably.map(|purged| purged.index);
-            !group.needs(segment) || group.pins.needs_payloads_only(segment, purged)
+            !group.needs(segment) || group.retention.needs_payloads_only(segment, purged)
         })
     }
 
-    /// Takes out the segments that nobody needs. They may be written over once a checkpoint without
-    /// them is synced.
-    pub(crate) fn take_recyclable(&mut self) -> Vec<Live> {
+    /// Removes the segments that no group or reader needs. They may be overwritten once a
+    /// checkpoint without them is synced.
+    pub(crate) fn take_recyclable(&mut self) -> Vec<LiveSegment> {
         self.recycle = false;
         // Readers get the file only under this lock, so a count of 1 proves that there is no
         // reader.
-        let idle = |live: &Live| Arc::strong_count(&live.file) == 1;
+        let idle = |live: &LiveSegment| Arc::strong_count(&live.file) == 1;
         let ids: Vec<_> = self
             .segments
             .iter()
-            .filter(|(_, live)| idle(live))
+            .filter(|(id, live)| idle(live) && self.is_recyclable(**id))
             .map(|(id, _)| *id)
-            .collect();
-        let ids: Vec<_> = ids
-            .into_iter()
-            .filter(|id| self.is_recyclable(*id))
             .collect();
         for group in self.groups.values_mut() {
             for id in &ids {
                 group.index.drop_segment(*id);
-                group.pins.forget(*id);
+                group.retention.forget(*id);
             }
         }
-        self.moving += ids.len();
+        self.in_transition += ids.len();
         ids.iter()
             .filter_map(|id| self.segments.remove(id))
             .collect()
     }
 
-    /// Takes in what was synced, in the order of the stream. Returns the callbacks to call, in
-    /// order.
+    /// Applies the effects of synced records, in log order. Returns the callbacks to call, in the
+    /// same order.
     pub(crate) fn apply(
         &mut self,
         effects: Vec<Effect>,
         options: &LogOptions,
         metrics: &LogMetrics,
-    ) -> Vec<Done> {
+    ) -> Vec<Callback> {
         let mut callbacks = Vec::new();
         for effect in effects {
             self.apply_one(effect, &mut callbacks, metrics);
@@ -334,24 +325,21 @@ impl State {
         callbacks
     }
 
-    fn apply_one(&mut self, effect: Effect, callbacks: &mut Vec<Done>, metrics: &LogMetrics) {
+    fn apply_one(&mut self, effect: Effect, callbacks: &mut Vec<Callback>, metrics: &LogMetrics) {
         match effect {
-            Effect::Entry(group, place) => self.apply_entry(group, place),
+            Effect::Entry(group, location) => self.apply_entry(group, location),
             Effect::Truncate(group, last) => {
-                self.groups
-                    .entry(group)
-                    .or_default()
-                    .index
-                    .truncate_after(last.map(|last| last.index));
+                let group = self.groups.entry(group).or_default();
+                group.index.truncate_after(last.map(|last| last.index));
             }
             Effect::Purge(group, upto) => {
                 let group = self.groups.entry(group).or_default();
                 group.purged_durably = Some(upto);
-                self.look_for_recyclable();
+                self.check_recyclable();
             }
             Effect::Reset(group) => {
                 self.groups.entry(group).or_default().release();
-                self.look_for_recyclable();
+                self.check_recyclable();
             }
             Effect::Finish {
                 number,
@@ -368,38 +356,33 @@ impl State {
                 metrics.batches.fetch_add(1, Relaxed);
                 callbacks.extend(done);
                 let group = self.groups.entry(group).or_default();
-                group.settle(number);
+                group.mark_synced(number);
                 callbacks.extend(group.take_due_waiters());
             }
         }
     }
 
-    fn apply_entry(&mut self, group: GroupId, place: Place) {
+    fn apply_entry(&mut self, group: GroupId, location: EntryLocation) {
         let group = self.groups.entry(group).or_default();
-        group.index.push(place);
-        group.pins.hold(place.segment, place.id.index);
+        group.index.push(location);
+        group.retention.hold(location.segment, location.id.index);
     }
 
-    /// Brings the cache back to its budget; what is not synced stays.
+    /// Evicts the oldest synced entries until the cache fits its budget.
     fn evict(&mut self, budget: usize) {
         while self.cache_bytes > budget {
-            let Some((op, group)) = self
-                .cached
-                .front()
-                .copied()
-                .filter(|(op, _)| *op <= self.synced_op)
-            else {
+            let synced_op = self.synced_op;
+            let Some((op, group)) = self.cached.pop_front_if(|(op, _)| *op <= synced_op) else {
                 return;
             };
-            self.cached.pop_front();
             if let Some(group) = self.groups.get_mut(&group) {
                 self.cache_bytes -= group.cache.evict(op);
             }
         }
     }
 
-    /// No more writes. Returns everybody who waits for one.
-    pub(crate) fn fail(&mut self, error: Arc<LogError>) -> Vec<Done> {
+    /// Stops all further writes. Returns the callbacks of all queued operations and waiters.
+    pub(crate) fn fail(&mut self, error: Arc<LogError>) -> Vec<Callback> {
         self.poison.get_or_insert(error);
         self.queue_bytes = 0;
         let mut failed: Vec<_> = self.queue.drain(..).filter_map(|op| op.done).collect();
@@ -407,8 +390,8 @@ impl State {
         failed
     }
 
-    /// Everybody who waits for an index to be durable.
-    pub(crate) fn take_waiters(&mut self) -> Vec<Done> {
+    /// Removes and returns the callbacks that wait for an index to become durable.
+    pub(crate) fn take_waiters(&mut self) -> Vec<Callback> {
         let groups = self.groups.values_mut();
         groups.flat_map(GroupState::take_waiters).collect()
     }

@@ -1,5 +1,4 @@
-//! The end of the stream: the segment that is being written, and the records that are framed for
-//! it.
+//! The active segment at the end of the log. It frames records, and writes them in batches.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -13,34 +12,40 @@ use crate::log::outline::Outline;
 use crate::log::record::{ALIGN, Body, HEADER_BYTES, Header, Kind};
 use crate::log::segment::{FIRST_RECORD, PAGE_BYTES, SegmentFile, Spare};
 
-/// What padding is made of.
+/// The source of padding bytes.
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
 /// A record that is ready to be written.
-struct Framed {
+struct FramedRecord {
     header: [u8; HEADER_BYTES],
     body: Option<Body>,
-    /// Zeros behind it.
+    /// The number of zero bytes after the body.
     pad: usize,
+}
+
+/// The size of one write.
+pub(crate) struct WriteSize {
+    pub(crate) records: usize,
+    pub(crate) bytes: u32,
 }
 
 /// The segment that is being written, and the records that are framed for it.
 pub(crate) struct Tail {
     pub(crate) file: Arc<SegmentFile>,
-    /// Where the next record goes.
+    /// The offset of the next record.
     pub(crate) next: u32,
-    /// Up to where the segment is known to be on disk.
+    /// The offset up to which the segment is synced.
     pub(crate) synced: u32,
-    /// The segment has its end record.
+    /// Whether the segment has its end record.
     ended: bool,
-    /// Records that are to be written from `framed_from` on.
-    framed: Vec<Framed>,
+    /// The unwritten records, which start at offset `framed_from`.
+    framed: Vec<FramedRecord>,
     framed_from: u32,
     pub(crate) outline: Outline,
 }
 
 impl Tail {
-    /// Goes on behind `next`, which is on disk.
+    /// Continues a segment that is synced up to offset `next`.
     pub(crate) fn resume(file: Arc<SegmentFile>, next: u32, ended: bool) -> Self {
         Self {
             file,
@@ -53,35 +58,36 @@ impl Tail {
         }
     }
 
-    /// Begins segment `id` in the file `free` with the checkpoint that every segment begins with.
-    /// Its content is synced, its name is not.
+    /// Starts segment `id` in the file `free`, with its initial checkpoint. Syncs the file, but not
+    /// its directory.
     pub(crate) fn begin(
         free: &Spare,
         id: SegmentId,
         log: u64,
-        stream: &Checkpoint,
+        checkpoint: &Checkpoint,
     ) -> Result<Self, IoFault> {
         let (file, header) = SegmentFile::begin(&free.path, id, log, free.size)?;
         file.write_bytes_at(&header, 0)?;
         let mut tail = Self::resume(Arc::new(file), FIRST_RECORD, false);
         tail.synced = 0;
-        tail.frame_checkpoint(stream);
+        tail.frame_checkpoint(checkpoint);
         tail.write()?;
         tail.sync()?;
         Ok(tail)
     }
 
-    /// Whether `bytes` more fit.
+    /// Returns whether `bytes` of further records fit.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
         !self.ended && self.next as usize + bytes <= self.file.size as usize
     }
 
-    /// Whether more than half of the segment is used, so that full-size spares should be made.
+    /// Returns whether more than half of the segment is used, so that full-size spares should be
+    /// allocated.
     pub(crate) fn is_half_full(&self) -> bool {
         self.next > self.file.size / 2
     }
 
-    /// Bytes left.
+    /// Returns the bytes available for further records.
     pub(crate) fn left(&self) -> u32 {
         if self.ended {
             0
@@ -90,70 +96,69 @@ impl Tail {
         }
     }
 
-    /// Whether there is nothing to write.
+    /// Returns whether all framed records have been written.
     pub(crate) fn is_written(&self) -> bool {
         self.framed.is_empty()
     }
 
-    /// Frames a record, which fits; returns its offset.
+    /// Frames a record, and returns its offset. The record must fit.
     pub(crate) fn frame(&mut self, header: Header, body: Option<Body>) -> u32 {
         let offset = self.next;
         let header = Header {
             synced: self.synced,
             ..header
         };
-        let unpadded = HEADER_BYTES
-            + body
-                .as_ref()
-                .map_or(0, |body| body.table.len() + body.bytes.len());
+        let body_bytes = |body: &Body| body.table.len() + body.bytes.len();
+        let unpadded = HEADER_BYTES + body.as_ref().map_or(0, body_bytes);
         let pad = header.record_bytes() - unpadded;
-        assert!(pad < ALIGN, "the header tells the true length of the body");
+        assert!(pad < ALIGN, "the header has the body's length");
         assert!(
             self.fits(header.record_bytes()),
             "records end before their segment does"
         );
         self.outline
-            .note(&header, offset, body.as_ref().map(|it| &it.bytes[..]));
-        self.framed.push(Framed {
+            .add(&header, offset, body.as_ref().map(|it| &it.bytes[..]));
+        self.framed.push(FramedRecord {
             header: header.encode(self.file.salt, offset),
             body,
             pad,
         });
-        self.next += u32::try_from(header.record_bytes()).expect("it fits into the segment");
+        self.next += u32::try_from(header.record_bytes()).expect("a record fits its segment");
         offset
     }
 
-    /// Frames a checkpoint, which fits.
-    pub(crate) fn frame_checkpoint(&mut self, stream: &Checkpoint) {
-        let body = Body::new(stream.encode());
+    /// Frames a checkpoint, which must fit.
+    pub(crate) fn frame_checkpoint(&mut self, checkpoint: &Checkpoint) {
+        let body = Body::new(checkpoint.encode());
         self.frame(
             Header::bare(Kind::Checkpoint, GroupId::CATALOG, None).with_body(&body),
             Some(body),
         );
     }
 
-    /// Writes what is framed; returns how many records and bytes that was. After an error nothing
-    /// is forgotten: the same bytes may be written again.
-    pub(crate) fn write(&mut self) -> Result<(usize, u32), IoFault> {
+    /// Writes the framed records. After an error they stay framed, so the write can be retried.
+    pub(crate) fn write(&mut self) -> Result<WriteSize, IoFault> {
         let mut slices = slices(&self.framed);
         slices.push(IoSlice::new(&ZEROS[..self.rest_of_page()]));
         self.file.write_at(&mut slices, self.framed_from)?;
-        let written = (self.framed.len(), self.next - self.framed_from);
+        let written = WriteSize {
+            records: self.framed.len(),
+            bytes: self.next - self.framed_from,
+        };
         self.framed.clear();
         self.framed_from = self.next;
         Ok(written)
     }
 
-    /// Bytes from the end of what is framed to the end of its page. They are written too: of a page
-    /// that is not in memory and is not written whole, Linux would first have to read the rest.
+    /// Returns the bytes from the last framed record to the end of its page. They are written as
+    /// zeros, because Linux must first read an uncached page that is only partly written.
     fn rest_of_page(&self) -> usize {
         let next = self.next as usize;
-        next.next_multiple_of(PAGE_BYTES)
-            .min(self.file.size as usize)
-            - next
+        let page_end = next.next_multiple_of(PAGE_BYTES);
+        page_end.min(self.file.size as usize) - next
     }
 
-    /// Makes what was written durable.
+    /// Makes the written records durable.
     pub(crate) fn sync(&mut self) -> Result<(), IoFault> {
         assert!(self.is_written(), "what is not written cannot be synced");
         self.file.sync()?;
@@ -161,7 +166,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Ends the segment for good; its end record is durable on return.
+    /// Writes and syncs the segment's end record.
     pub(crate) fn end(&mut self) -> Result<(), IoFault> {
         if !self.ended {
             self.frame(Header::bare(Kind::End, GroupId::CATALOG, None), None);
@@ -173,8 +178,8 @@ impl Tail {
     }
 }
 
-/// The bytes of `framed` in order, where they lie.
-fn slices(framed: &[Framed]) -> Vec<IoSlice<'_>> {
+/// Returns the parts of `framed` in disk order, without copying them.
+fn slices(framed: &[FramedRecord]) -> Vec<IoSlice<'_>> {
     let mut slices = Vec::with_capacity(framed.len() * 4 + 1);
     for record in framed {
         slices.push(IoSlice::new(&record.header));

@@ -1,50 +1,49 @@
-//! The threads of a log: the one that writes and the one that makes spare segments.
+//! The two threads of a log: the writer, and the allocator of spare segments.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crate::fault::IoFault;
+use crate::log::cursor::WriteCursor;
 use crate::log::shared::Shared;
-use crate::log::start::Start;
 use crate::log::writer::Writer;
 use crate::log::{LogError, spares};
 
-/// The threads of a log.
 pub(crate) struct Threads {
     writer: JoinHandle<Result<(), Arc<LogError>>>,
-    maker: JoinHandle<()>,
+    allocator: JoinHandle<()>,
 }
 
 impl Threads {
     pub(crate) fn start(
         shared: &Arc<Shared>,
-        start: Start,
+        cursor: WriteCursor,
         spare_number: u64,
     ) -> Result<Self, LogError> {
-        let writer = Writer::new(Arc::clone(shared), start);
-        let maker = Arc::clone(shared);
+        let writer = Writer::new(Arc::clone(shared), cursor);
+        let allocator = Arc::clone(shared);
         let guard = FailOnPanic(Arc::clone(shared));
         let writer = spawn("log-writer", shared, move || {
             let _guard = guard;
-            go_first();
+            raise_priority();
             writer.run()
         })?;
-        let maker = spawn("log-spares", shared, move || {
-            spares::run(&maker, spare_number);
+        let allocator = spawn("log-spares", shared, move || {
+            spares::run(&allocator, spare_number);
         })?;
-        Ok(Self { writer, maker })
+        Ok(Self { writer, allocator })
     }
 
-    /// Waits for both, which were told to end; how the writer ended.
+    /// Waits for both threads after `closing` was set. Returns the writer's result.
     pub(crate) fn join(self, _: &Shared) -> Result<(), Arc<LogError>> {
         let written = self.writer.join();
-        // It has nothing to tell, and a panic in it was printed.
-        let _ = self.maker.join();
+        // The allocator has no result, and a panic in it has already been printed.
+        let _ = self.allocator.join();
         written.unwrap_or_else(|_| Err(Arc::new(LogError::WriterPanicked)))
     }
 }
 
-/// Tells everybody who waits for the writer when a bug ends it.
+/// Fails all waiting operations if the writer thread panics.
 struct FailOnPanic(Arc<Shared>);
 
 impl Drop for FailOnPanic {
@@ -55,14 +54,13 @@ impl Drop for FailOnPanic {
     }
 }
 
-/// Asks that this thread runs as soon as it can. All requests wait for the writer, which hardly
-/// computes: when others keep the cores busy, Linux lets it wait for up to 4 ms after each sync.
-/// Worth 10 % of throughput and 15 % of p99 on a full machine; refused without `CAP_SYS_NICE`, and
-/// then things stay as they are.
-fn go_first() {
+/// Raises the priority of this thread. All requests wait for the writer, which needs little CPU,
+/// but on a busy machine Linux delays it by up to 4 ms after each sync. The higher priority gains
+/// 10 % of throughput and 15 % of p99 latency there. It needs `CAP_SYS_NICE`, and is optional.
+fn raise_priority() {
     /// Niceness is -20 to 19.
-    const BEFORE_OTHERS: i32 = -15;
-    if let Err(error) = rustix::process::nice(BEFORE_OTHERS) {
+    const NICENESS_CHANGE: i32 = -15;
+    if let Err(error) = rustix::process::nice(NICENESS_CHANGE) {
         tracing::debug!(%error, "cannot raise the log writer's priority");
     }
 }

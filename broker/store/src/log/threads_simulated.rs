@@ -1,5 +1,5 @@
-//! What the threads of a log do, done by a task of the simulated node, or at once by whoever would
-//! wait for it: in an order that the seed decides.
+//! Replaces the log's threads in a simulation. Their work is done by a task of the simulated node,
+//! or directly by a caller that would block, so that the seed determines the order.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::fault::IoFault;
+use crate::log::cursor::WriteCursor;
 use crate::log::shared::Shared;
-use crate::log::signal::{Rest, Signal, Worker};
-use crate::log::start::Start;
+use crate::log::signal::{IdleWriter, Signal, Worker};
 use crate::log::state::{State, Work};
 use crate::log::writer::Writer;
 use crate::log::{LogError, spares};
@@ -27,17 +27,17 @@ impl Worker for Writer {
     }
 }
 
-/// Nothing: a task ends with its node.
+/// Holds no handles, because the task ends with its node.
 pub(crate) struct Threads;
 
 impl Threads {
     pub(crate) fn start(
         shared: &Arc<Shared>,
-        start: Start,
+        cursor: WriteCursor,
         spare_number: u64,
     ) -> Result<Self, LogError> {
-        let writer = Writer::new(Arc::clone(shared), start);
-        *shared.engine.lock() = Rest {
+        let writer = Writer::new(Arc::clone(shared), cursor);
+        *shared.engine.lock() = IdleWriter {
             writer: Some(Box::new(writer)),
             spare_number,
             ended: None,
@@ -52,16 +52,16 @@ impl Threads {
     #[allow(clippy::unused_self, reason = "as with threads")]
     pub(crate) fn join(self, shared: &Shared) -> Result<(), Arc<LogError>> {
         shared.turn();
-        let mut rest = shared.engine.lock();
-        // Ends a circle of references, which would keep both sides in memory.
-        rest.writer = None;
-        rest.ended.take().unwrap_or(Ok(()))
+        let mut idle = shared.engine.lock();
+        // Breaks the reference cycle between the writer and `Shared`.
+        idle.writer = None;
+        idle.ended.take().unwrap_or(Ok(()))
     }
 }
 
 async fn run(wake: Arc<Notify>, shared: Weak<Shared>, dir: PathBuf, retry: Duration) {
     loop {
-        // Nobody tells when a full disk has room again.
+        // The timeout is needed because nothing signals that a full disk has space again.
         let _ = tokio::time::timeout(retry, wake.notified()).await;
         tokio::time::sleep(Duration::from_millis(simulation::sync_ms(&dir))).await;
         let Some(shared) = shared.upgrade() else {
@@ -72,7 +72,7 @@ async fn run(wake: Arc<Notify>, shared: Weak<Shared>, dir: PathBuf, retry: Durat
 }
 
 impl Shared {
-    /// Gives up the lock and does what is waited for.
+    /// Releases the lock and does the pending work, instead of waiting for it.
     pub(crate) fn wait<'a>(
         &'a self,
         _: &Signal,
@@ -83,7 +83,7 @@ impl Shared {
         self.lock()
     }
 
-    /// Does all that there is to do for the threads of a log.
+    /// Does all pending work of the writer and the spare allocator.
     pub(crate) fn turn(&self) {
         self.make_spares();
         let Some(mut writer) = self.engine.lock().writer.take() else {
@@ -99,8 +99,8 @@ impl Shared {
         self.make_spares();
     }
 
-    /// A thread writes until it lacks a segment, and waits there. This writer cannot wait, so on a
-    /// full disk it takes only operations that are sure to fit.
+    /// Returns the next task that cannot block. The real writer waits when it lacks a segment. This
+    /// one cannot, so on a full disk it takes only operations that are certain to fit.
     fn next_work(&self, writer: &dyn Worker) -> Option<Work> {
         let mut state = self.lock();
         if state.poison.is_some() {
@@ -122,44 +122,44 @@ impl Shared {
     }
 
     fn make_spares(&self) {
-        let mut starved = false;
-        while self.wants_spare() && !starved {
+        let mut allocation_failed = false;
+        while self.wants_spare() && !allocation_failed {
             let number = self.engine.lock().spare_number;
             let size = self.spare_bytes(&self.lock());
             match self
-                .find_room(size)
-                .and_then(|()| spares::make(&self.dir, number, size, || false))
+                .check_spare_space(size)
+                .and_then(|()| spares::create_spare(&self.dir, number, size, || false))
             {
                 Ok(spare) => {
                     self.engine.lock().spare_number += 1;
                     self.lock().free.push(spare);
                     self.add_free_bytes(size.into());
                 }
-                Err(fault) if fault.is_full() => starved = true,
-                // The disk is dead: nobody is to wait for a segment any more.
+                Err(fault) if fault.is_full() => allocation_failed = true,
+                // The disk is dead. Closing keeps the writer from waiting for a segment.
                 Err(_) => self.lock().closing = true,
             }
         }
         let mut state = self.lock();
-        state.starved = starved;
-        self.tell_full(&state);
+        state.allocation_failed = allocation_failed;
+        self.publish_full(&state);
     }
 
-    /// A writer that needs a segment gets one, whatever others are left with: it cannot wait here.
-    fn find_room(&self, size: u32) -> Result<(), IoFault> {
+    /// Ignores the disk reserve if the writer needs a segment, because it cannot wait.
+    fn check_spare_space(&self, size: u32) -> Result<(), IoFault> {
         let waits = self.writer_waits.load(Relaxed);
-        spares::has_room(self, size, waits)
+        spares::check_disk_space(self, size, waits)
     }
 }
 
-/// Whether everything in the queue fits the segments that exist.
+/// Returns whether all queued operations fit into the existing segments.
 fn has_space(state: &State, writer: &dyn Worker) -> bool {
-    /// More than the checkpoints and the end record of a segment take.
+    /// An upper bound for the checkpoints and the end record of a segment.
     const OVERHEAD_BYTES: usize = 16 << 10;
     let bytes = state.queue_bytes();
     let sizes = state.free.iter().map(|spare| spare.size as usize);
     // A record is never split, so up to half of each further segment can stay unused.
     let in_all = sizes.clone().sum::<usize>() / 2;
     let in_one = sizes.max().unwrap_or(0).saturating_sub(OVERHEAD_BYTES);
-    !state.starved || state.closing || bytes <= in_all.max(in_one) || writer.fits(bytes)
+    !state.allocation_failed || state.closing || bytes <= in_all.max(in_one) || writer.fits(bytes)
 }

@@ -12,8 +12,8 @@ use crate::log::{Log, LogError, outline};
 const STEP_BYTES: usize = 2 << 20;
 
 impl Log {
-    /// Verifies the next piece of the segments that [`Log::open`] took on trust, the newest first.
-    /// Returns the bytes read, or `None` when all are verified. Blocks.
+    /// Verifies the next part of the segments that [`Log::open`] skipped, newest first. Returns the
+    /// bytes read, or `None` when all are verified. Blocks.
     ///
     /// # Errors
     /// `Io`, or `Damage`, after which the log no longer opens.
@@ -31,21 +31,29 @@ impl Log {
         };
         let verified = verify(&file, from);
         match &verified {
-            Ok((_, true)) => drop(shared.lock().unverified.remove(&file.id)),
-            Ok((end, false)) => drop(shared.lock().unverified.insert(file.id, *end)),
-            // The next start then reads the segment, and reports the same.
+            Ok(progress) if progress.is_complete => drop(shared.lock().unverified.remove(&file.id)),
+            Ok(progress) => drop(shared.lock().unverified.insert(file.id, progress.end)),
+            // Without its outline, the segment is read at the next startup, which reports the same
+            // damage.
             Err(_) => outline::remove(&file.path),
         }
-        // A segment is not recycled while it is being read.
+        // Holding the file kept the segment from being recycled.
         drop(file);
-        shared.look_for_recyclable();
-        verified.map(|(end, _)| Some(end - from))
+        shared.check_recyclable();
+        verified.map(|progress| Some(progress.end - from))
     }
 }
 
-/// Verifies at least the record at `from`. Returns the end of the last one, and whether it is the
-/// segment's end record.
-fn verify(file: &SegmentFile, from: u32) -> Result<(u32, bool), LogError> {
+/// How far a segment has been verified.
+struct Progress {
+    /// The offset just after the last verified record.
+    end: u32,
+    /// Whether that record is the segment's end record.
+    is_complete: bool,
+}
+
+/// Verifies the record at `from`, and all following records within one step.
+fn verify(file: &SegmentFile, from: u32) -> Result<Progress, LogError> {
     let left = file.size.saturating_sub(from) as usize;
     let mut buffer = vec![0; STEP_BYTES.min(left)];
     file.read_at(&mut buffer, from)?;
@@ -58,10 +66,20 @@ fn verify(file: &SegmentFile, from: u32) -> Result<(u32, bool), LogError> {
     let mut at = from;
     loop {
         match record_at(file, &buffer[(at - from) as usize..], at) {
-            Ok((found, end)) if found.header.kind == Kind::End => return Ok((end, true)),
-            Ok((_, end)) => at = end,
+            Ok(record) if record.header.kind == Kind::End => {
+                return Ok(Progress {
+                    end: record.end(),
+                    is_complete: true,
+                });
+            }
+            Ok(record) => at = record.end(),
             // The buffer may end within the record. The next step begins with it.
-            Err(_) if at > from => return Ok((at, false)),
+            Err(_) if at > from => {
+                return Ok(Progress {
+                    end: at,
+                    is_complete: false,
+                });
+            }
             Err(reason) => return Err(Damage::new(&file.path, at.into(), reason).into()),
         }
     }

@@ -1,6 +1,7 @@
-//! The watermark file: how far the log was once known to reach, kept apart from it.
+//! The watermark: a separate file that records a position up to which the log was synced. It lets
+//! recovery detect a log that has lost its end.
 //!
-//! Two slots of 16 KiB, written in turn and synced: one of them is always whole.
+//! The file has two slots of 16 KiB. They are written and synced in turn, so one is always intact.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,32 +18,32 @@ use crate::log::record::{u32_at, u64_at};
 use crate::log::tail::Tail;
 use crate::log::{LogError, LogId, SegmentId};
 
-/// Its last byte is the format of the file.
+/// The last byte is the format version.
 const MAGIC: &[u8; 8] = b"millrwm1";
 const SLOT_BYTES: usize = 16 << 10;
 const HEAD_BYTES: usize = 44;
 const GROUP_BYTES: usize = 20;
-/// Groups beyond this many are not named; the position covers them all the same.
+/// Further groups are not listed. The recorded position still covers them.
 const GROUPS_MAX: usize = (SLOT_BYTES - HEAD_BYTES - 4) / GROUP_BYTES;
 
-/// What the watermark says.
+/// The contents of the watermark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// The log's own random number, which its segments bear too.
+    /// The random id of the log, which is also in each segment header.
     pub(crate) log: u64,
-    /// The segment written when the mark was set; 0 before there was one.
+    /// The segment that was active when the mark was set, or 0 before the first segment.
     pub(crate) segment: SegmentId,
-    /// Up to where that segment was on disk.
+    /// The offset up to which that segment was synced.
     pub(crate) offset: u32,
-    /// The last entry of each group then, to name what is missing. A later truncation may have
-    /// taken it back.
+    /// Each group's last entry at that time, for error messages. A later truncation may have
+    /// removed it.
     pub(crate) groups: Vec<(GroupId, Option<LogId>)>,
 }
 
 impl Mark {
-    /// The stream, which amounts to `stream`, is on disk up to the end of `tail`.
-    pub(crate) fn of(tail: &Tail, stream: &Checkpoint) -> Self {
-        let groups = stream.groups.iter();
+    /// Creates the mark for the synced end of `tail`, where the log's state is `checkpoint`.
+    pub(crate) fn at_tail(tail: &Tail, checkpoint: &Checkpoint) -> Self {
+        let groups = checkpoint.groups.iter();
         Self {
             log: tail.file.log,
             segment: tail.file.id,
@@ -52,7 +53,6 @@ impl Mark {
     }
 }
 
-/// The open watermark file.
 #[derive(Debug)]
 pub(crate) struct Watermark {
     file: File,
@@ -61,11 +61,10 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// Opens the watermark of a log; `None` when there is none.
+    /// Opens the watermark in `dir`, if there is one.
     ///
     /// # Errors
-    /// `Damage` when neither slot can be read, `Newer` when that is because a newer broker wrote
-    /// them.
+    /// `Damage` if neither slot can be read, or `Newer` if a newer broker wrote them.
     pub(crate) fn open(dir: &Path) -> Result<Option<(Self, Mark)>, LogError> {
         let path = dir.join("watermark");
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
@@ -96,20 +95,20 @@ impl Watermark {
         Ok(Some((Self { file, path, writes }, mark)))
     }
 
-    /// Makes the watermark of a new log. The name is durable only after the folder was synced.
+    /// Creates the watermark of a new log. The caller must sync the directory.
     pub(crate) fn create(dir: &Path, mark: &Mark) -> Result<Self, LogError> {
-        // Under another name first: a half-made watermark would look like a damaged one.
-        let (making, path) = (dir.join("watermark.new"), dir.join("watermark"));
-        let file = File::create(&making).map_err(IoFault::at("create", &making))?;
+        // Write under a temporary name, because a partial watermark would look damaged.
+        let (temporary, path) = (dir.join("watermark.new"), dir.join("watermark"));
+        let file = File::create(&temporary).map_err(IoFault::at("create", &temporary))?;
         file.write_all_at(&[0; 2 * SLOT_BYTES], 0)
-            .map_err(IoFault::at("write", &making))?;
+            .map_err(IoFault::at("write", &temporary))?;
         let mut watermark = Self {
             file,
-            path: making.clone(),
+            path: temporary.clone(),
             writes: 0,
         };
         watermark.set(mark)?;
-        disk::rename(&making, &path).map_err(IoFault::at("rename", &making))?;
+        disk::rename(&temporary, &path).map_err(IoFault::at("rename", &temporary))?;
         watermark.path = path;
         Ok(watermark)
     }
@@ -136,11 +135,8 @@ fn encode(mark: &Mark, writes: u64) -> Vec<u8> {
     bytes.extend_from_slice(&mark.log.to_le_bytes());
     bytes.extend_from_slice(&mark.segment.0.to_le_bytes());
     bytes.extend_from_slice(&u64::from(mark.offset).to_le_bytes());
-    bytes.extend_from_slice(
-        &u32::try_from(named)
-            .expect("bounded by the size of a slot")
-            .to_le_bytes(),
-    );
+    let count = u32::try_from(named).expect("bounded by the size of a slot");
+    bytes.extend_from_slice(&count.to_le_bytes());
     for (group, last) in &mark.groups[..named] {
         // An index of u64::MAX stands for "no entry": Raft never reaches it.
         let last = last.unwrap_or(LogId::new(0, u64::MAX));
@@ -153,6 +149,7 @@ fn encode(mark: &Mark, writes: u64) -> Vec<u8> {
     bytes
 }
 
+/// Decodes a slot into its write counter and its mark. The slot with the higher counter is newer.
 fn decode(slot: &[u8]) -> Option<(u64, Mark)> {
     if slot[..8] != *MAGIC {
         return None;

@@ -10,38 +10,39 @@ use millrace_model::GroupId;
 use crate::clock::Instant;
 use crate::disk;
 use crate::fault::IoFault;
-use crate::log::index::{Place, Slot};
-use crate::log::op::{Action, Effect, Op};
+use crate::log::checkpoint::GroupCheckpoint;
+use crate::log::cursor::WriteCursor;
+use crate::log::index::{EntryLocation, Slot};
+use crate::log::op::{Action, Effect, EntryRecord, Op};
 use crate::log::outline;
 use crate::log::record::{Body, Header, Kind, record_bytes};
 use crate::log::segment::{Spare, live_name, sync_dir};
 use crate::log::shared::{Shared, call_all};
-use crate::log::start::Start;
-use crate::log::state::{Live, Work};
-use crate::log::tail::Tail;
+use crate::log::state::{LiveSegment, Work};
+use crate::log::tail::{Tail, WriteSize};
 use crate::log::watermark::Mark;
 use crate::log::{LogError, LogId, SegmentId};
 
-/// Kept free at the end of a segment beside two checkpoints: the end record, a seal, and growth
-/// between two checks.
+/// The space kept free at the end of a segment, in addition to two checkpoints. It covers the end
+/// record, a seal, and the growth of the checkpoint between two checks.
 const HEADROOM_BYTES: usize = 1024;
 
-/// The one thread that writes.
+/// The only writer of segments and of the watermark.
 pub(crate) struct Writer {
     shared: Arc<Shared>,
-    at: Start,
+    cursor: WriteCursor,
     /// Operations taken from the queue and not yet framed.
-    todo: VecDeque<Op>,
+    unplanned: VecDeque<Op>,
     /// The changes to apply once the framed records are synced.
     effects: Vec<Effect>,
 }
 
 impl Writer {
-    pub(crate) fn new(shared: Arc<Shared>, start: Start) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, cursor: WriteCursor) -> Self {
         Self {
             shared,
-            at: start,
-            todo: VecDeque::new(),
+            cursor,
+            unplanned: VecDeque::new(),
             effects: Vec::new(),
         }
     }
@@ -57,10 +58,10 @@ impl Writer {
         }
     }
 
-    /// Whether `bytes` of records need no further segment.
+    /// Returns whether `bytes` of records fit into the active segment.
     #[cfg(simulation)]
     pub(crate) fn fits(&self, bytes: usize) -> bool {
-        self.at.tail.fits(bytes + self.headroom())
+        self.cursor.tail.fits(bytes + self.headroom())
     }
 
     /// Does `work`. Returns the writer's final result if the log has closed or failed.
@@ -102,24 +103,28 @@ impl Writer {
         &mut self,
         ops: Vec<Op>,
         committed: Vec<(GroupId, Option<LogId>)>,
-        retired: &[Live],
+        retired: &[LiveSegment],
     ) -> Result<(), LogError> {
-        self.todo = ops.into();
+        self.unplanned = ops.into();
         if !retired.is_empty() {
             self.recycle(retired)?;
         }
         for (group, committed) in committed {
             self.put(Header::bare(Kind::Committed, group, committed), None)?;
-            self.at.stream.groups.entry(group).or_default().committed = committed;
+            self.group_checkpoint(group).committed = committed;
         }
-        while let Some(op) = self.todo.pop_front() {
+        while let Some(op) = self.unplanned.pop_front() {
             self.plan(op)?;
         }
         self.flush()
     }
 
-    /// Frames the records of `op`. `stream` is updated after each record, never before: the record
-    /// may need a new segment, whose checkpoint must not include the record yet.
+    fn group_checkpoint(&mut self, group: GroupId) -> &mut GroupCheckpoint {
+        self.cursor.checkpoint.groups.entry(group).or_default()
+    }
+
+    /// Frames the records of `op`. The checkpoint is updated after each record, never before: the
+    /// record may need a new segment, whose initial checkpoint must not include it yet.
     fn plan(&mut self, op: Op) -> Result<(), LogError> {
         let Op {
             number,
@@ -128,146 +133,126 @@ impl Writer {
             bytes,
             done,
         } = op;
-        // Noted first, so that a failure on the way finds the callback.
-        let finish = Effect::Finish {
+        let planned = self.plan_action(group, action);
+        // Pushed even after an error, so that `fail` finds the callback.
+        self.effects.push(Effect::Finish {
             number,
             group,
             bytes,
             done,
-        };
-        let planned = self.plan_action(group, action);
-        self.effects.push(finish);
+        });
         planned
     }
 
     fn plan_action(&mut self, group: GroupId, action: Action) -> Result<(), LogError> {
         match action {
             Action::Append(entries) => {
-                for (id, tag, body) in entries {
-                    self.plan_entry(group, id, tag, body)?;
+                for entry in entries {
+                    self.plan_entry(group, entry)?;
                 }
             }
             Action::Vote(body) => {
                 let vote = body.bytes.clone();
-                self.put(
-                    Header::bare(Kind::Vote, group, None).with_body(&body),
-                    Some(body),
-                )?;
-                self.at.stream.groups.entry(group).or_default().vote = Some(vote);
+                let header = Header::bare(Kind::Vote, group, None).with_body(&body);
+                self.put(header, Some(body))?;
+                self.group_checkpoint(group).vote = Some(vote);
             }
             Action::Truncate(last) => {
                 self.put(Header::bare(Kind::Truncate, group, last), None)?;
-                let at = self.at.tail.file.id;
-                let point = self.at.stream.groups.entry(group).or_default();
-                point.truncate(last, at);
+                let segment = self.cursor.tail.file.id;
+                self.group_checkpoint(group).truncate(last, segment);
                 self.effects.push(Effect::Truncate(group, last));
             }
             Action::Purge(upto) => {
                 self.put(Header::bare(Kind::Purge, group, Some(upto)), None)?;
-                self.at.stream.groups.entry(group).or_default().purge(upto);
+                self.group_checkpoint(group).purge(upto);
                 self.effects.push(Effect::Purge(group, upto));
             }
             Action::Reset => {
                 self.put(Header::bare(Kind::Reset, group, None), None)?;
-                let at = self.at.tail.file.id;
-                self.at.stream.groups.entry(group).or_default().reset(at);
+                let segment = self.cursor.tail.file.id;
+                self.group_checkpoint(group).reset(segment);
                 self.effects.push(Effect::Reset(group));
             }
         }
         Ok(())
     }
 
-    fn plan_entry(
-        &mut self,
-        group: GroupId,
-        id: LogId,
-        tag: u8,
-        body: Body,
-    ) -> Result<(), LogError> {
+    fn plan_entry(&mut self, group: GroupId, entry: EntryRecord) -> Result<(), LogError> {
+        let EntryRecord { id, tag, body } = entry;
         let header = Header {
             tag,
             ..Header::bare(Kind::Entry, group, Some(id))
         }
         .with_body(&body);
         let offset = self.put(header, Some(body))?;
-        self.at.stream.groups.entry(group).or_default().last = Some(id);
+        self.group_checkpoint(group).last = Some(id);
         let slot = Slot {
             offset,
             body_len: header.body_len,
         };
-        self.effects.push(Effect::Entry(
-            group,
-            Place {
-                id,
-                segment: self.at.tail.file.id,
-                slot,
-            },
-        ));
+        let segment = self.cursor.tail.file.id;
+        let location = EntryLocation { id, segment, slot };
+        self.effects.push(Effect::Entry(group, location));
         Ok(())
     }
 
-    /// Frames a record, in a new segment if it must be; returns its offset.
+    /// Frames a record, starting a new segment if necessary. Returns the record's offset.
     fn put(&mut self, header: Header, body: Option<Body>) -> Result<u32, LogError> {
         let bytes = header.record_bytes() + self.headroom();
-        if !self.at.tail.fits(bytes) {
+        if !self.cursor.tail.fits(bytes) {
             self.rotate(bytes)?;
-            if !self.at.tail.fits(bytes) {
+            if !self.cursor.tail.fits(bytes) {
                 return Err(LogError::TooLarge {
                     bytes,
-                    max: self.at.tail.left() as usize,
+                    max: self.cursor.tail.left() as usize,
                 });
             }
         }
-        Ok(self.at.tail.frame(header, body))
+        Ok(self.cursor.tail.frame(header, body))
     }
 
-    /// Bytes that are kept for what must be written when the disk is full: a checkpoint gives
-    /// segments back.
+    /// Returns the bytes to keep free in the active segment. Recycling needs a checkpoint, which
+    /// must fit even when the disk is full.
     fn headroom(&self) -> usize {
-        2 * record_bytes(self.at.stream.encoded_bytes()) + HEADROOM_BYTES
+        2 * record_bytes(self.cursor.checkpoint.encoded_bytes()) + HEADROOM_BYTES
     }
 
-    /// Whether a checkpoint and the end record still fit.
+    /// Returns whether a checkpoint and the end record still fit.
     fn fits_checkpoint(&self) -> bool {
-        self.at
-            .tail
-            .fits(record_bytes(self.at.stream.encoded_bytes()) + record_bytes(0))
+        let checkpoint_bytes = record_bytes(self.cursor.checkpoint.encoded_bytes());
+        self.cursor.tail.fits(checkpoint_bytes + record_bytes(0))
     }
 
     /// Syncs all framed records, and runs their callbacks.
     fn flush(&mut self) -> Result<(), LogError> {
-        if !self.at.tail.is_written() {
+        if !self.cursor.tail.is_written() {
             self.write()?;
             self.sync()?;
-            self.name_new_groups()?;
+            self.watermark_new_groups()?;
         }
         self.complete();
         Ok(())
     }
 
     fn write(&mut self) -> Result<(), LogError> {
-        let (records, bytes) = loop {
-            match self.at.tail.write() {
+        let WriteSize { records, bytes } = loop {
+            match self.cursor.tail.write() {
                 Ok(written) => break written,
                 // Only on a file system that does not overwrite in place.
                 Err(fault) if fault.is_full() => self.shared.make_space(&fault)?,
                 Err(fault) => return Err(fault.into()),
             }
         };
-        self.shared
-            .metrics
-            .records
-            .fetch_add(records as u64, Relaxed);
-        self.shared
-            .metrics
-            .bytes_written
-            .fetch_add(u64::from(bytes), Relaxed);
+        let metrics = &self.shared.metrics;
+        metrics.records.fetch_add(records as u64, Relaxed);
+        metrics.bytes_written.fetch_add(u64::from(bytes), Relaxed);
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
         let began = Instant::now();
-        self.at.tail.sync()?;
+        self.cursor.tail.sync()?;
         let took = self.shared.options.reported_sync(began.elapsed());
         self.shared.metrics.syncs.observe(took);
         if let Some(observe) = &self.shared.options.on_sync {
@@ -276,66 +261,60 @@ impl Writer {
         Ok(())
     }
 
-    /// A group's first records are acknowledged only when the watermark knows of them: a log that
-    /// is lost as a whole must not look like one in which the group has never voted.
-    fn name_new_groups(&mut self) -> Result<(), LogError> {
-        if self
-            .at
-            .stream
-            .groups
-            .keys()
-            .any(|group| !self.at.known.contains(group))
-        {
+    /// Adds new groups to the watermark before their first records are acknowledged. Otherwise, a
+    /// lost log would look as if the group had never voted.
+    fn watermark_new_groups(&mut self) -> Result<(), LogError> {
+        let mut groups = self.cursor.checkpoint.groups.keys();
+        if groups.any(|group| !self.cursor.watermarked_groups.contains(group)) {
             self.set_watermark()?;
         }
         Ok(())
     }
 
     fn set_watermark(&mut self) -> Result<(), LogError> {
-        self.at.known.extend(self.at.stream.groups.keys());
-        let mark = Mark::of(&self.at.tail, &self.at.stream);
-        Ok(self.at.watermark.set(&mark)?)
+        self.cursor
+            .watermarked_groups
+            .extend(self.cursor.checkpoint.groups.keys());
+        let mark = Mark::at_tail(&self.cursor.tail, &self.cursor.checkpoint);
+        Ok(self.cursor.watermark.set(&mark)?)
     }
 
     fn complete(&mut self) {
         let effects = std::mem::take(&mut self.effects);
         let mut state = self.shared.lock();
-        if let Some(live) = state.segments.get_mut(&self.at.tail.file.id) {
-            live.end = self.at.tail.next;
+        if let Some(live) = state.segments.get_mut(&self.cursor.tail.file.id) {
+            live.end = self.cursor.tail.next;
         }
-        if !state.grown && self.at.tail.is_half_full() {
-            state.grown = true;
+        if !state.uses_full_size && self.cursor.tail.is_half_full() {
+            state.uses_full_size = true;
             self.shared.spares.notify_all();
         }
         let callbacks = state.apply(effects, &self.shared.options, &self.shared.metrics);
-        self.shared.tell_space(&state, self.at.tail.left());
-        let is_crowded = std::mem::take(&mut state.crowded);
+        self.shared.publish_space(&state, self.cursor.tail.left());
+        let has_blocked_appends = std::mem::take(&mut state.has_blocked_appends);
         drop(state);
-        if is_crowded {
-            self.shared.room.notify_all();
+        if has_blocked_appends {
+            self.shared.queue_drained.notify_all();
         }
         call_all(callbacks, &Ok(()));
     }
 
-    /// Leaves behind, without a sync, a record that says up to where the segment was synced:
-    /// recovery then knows that a bad record before that offset is damage and not a torn write. It
-    /// costs a copy into the page cache, and so survives the end of the process, not of the
-    /// machine.
+    /// Writes a seal record, which states up to which offset the segment is synced. Recovery can
+    /// then treat a bad record before that offset as damage instead of a torn write. The seal
+    /// itself is not synced, so it survives a process crash but not a power loss.
     fn seal(&mut self, committed: Vec<(GroupId, Option<LogId>)>) -> Result<(), LogError> {
         let bytes = record_bytes(0) * (committed.len() + 1) + self.headroom();
-        let fits = self.at.tail.fits(bytes);
+        let fits = self.cursor.tail.fits(bytes);
         for (group, committed) in committed {
-            self.at.stream.groups.entry(group).or_default().committed = committed;
+            self.group_checkpoint(group).committed = committed;
             if fits {
-                self.at
-                    .tail
-                    .frame(Header::bare(Kind::Committed, group, committed), None);
+                let header = Header::bare(Kind::Committed, group, committed);
+                self.cursor.tail.frame(header, None);
             }
         }
         if fits {
-            self.at
-                .tail
-                .frame(Header::bare(Kind::Seal, GroupId::CATALOG, None), None);
+            let header = Header::bare(Kind::Seal, GroupId::CATALOG, None);
+            self.cursor.tail.frame(header, None);
             self.write()?;
         }
         Ok(())
@@ -348,17 +327,17 @@ impl Writer {
         self.set_watermark()
     }
 
-    /// Ends the active segment and begins the next, which has space for `bytes` of records; waits
-    /// while there is none.
+    /// Ends the active segment, and starts one with space for `bytes` of records. Blocks until such
+    /// a segment is available.
     fn rotate(&mut self, bytes: usize) -> Result<(), LogError> {
         self.flush()?;
         let free = self.obtain_free(bytes)?;
-        self.at.tail.end()?;
+        self.cursor.tail.end()?;
         if let Some(bytes) = self.shared.options.sealed_bytes_read(free.size) {
-            let outline = std::mem::take(&mut self.at.tail.outline);
-            self.at
+            let outline = std::mem::take(&mut self.cursor.tail.outline);
+            self.cursor
                 .outlines
-                .push(outline.finish(&self.at.tail.file), bytes);
+                .push(outline.finish(&self.cursor.tail.file), bytes);
         }
         self.begin(&free)
     }
@@ -383,8 +362,8 @@ impl Writer {
                 if state.closing {
                     return Err(LogError::Closed);
                 }
-                state.stranded = needed > self.at.tail.file.size as usize;
-                state.grown = true;
+                state.needs_larger_segment = needed > self.cursor.tail.file.size as usize;
+                state.uses_full_size = true;
                 self.shared.writer_waits.store(true, Relaxed);
                 self.shared.spares.notify_all();
                 state = self.shared.wait(&self.shared.work, state);
@@ -395,53 +374,52 @@ impl Writer {
     }
 
     fn begin(&mut self, free: &Spare) -> Result<(), LogError> {
-        let id = SegmentId(self.at.next_id);
-        self.at.next_id += 1;
-        let mut live = std::mem::take(&mut self.at.stream.live);
+        let id = SegmentId(self.cursor.next_id);
+        self.cursor.next_id += 1;
+        let mut live = std::mem::take(&mut self.cursor.checkpoint.live);
         live.insert(id);
-        self.at.stream.set_live(live);
-        self.at.tail = Tail::begin(free, id, self.at.log, &self.at.stream)?;
+        self.cursor.checkpoint.set_live(live);
+        self.cursor.tail = Tail::begin(free, id, self.cursor.log, &self.cursor.checkpoint)?;
         sync_dir(&self.shared.dir)?;
-        let live = Live {
-            file: Arc::clone(&self.at.tail.file),
-            end: self.at.tail.next,
+        let live = LiveSegment {
+            file: Arc::clone(&self.cursor.tail.file),
+            end: self.cursor.tail.next,
         };
         let mut state = self.shared.lock();
         state.begin_segment(live);
-        self.shared.tell_space(&state, self.at.tail.left());
+        self.shared.publish_space(&state, self.cursor.tail.left());
         drop(state);
         self.set_watermark()
     }
 
-    /// Gives segments back: first a synced checkpoint without them, then their files.
-    fn recycle(&mut self, retired: &[Live]) -> Result<(), LogError> {
-        let mut live = std::mem::take(&mut self.at.stream.live);
+    /// Releases segments: first syncs a checkpoint without them, then reuses or deletes their
+    /// files.
+    fn recycle(&mut self, retired: &[LiveSegment]) -> Result<(), LogError> {
+        let mut live = std::mem::take(&mut self.cursor.checkpoint.live);
         live.retain(|id| retired.iter().all(|retired| retired.file.id != *id));
-        self.at.stream.set_live(live);
+        self.cursor.checkpoint.set_live(live);
         if self.fits_checkpoint() {
-            self.at.tail.frame_checkpoint(&self.at.stream);
+            self.cursor.tail.frame_checkpoint(&self.cursor.checkpoint);
             self.flush()?;
         } else {
             self.rotate(0)?;
         }
         for live in retired {
-            self.give_back(live)?;
+            self.release_file(live)?;
         }
         Ok(())
     }
 
-    fn give_back(&self, live: &Live) -> Result<(), LogError> {
+    fn release_file(&self, live: &LiveSegment) -> Result<(), LogError> {
         let path = &live.file.path;
         outline::remove(path);
         let is_copy_on_write = disk::is_copy_on_write(path);
         let mut state = self.shared.lock();
-        let (wanted, size) = (
-            state.free.len() < self.shared.options.free_segments_max
-                || self.shared.missing_bytes(&state) > 0,
-            live.file.size,
-        );
+        let size = live.file.size;
+        let wanted = state.free.len() < self.shared.options.free_segments_max
+            || self.shared.missing_bytes(&state) > 0;
         // A new spare is overwritten in place, so it replaces this file while there is space.
-        let is_replaced = is_copy_on_write && !state.starved;
+        let is_replaced = is_copy_on_write && !state.allocation_failed;
         if wanted && !is_replaced && size == self.shared.spare_bytes(&state) {
             let free = self
                 .shared
@@ -452,15 +430,15 @@ impl Writer {
         } else {
             disk::remove_file(path).map_err(IoFault::at("remove", path))?;
         }
-        state.moving -= 1;
+        state.in_transition -= 1;
         self.shared.metrics.segments_recycled.fetch_add(1, Relaxed);
-        self.shared.tell_space(&state, self.at.tail.left());
+        self.shared.publish_space(&state, self.cursor.tail.left());
         drop(state);
         self.shared.spares.notify_all();
         Ok(())
     }
 
-    /// Fails all waiting operations in order: nothing will be written any more.
+    /// Poisons the log, and fails all waiting operations in order.
     fn fail(&mut self, error: LogError) -> Arc<LogError> {
         tracing::error!(%error, "the log has failed");
         let error = Arc::new(error);
@@ -475,7 +453,7 @@ impl Writer {
                     Effect::Finish { done, .. } => done,
                     _ => None,
                 });
-        let taken = std::mem::take(&mut self.todo)
+        let taken = std::mem::take(&mut self.unplanned)
             .into_iter()
             .filter_map(|op| op.done);
         let callbacks = planned.chain(taken).collect();

@@ -1,4 +1,4 @@
-//! What the broker uses of `std::fs`, on simulated disks.
+//! The subset of `std::fs` that the broker uses, implemented on simulated disks.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::path::{Path, PathBuf};
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use super::image::Content;
 use super::{node_of, world};
 
-/// An open file, or folder.
+/// An open file or directory.
 #[derive(Debug)]
 pub struct File {
     node: u64,
-    life: u64,
-    /// None for a folder.
+    epoch: u64,
+    /// The file's number, or `None` for a directory.
     file: Option<u64>,
-    /// For those who read or write one byte after the other.
+    /// The position for sequential reads and writes.
     at: usize,
 }
 
@@ -24,11 +24,11 @@ pub struct OpenOptions {
     truncate: bool,
 }
 
-/// What is known of a file.
+/// The length of a file.
 #[derive(Debug)]
 pub struct Metadata(u64);
 
-/// A name in a folder.
+/// An entry of a directory.
 #[derive(Debug)]
 pub struct DirEntry(PathBuf);
 
@@ -68,7 +68,7 @@ impl OpenOptions {
         let path = path.as_ref();
         let (mut world, node) = (world(), node_of(path));
         let disk = world.at(path)?;
-        let life = disk.life;
+        let epoch = disk.epoch;
         let found = disk.image.names.get(path).copied();
         let file = match found {
             Some(file) => {
@@ -89,7 +89,7 @@ impl OpenOptions {
         let at = 0;
         Ok(File {
             node,
-            life,
+            epoch,
             file,
             at,
         })
@@ -106,18 +106,16 @@ impl File {
         OpenOptions::new().create(true).truncate(true).open(path)
     }
 
-    /// Looks at the content.
-    fn look<R>(&self, look: impl FnOnce(&Content) -> R) -> io::Result<R> {
+    fn read_content<R>(&self, read_content: impl FnOnce(&Content) -> R) -> io::Result<R> {
         let mut world = world();
-        let image = &mut world.alive(self.node, self.life)?.image;
+        let image = &mut world.alive(self.node, self.epoch)?.image;
         let file = self.file.and_then(|file| image.files.get(&file));
-        Ok(look(file.ok_or_else(missing)?))
+        Ok(read_content(file.ok_or_else(missing)?))
     }
 
-    /// Changes the content.
     fn change(&self, change: impl FnOnce(&mut Content)) -> io::Result<()> {
         let mut world = world();
-        let image = &mut world.alive(self.node, self.life)?.image;
+        let image = &mut world.alive(self.node, self.epoch)?.image;
         let file = self.file.and_then(|file| image.files.get_mut(&file));
         change(file.ok_or_else(missing)?);
         world.changed(self.node)
@@ -125,7 +123,7 @@ impl File {
 
     pub fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
         let at = usize::try_from(at).map_err(io::Error::other)?;
-        self.look(|content| content.read(buffer, at))
+        self.read_content(|content| content.read(buffer, at))
     }
 
     pub fn read_exact_at(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
@@ -146,18 +144,19 @@ impl File {
     }
 
     pub fn metadata(&self) -> io::Result<Metadata> {
-        self.look(|content| Metadata(content.len() as u64))
+        self.read_content(|content| Metadata(content.len() as u64))
     }
 
-    /// The sync of a machine that dies in it may have been done, or not.
+    /// Syncs the file or directory. A scheduled crash randomly happens before or after the sync
+    /// takes effect.
     pub fn sync_all(&self) -> io::Result<()> {
         let mut world = world();
         let late = world.random() % 2 == 0;
-        world.alive(self.node, self.life)?;
+        world.alive(self.node, self.epoch)?;
         if late {
             world.changed(self.node)?;
         }
-        let image = &mut world.alive(self.node, self.life)?.image;
+        let image = &mut world.alive(self.node, self.epoch)?.image;
         match self.file {
             Some(file) => image.files.get_mut(&file).ok_or_else(missing)?.sync(),
             None => image.sync_names(),
@@ -239,7 +238,7 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     world.changed(node_of(path.as_ref()))
 }
 
-/// As in the standard library, and no crash falls into the middle of it.
+/// As in the standard library, but atomic with respect to crashes.
 pub(crate) fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     let mut world = world();
@@ -281,7 +280,7 @@ pub fn read_dir(path: impl AsRef<Path>) -> io::Result<impl Iterator<Item = io::R
     Ok(entries.into_iter())
 }
 
-/// Whether there is anything at `path`.
+/// Returns whether a file or directory exists at `path`.
 pub fn exists(path: &Path) -> bool {
     let mut world = world();
     let Ok(disk) = world.at(path) else {
@@ -300,17 +299,17 @@ pub(crate) fn disable_copy_on_write(_: &Path) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// As [`File::read_at`]: all is at hand.
+/// Same as [`File::read_at`], because all simulated data is in memory.
 pub(crate) fn read_cached(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
     file.read_at(buffer, at)
 }
 
-/// A simulated disk has one process.
+/// Always succeeds, because only one process uses a simulated disk.
 pub(crate) fn flock(_: &File, _: rustix::fs::FlockOperation) -> rustix::io::Result<()> {
     Ok(())
 }
 
-/// The file becomes as long as that.
+/// Sets the file's length to `len`.
 pub(crate) fn fallocate(
     file: &File,
     _: rustix::fs::FallocateFlags,
@@ -334,19 +333,19 @@ pub(crate) fn pwritev(file: &File, slices: &[IoSlice<'_>], at: u64) -> rustix::i
     written.map(|()| len).map_err(|_| rustix::io::Errno::IO)
 }
 
-/// How much room there is.
-pub(crate) struct Room {
+/// The fields of `statvfs` that the broker reads.
+pub(crate) struct FileSystemStats {
     pub(crate) f_bavail: u64,
     pub(crate) f_frsize: u64,
     pub(crate) f_blocks: u64,
 }
 
-/// As much as the harness leaves.
-pub(crate) fn statvfs(path: &Path) -> rustix::io::Result<Room> {
+/// Reports the free space that the harness has configured.
+pub(crate) fn statvfs(path: &Path) -> rustix::io::Result<FileSystemStats> {
     let mut world = world();
     let disk = world.at(path).map_err(|_| rustix::io::Errno::IO)?;
-    Ok(Room {
-        f_bavail: disk.room(),
+    Ok(FileSystemStats {
+        f_bavail: disk.free_bytes(),
         f_frsize: 1,
         f_blocks: 0,
     })

@@ -1,4 +1,4 @@
-//! Names and contents of files: what is synced, and what was changed since.
+//! The files of a simulated disk: their synced state, and the changes that a crash may lose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -6,37 +6,37 @@ use std::path::{Path, PathBuf};
 use super::Loss;
 use super::pages::Pages;
 
-/// What a disk writes as a whole, in bytes.
+/// The unit that a disk writes atomically, in bytes.
 const SECTOR_BYTES: usize = 512;
 
-/// A change of names that no sync of the folder has covered.
-enum Renaming {
+/// A directory change that has not been synced.
+enum NameChange {
     Set(PathBuf, u64),
     Remove(PathBuf),
-    /// Both names change as one, as in the journal of a file system.
+    /// Both names change atomically, as in a journaling file system.
     Move(PathBuf, PathBuf, u64),
 }
 
-/// The files of a disk.
 #[derive(Default)]
 pub(crate) struct Image {
     pub(crate) names: BTreeMap<PathBuf, u64>,
     synced_names: BTreeMap<PathBuf, u64>,
-    renamings: Vec<Renaming>,
-    /// Folders count as synced when they are made: nobody relies on an empty one.
+    name_changes: Vec<NameChange>,
+    /// Directories are durable as soon as they are created, because nothing depends on an empty
+    /// one.
     pub(crate) folders: BTreeSet<PathBuf>,
     pub(crate) files: BTreeMap<u64, Content>,
     next_file: u64,
 }
 
-/// A file.
+/// The contents of a file.
 #[derive(Default)]
 pub(crate) struct Content {
     now: Pages,
     synced: Pages,
-    /// The writes since the last sync.
+    /// The offset and bytes of each write since the last sync.
     unsynced: Vec<(usize, Vec<u8>)>,
-    /// The length was set since the last sync.
+    /// Whether the length was set since the last sync.
     resized: bool,
 }
 
@@ -97,7 +97,7 @@ impl Content {
 }
 
 impl Image {
-    /// Makes an empty file of this name.
+    /// Creates an empty file at `path`, and returns its number.
     pub(crate) fn create(&mut self, path: &Path) -> u64 {
         self.next_file += 1;
         self.files.insert(self.next_file, Content::default());
@@ -105,7 +105,7 @@ impl Image {
         self.next_file
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of all files.
     pub(crate) fn bytes(&self) -> u64 {
         let files = self.names.values().filter_map(|file| self.files.get(file));
         files.map(|file| file.len() as u64).sum()
@@ -113,41 +113,42 @@ impl Image {
 
     fn set(&mut self, path: &Path, file: u64) {
         self.names.insert(path.to_path_buf(), file);
-        let renaming = Renaming::Set(path.to_path_buf(), file);
-        self.renamings.push(renaming);
+        let change = NameChange::Set(path.to_path_buf(), file);
+        self.name_changes.push(change);
     }
 
-    /// Whether there was such a name.
+    /// Unlinks `path`. Returns the file's number, or `None` if it does not exist.
     pub(crate) fn remove(&mut self, path: &Path) -> Option<u64> {
         let file = self.names.remove(path)?;
-        self.renamings.push(Renaming::Remove(path.to_path_buf()));
+        self.name_changes
+            .push(NameChange::Remove(path.to_path_buf()));
         Some(file)
     }
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> Option<()> {
         let file = self.names.remove(from)?;
         self.names.insert(to.to_path_buf(), file);
-        let renaming = Renaming::Move(from.to_path_buf(), to.to_path_buf(), file);
-        self.renamings.push(renaming);
+        let change = NameChange::Move(from.to_path_buf(), to.to_path_buf(), file);
+        self.name_changes.push(change);
         Some(())
     }
 
-    /// Makes the names in `folder` durable. All others too: file systems have one journal.
+    /// Makes the changes to all directories durable, as a file system's single journal does.
     pub(crate) fn sync_names(&mut self) {
-        let all = self.renamings.len();
+        let all = self.name_changes.len();
         self.keep_names(all);
     }
 
     fn keep_names(&mut self, count: usize) {
-        for renaming in self.renamings.drain(..).take(count) {
-            match renaming {
-                Renaming::Set(path, file) => {
+        for change in self.name_changes.drain(..).take(count) {
+            match change {
+                NameChange::Set(path, file) => {
                     self.synced_names.insert(path, file);
                 }
-                Renaming::Remove(path) => {
+                NameChange::Remove(path) => {
                     self.synced_names.remove(&path);
                 }
-                Renaming::Move(from, to, file) => {
+                NameChange::Move(from, to, file) => {
                     self.synced_names.remove(&from);
                     self.synced_names.insert(to, file);
                 }
@@ -156,11 +157,13 @@ impl Image {
     }
 
     pub(crate) fn crash(&mut self, loss: Loss, random: &mut impl FnMut() -> u64) {
-        let changes = self.renamings.len();
+        let changes = self.name_changes.len();
         self.keep_names(match loss {
             Loss::Nothing => changes,
             Loss::Everything => 0,
-            Loss::Torn => usize::try_from(random() % (changes as u64 + 1)).expect("a count"),
+            Loss::Torn => {
+                usize::try_from(random() % (changes as u64 + 1)).expect("at most a usize count")
+            }
         });
         self.names.clone_from(&self.synced_names);
         let named: BTreeSet<_> = self.names.values().copied().collect();

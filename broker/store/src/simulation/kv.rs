@@ -1,6 +1,7 @@
-//! What the broker uses of fjall, on maps in memory. Batches are durable in order: a crash keeps
-//! all up to some point behind the last sync. Keyspaces, and what is ingested, are durable at once,
-//! as fjall has them.
+//! The subset of fjall that the broker uses, implemented on in-memory maps.
+//!
+//! Batches become durable in order: a crash keeps the synced batches and a prefix of the others.
+//! Changes to the set of keyspaces, and ingested rows, are durable immediately, as in fjall.
 
 mod maintenance;
 mod options;
@@ -19,41 +20,46 @@ type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 type Image = BTreeMap<String, Arc<Rows>>;
 type Pair = (Vec<u8>, Value);
 
-/// What fjall calls a value.
 pub(crate) type Value = Vec<u8>;
 
 /// A database on a simulated disk.
 #[derive(Default)]
-pub(crate) struct Stored {
+pub(crate) struct StoredDatabase {
     now: Image,
     synced: Image,
-    /// In order, since the last sync.
+    /// The changes since the last sync, in order.
     unsynced: Vec<Change>,
 }
 
-/// A change of a database.
 enum Change {
     /// May be lost until it is synced.
     Batch(Vec<Write>),
     /// Durable at once.
-    Made(String),
+    Created(String),
     /// Durable at once.
     Deleted(Arc<str>),
     /// Durable at once.
     Ingested(Vec<Write>),
 }
 
-/// In which keyspace, the key, and the value unless it goes.
-type Write = (Arc<str>, Vec<u8>, Option<Vec<u8>>);
+/// The insertion or removal of one row.
+struct Write {
+    keyspace: Arc<str>,
+    key: Vec<u8>,
+    /// `None` removes the row.
+    value: Option<Vec<u8>>,
+}
 
-impl Stored {
+impl StoredDatabase {
     pub(super) fn crash(&mut self, loss: Loss, random: &mut impl FnMut() -> u64) {
         let is_batch = |change: &&Change| matches!(change, Change::Batch(_));
         let count = self.unsynced.iter().filter(is_batch).count();
         let mut kept = match loss {
             Loss::Nothing => count,
             Loss::Everything => 0,
-            Loss::Torn => usize::try_from(random() % (count as u64 + 1)).expect("a count"),
+            Loss::Torn => {
+                usize::try_from(random() % (count as u64 + 1)).expect("at most a usize count")
+            }
         };
         for change in self.unsynced.drain(..) {
             if let Change::Batch(_) = change {
@@ -62,7 +68,7 @@ impl Stored {
                 }
                 kept -= 1;
             }
-            change.make(&mut self.synced);
+            change.apply(&mut self.synced);
         }
         self.now = self.synced.clone();
     }
@@ -73,18 +79,18 @@ impl Stored {
     }
 
     fn change(&mut self, change: Change) {
-        change.make(&mut self.now);
+        change.apply(&mut self.now);
         self.unsynced.push(change);
     }
 }
 
 impl Change {
-    fn make(&self, image: &mut Image) {
+    fn apply(&self, image: &mut Image) {
         match self {
             Self::Batch(writes) | Self::Ingested(writes) => {
-                writes.iter().for_each(|write| make_write(image, write));
+                writes.iter().for_each(|write| apply_write(image, write));
             }
-            Self::Made(name) => {
+            Self::Created(name) => {
                 image.entry(name.clone()).or_default();
             }
             Self::Deleted(name) => {
@@ -94,9 +100,14 @@ impl Change {
     }
 }
 
-/// A keyspace that was deleted meanwhile takes nothing.
-fn make_write(image: &mut Image, (name, key, value): &Write) {
-    let Some(rows) = image.get_mut(&**name) else {
+/// Applies `write`, unless its keyspace has been deleted.
+fn apply_write(image: &mut Image, write: &Write) {
+    let Write {
+        keyspace,
+        key,
+        value,
+    } = write;
+    let Some(rows) = image.get_mut(&**keyspace) else {
         return;
     };
     let rows = Arc::make_mut(rows);
@@ -106,10 +117,10 @@ fn make_write(image: &mut Image, (name, key, value): &Write) {
     };
 }
 
-/// Why a database does not answer.
+/// An error of the simulated database.
 #[derive(Debug)]
 pub(crate) enum Error {
-    /// Never here: fjall's word for a journal that is torn.
+    /// fjall's error for a torn journal. The simulation never returns it.
     #[allow(dead_code, reason = "the real one has it")]
     JournalRecovery(String),
     /// The disk is dead.
@@ -135,14 +146,12 @@ impl From<std::io::Error> for Error {
     }
 }
 
-/// How durable a batch is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PersistMode {
     Buffer,
     SyncAll,
 }
 
-/// Opens a database.
 pub(crate) struct Builder(PathBuf);
 
 impl Builder {
@@ -165,18 +174,17 @@ impl Builder {
     pub(crate) fn open(self) -> Result<Database> {
         let mut world = world();
         let disk = world.at(&self.0)?;
-        let (path, node, life) = (Arc::from(self.0.as_path()), node_of(&self.0), disk.life);
+        let (path, node, epoch) = (Arc::from(self.0.as_path()), node_of(&self.0), disk.epoch);
         disk.databases.entry(self.0).or_default();
-        Ok(Database { path, node, life })
+        Ok(Database { path, node, epoch })
     }
 }
 
-/// An open database.
 #[derive(Clone, Debug)]
 pub(crate) struct Database {
     path: Arc<Path>,
     node: u64,
-    life: u64,
+    epoch: u64,
 }
 
 impl Database {
@@ -184,9 +192,9 @@ impl Database {
         Builder(path.as_ref().to_path_buf())
     }
 
-    fn with<R>(&self, call: impl FnOnce(&mut Stored) -> R) -> Result<R> {
+    fn with<R>(&self, call: impl FnOnce(&mut StoredDatabase) -> R) -> Result<R> {
         let mut world = world();
-        let disk = world.alive(self.node, self.life)?;
+        let disk = world.alive(self.node, self.epoch)?;
         let stored = disk.databases.get_mut(&*self.path);
         Ok(call(stored.expect("an open database is on its disk")))
     }
@@ -202,7 +210,7 @@ impl Database {
         name: &str,
         _: impl Fn() -> KeyspaceCreateOptions,
     ) -> Result<Keyspace> {
-        self.change(Change::Made(name.to_owned()))?;
+        self.change(Change::Created(name.to_owned()))?;
         let (db, name) = (self.clone(), Arc::from(name));
         Ok(Keyspace { db, name })
     }
@@ -230,20 +238,20 @@ impl Database {
     }
 
     pub(crate) fn persist(&self, _: PersistMode) -> Result<()> {
-        // Before it is done: a machine may die in the middle.
-        world().alive(self.node, self.life)?;
+        // Count the change first, so that a scheduled crash can prevent the sync.
+        world().alive(self.node, self.epoch)?;
         world().changed(self.node)?;
-        self.with(Stored::sync)
+        self.with(StoredDatabase::sync)
     }
 
-    /// The rows at this moment; nothing when the disk is dead, as nobody will be told.
+    /// Returns the current rows. On a dead disk the snapshot is empty, which no client can observe.
     pub(crate) fn snapshot(&self) -> Snapshot {
         let image = self.with(|stored| stored.now.clone());
         Snapshot(image.unwrap_or_default())
     }
 }
 
-/// Rows that are written as one.
+/// Rows that are written atomically.
 pub(crate) struct OwnedWriteBatch {
     db: Database,
     mode: PersistMode,
@@ -278,8 +286,11 @@ impl OwnedWriteBatch {
     }
 
     fn put(&mut self, at: &Keyspace, key: &[u8], value: Option<Vec<u8>>) {
-        let write = (Arc::clone(&at.name), key.to_vec(), value);
-        self.writes.push(write);
+        self.writes.push(Write {
+            keyspace: Arc::clone(&at.name),
+            key: key.to_vec(),
+            value,
+        });
     }
 
     pub(crate) fn commit(self) -> Result<()> {
@@ -333,7 +344,7 @@ impl Keyspace {
     }
 
     pub(crate) fn prefix(&self, prefix: impl AsRef<[u8]>) -> Iter {
-        Iter::below(self.rows(), prefix.as_ref())
+        Iter::with_prefix(self.rows(), prefix.as_ref())
     }
 
     pub(crate) fn iter(&self) -> Iter {
@@ -351,7 +362,7 @@ impl Keyspace {
     }
 }
 
-/// Rows that are written past the journal.
+/// A bulk write that bypasses the journal.
 pub(crate) struct Ingestion<'a> {
     at: &'a Keyspace,
     writes: Vec<Write>,
@@ -359,9 +370,11 @@ pub(crate) struct Ingestion<'a> {
 
 impl Ingestion<'_> {
     pub(crate) fn write(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let value = Some(value.as_ref().to_vec());
-        let write = (Arc::clone(&self.at.name), key.as_ref().to_vec(), value);
-        self.writes.push(write);
+        self.writes.push(Write {
+            keyspace: Arc::clone(&self.at.name),
+            key: key.as_ref().to_vec(),
+            value: Some(value.as_ref().to_vec()),
+        });
         Ok(())
     }
 
@@ -370,7 +383,7 @@ impl Ingestion<'_> {
     }
 }
 
-/// A row that was found.
+/// A row returned by an iterator.
 pub(crate) struct Guard(Result<Pair>);
 
 impl Guard {
@@ -383,14 +396,14 @@ impl Guard {
     }
 }
 
-/// Rows in order, as they were when it was made.
+/// Iterates in key order over the rows that existed when it was created.
 pub(crate) struct Iter {
     rows: Result<Arc<Rows>>,
     from: Bound<Vec<u8>>,
     until: Bound<Vec<u8>>,
     prefix: Vec<u8>,
-    /// Rows that were read and not taken yet, the last one first.
-    found: Vec<Pair>,
+    /// Prefetched rows, in reverse order.
+    prefetched: Vec<Pair>,
 }
 
 impl Iter {
@@ -401,23 +414,22 @@ impl Iter {
             from: bound(range.start_bound()),
             until: bound(range.end_bound()),
             prefix: Vec::new(),
-            found: Vec::new(),
+            prefetched: Vec::new(),
         }
     }
 
-    fn below(rows: Result<Arc<Rows>>, prefix: &[u8]) -> Self {
+    fn with_prefix(rows: Result<Arc<Rows>>, prefix: &[u8]) -> Self {
         Self {
             rows,
             from: Bound::Included(prefix.to_vec()),
             until: Bound::Unbounded,
             prefix: prefix.to_vec(),
-            found: Vec::new(),
+            prefetched: Vec::new(),
         }
     }
 
-    /// Looks for the next rows, a few at a time, since many iterators are left after their first
-    /// row.
-    fn find(&mut self) {
+    /// Prefetches only a few rows, because many iterators are dropped after their first row.
+    fn prefetch(&mut self) {
         const ROWS: usize = 16;
         let Ok(rows) = &self.rows else {
             return;
@@ -428,14 +440,14 @@ impl Iter {
         );
         let rows = rows.range::<[u8], _>(bounds);
         let rows = rows.take_while(|(key, _)| key.starts_with(&self.prefix));
-        let found = rows
+        let prefetched = rows
             .take(ROWS)
             .map(|(key, value)| (key.clone(), value.clone()));
-        self.found = found.collect();
-        if let Some((key, _)) = self.found.last() {
+        self.prefetched = prefetched.collect();
+        if let Some((key, _)) = self.prefetched.last() {
             self.from = Bound::Excluded(key.clone());
         }
-        self.found.reverse();
+        self.prefetched.reverse();
     }
 }
 
@@ -447,10 +459,10 @@ impl Iterator for Iter {
             let error = std::mem::replace(&mut self.rows, Ok(Arc::default()));
             return error.err().map(|error| Guard(Err(error)));
         }
-        if self.found.is_empty() {
-            self.find();
+        if self.prefetched.is_empty() {
+            self.prefetch();
         }
-        self.found.pop().map(|row| Guard(Ok(row)))
+        self.prefetched.pop().map(|row| Guard(Ok(row)))
     }
 }
 
@@ -458,7 +470,7 @@ impl Iterator for Iter {
 #[derive(Clone)]
 pub(crate) struct Snapshot(Image);
 
-/// How fjall names the reads of a snapshot.
+/// fjall's trait for reading from a snapshot.
 pub(crate) trait Readable {
     fn rows(&self, at: &Keyspace) -> Arc<Rows>;
 
@@ -471,7 +483,7 @@ pub(crate) trait Readable {
     }
 
     fn prefix(&self, at: impl AsRef<Keyspace>, prefix: impl AsRef<[u8]>) -> Iter {
-        Iter::below(Ok(self.rows(at.as_ref())), prefix.as_ref())
+        Iter::with_prefix(Ok(self.rows(at.as_ref())), prefix.as_ref())
     }
 
     fn iter(&self, at: impl AsRef<Keyspace>) -> Iter {

@@ -1,11 +1,10 @@
-//! Simulated disks, one a node, and all that a simulated node must not ask the system for:
-//! randomness and the time of day.
+//! The environment of simulated nodes: one disk per node, seeded randomness, and the time of day.
 //!
-//! Everything below the path `/sim/N` is the disk of node N. It has an image of what is synced and
-//! what was written since. [`crash`] makes the synced image, with a seeded part of the rest, what
-//! the next life of the node finds; until [`revive`] every operation fails, so that a node that is
-//! being torn down changes nothing. One thread runs all nodes; the lock around the world is never
-//! contended.
+//! The path `/sim/N` is the disk of node N, which tracks synced and unsynced data separately. After
+//! [`crash`], it holds the synced data and a seeded part of the rest. Every operation then fails
+//! until [`revive`], so that a node cannot change its disk while it is torn down.
+//!
+//! One thread runs all nodes, so the global lock is never contended.
 
 pub(crate) mod disk;
 mod image;
@@ -23,26 +22,25 @@ use image::Image;
 /// The effect of a crash on bytes that were written and not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The process was killed: the system still has it all.
+    /// The process was killed, and the operating system still writes all data.
     Nothing,
-    /// The power failed, and nothing of it had reached the disk.
+    /// The power failed before any of the data reached the disk.
     Everything,
-    /// The power failed, and each sector had reached the disk or not.
+    /// The power failed after a random subset of the sectors reached the disk.
     Torn,
 }
 
-/// Everything simulated.
+/// The global state of a simulation.
 pub(crate) struct World {
     random: u64,
-    /// Milliseconds since the simulation began, as the harness tells.
+    /// Milliseconds since the start of the simulation, set by the harness.
     now_ms: u64,
     disks: BTreeMap<u64, Disk>,
     /// Which node each runtime runs.
     nodes: Vec<(tokio::runtime::Id, u64)>,
-    /// The entry that was applied first at each index of a group: its term, and a checksum of its
-    /// body.
+    /// The term and body checksum of the first entry applied at each group and index.
     applied: BTreeMap<(u32, u64), (u64, u32)>,
-    objections: Vec<String>,
+    violations: Vec<String>,
     /// Queue and sequence of each entry whose lease was returned uncounted.
     returned: BTreeSet<(u32, u64)>,
 }
@@ -50,20 +48,20 @@ pub(crate) struct World {
 /// The disk of one node.
 #[derive(Default)]
 pub(crate) struct Disk {
-    /// Counts crashes: a handle of an earlier life is void.
-    pub(crate) life: u64,
+    /// The number of crashes so far. A crash invalidates all open handles.
+    pub(crate) epoch: u64,
     dead: bool,
-    /// Changes until the disk dies by itself, and how.
-    fuse: Option<(u64, Loss)>,
-    /// By how much the node's clock is wrong.
+    /// A scheduled crash: the number of changes that still succeed, and the kind of loss.
+    scheduled_crash: Option<(u64, Loss)>,
+    /// The offset of the node's clock.
     skew_ms: i64,
-    /// Longest time that a sync of the log takes, beyond what it always takes.
+    /// The maximum extra latency of a log sync.
     slow_ms: u64,
-    /// How many bytes of files it takes.
+    /// The capacity, if it is limited.
     bytes_max: Option<u64>,
     pub(crate) image: Image,
-    pub(crate) databases: BTreeMap<PathBuf, kv::Stored>,
-    /// What was asked of it, for the trace.
+    pub(crate) databases: BTreeMap<PathBuf, kv::StoredDatabase>,
+    /// The number of changes so far, for the trace.
     changes: u64,
 }
 
@@ -73,7 +71,7 @@ static WORLD: Mutex<World> = Mutex::new(World {
     disks: BTreeMap::new(),
     nodes: Vec::new(),
     applied: BTreeMap::new(),
-    objections: Vec::new(),
+    violations: Vec::new(),
     returned: BTreeSet::new(),
 });
 
@@ -81,19 +79,19 @@ pub(crate) fn world() -> MutexGuard<'static, World> {
     WORLD.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The folder of node `node`.
+/// Returns the root directory of a node's disk.
 pub fn root(node: u64) -> PathBuf {
     PathBuf::from(format!("/sim/{node}"))
 }
 
-/// The node whose disk `path` lies on.
+/// Returns the node whose disk contains `path`.
 pub(crate) fn node_of(path: &Path) -> u64 {
     let mut parts = path.strip_prefix("/sim").into_iter().flatten();
     let node = parts.next().and_then(|node| node.to_str()?.parse().ok());
     node.expect("a simulated node keeps its data below /sim/N")
 }
 
-/// Begins a simulation: empty disks, and all randomness from `seed`.
+/// Starts a simulation with empty disks, and derives all randomness from `seed`.
 pub fn begin(seed: u64) {
     *world() = World {
         random: seed,
@@ -101,38 +99,40 @@ pub fn begin(seed: u64) {
         disks: BTreeMap::new(),
         nodes: Vec::new(),
         applied: BTreeMap::new(),
-        objections: Vec::new(),
+        violations: Vec::new(),
         returned: BTreeSet::new(),
     };
 }
 
-/// Says that the runtime of the caller runs node `node`.
+/// Registers the caller's runtime as the one that runs `node`.
 pub fn run_as(node: u64) {
-    let here = tokio::runtime::Handle::current().id();
+    let current = tokio::runtime::Handle::current().id();
     let mut world = world();
     world.nodes.retain(|(_, other)| *other != node);
-    world.nodes.push((here, node));
+    world.nodes.push((current, node));
 }
 
-/// The node that the runtime of the caller runs.
-pub fn node_here() -> Option<u64> {
-    let here = tokio::runtime::Handle::try_current().ok()?.id();
+/// Returns the node that the caller's runtime runs.
+pub fn current_node() -> Option<u64> {
+    let current = tokio::runtime::Handle::try_current().ok()?.id();
     let world = world();
-    let found = world.nodes.iter().find(|(runtime, _)| *runtime == here);
+    let found = world.nodes.iter().find(|(runtime, _)| *runtime == current);
     found.map(|(_, node)| *node)
 }
 
-/// A node applies an entry: all nodes must apply the same entry at the same index.
+/// Records that the current node applied an entry. It is a violation if another node applied a
+/// different entry at the same index.
 pub fn note_applied(group: u32, index: u64, term: u64, sum: u32) {
-    let node = node_here().unwrap_or_default();
+    let node = current_node().unwrap_or_default();
     let mut world = world();
     let first = *world.applied.entry((group, index)).or_insert((term, sum));
     if first != (term, sum) {
-        let what = format!(
-            "node {node} applies {term}/{sum:08x} at entry {index} of group {group}, where another applied {}/{:08x}",
+        let violation = format!(
+            "node {node} applies {term}/{sum:08x} at entry {index} of group {group}, where \
+             another applied {}/{:08x}",
             first.0, first.1
         );
-        world.objections.push(what);
+        world.violations.push(violation);
     }
 }
 
@@ -141,27 +141,27 @@ pub fn note_returned(queue: u32, sequence: u64) {
     world().returned.insert((queue, sequence));
 }
 
-/// Whether [`note_returned`] was called for an entry.
+/// Returns whether [`note_returned`] was called for an entry.
 pub fn was_returned(queue: u32, sequence: u64) -> bool {
     world().returned.contains(&(queue, sequence))
 }
 
-/// The errors since the last call.
-pub fn objections() -> Vec<String> {
-    std::mem::take(&mut world().objections)
+/// Returns the violations recorded since the last call.
+pub fn violations() -> Vec<String> {
+    std::mem::take(&mut world().violations)
 }
 
-/// The next random number of the simulation.
+/// Returns the simulation's next random number.
 pub fn random() -> u64 {
     world().random()
 }
 
-/// Tells the time since the simulation began.
+/// Sets the time since the start of the simulation.
 pub fn set_now(ms: u64) {
     world().now_ms = ms;
 }
 
-/// The time of day at node `node`, in milliseconds since 1970.
+/// Returns the wall-clock time of `node`, in milliseconds since 1970.
 pub fn time_of_day_ms(node: u64) -> u64 {
     /// 2026-01-01.
     const BEGIN_MS: u64 = 1_767_225_600_000;
@@ -170,7 +170,7 @@ pub fn time_of_day_ms(node: u64) -> u64 {
     (BEGIN_MS + world.now_ms).saturating_add_signed(skew)
 }
 
-/// Sets by how much the clock of `node` is wrong.
+/// Sets the offset of the clock of `node`.
 pub fn set_skew(node: u64, ms: i64) {
     world().disk(node).skew_ms = ms;
 }
@@ -180,54 +180,54 @@ pub fn set_slow(node: u64, ms: u64) {
     world().disk(node).slow_ms = ms;
 }
 
-/// Fills the disk of `node` but for so many bytes; or gives it room again.
-pub fn set_full(node: u64, but_for: Option<u64>) {
+/// Limits the free space on the disk of `node` to `free_bytes`. `None` removes the limit.
+pub fn set_full(node: u64, free_bytes: Option<u64>) {
     let mut world = world();
     let disk = world.disk(node);
     let bytes = disk.image.bytes();
-    disk.bytes_max = but_for.map(|free| bytes + free);
+    disk.bytes_max = free_bytes.map(|free| bytes + free);
 }
 
-/// How long the next sync at `path` takes, in milliseconds.
+/// Returns a random duration for the next sync at `path`, in milliseconds.
 pub(crate) fn sync_ms(path: &Path) -> u64 {
-    /// A sync takes up to so long.
     const SYNC_MS_MAX: u64 = 3;
     let mut world = world();
     let slow = world.disk(node_of(path)).slow_ms;
     world.random() % (SYNC_MS_MAX + slow + 1)
 }
 
-/// Kills node `node` between two operations: its disk is what `loss` leaves. Does nothing when it
-/// is dead already.
+/// Crashes `node` between two operations, with the given loss of unsynced data. Does nothing if it
+/// is already dead.
 pub fn crash(node: u64, loss: Loss) {
     world().crash(node, loss);
 }
 
-/// Lets the disk of `node` die at its `changes`th change from now, in the middle of it.
+/// Schedules a crash of `node` during the disk change that follows the next `changes` changes.
 pub fn crash_after(node: u64, changes: u64, loss: Loss) {
-    world().disk(node).fuse = Some((changes, loss));
+    world().disk(node).scheduled_crash = Some((changes, loss));
 }
 
-/// Whether the disk of `node` is dead: then its process must be ended too, before [`revive`].
+/// Returns whether the disk of `node` has crashed. If so, the harness must stop the node before
+/// calling [`revive`].
 pub fn is_dead(node: u64) -> bool {
     world().disk(node).dead
 }
 
-/// The disk can be used again, by new handles only.
+/// Makes the disk usable again. Handles from before the crash stay invalid.
 pub fn revive(node: u64) {
     let mut world = world();
     let disk = world.disk(node);
-    (disk.dead, disk.fuse) = (false, None);
+    (disk.dead, disk.scheduled_crash) = (false, None);
 }
 
-/// How many changes were made to the disk of `node`, for a trace.
+/// Returns the number of changes to the disk of `node`, for the trace.
 pub fn changes(node: u64) -> u64 {
     world().disk(node).changes
 }
 
 impl Disk {
-    /// Bytes that are free; plenty as long as nobody fills it.
-    fn room(&self) -> u64 {
+    /// Returns the free bytes, which are 1 TiB unless the capacity is limited.
+    fn free_bytes(&self) -> u64 {
         let free = |max: u64| max.saturating_sub(self.image.bytes());
         self.bytes_max.map_or(1 << 40, free)
     }
@@ -247,42 +247,42 @@ impl World {
         self.disks.entry(node).or_default()
     }
 
-    /// The disk of `node`, for a handle of `life`.
+    /// Returns the disk of `node` for a handle that was opened in `epoch`.
     ///
     /// # Errors
-    /// The node is off, or was since the handle was made.
-    pub(crate) fn alive(&mut self, node: u64, life: u64) -> io::Result<&mut Disk> {
+    /// The node has crashed since the handle was opened.
+    pub(crate) fn alive(&mut self, node: u64, epoch: u64) -> io::Result<&mut Disk> {
         let disk = self.disk(node);
-        if disk.dead || disk.life != life {
-            return Err(off());
+        if disk.dead || disk.epoch != epoch {
+            return Err(powered_off());
         }
         Ok(disk)
     }
 
-    /// The disk that `path` lies on, with the life of a new handle.
+    /// Returns the disk that contains `path`.
     ///
     /// # Errors
     /// The node is off.
     pub(crate) fn at(&mut self, path: &Path) -> io::Result<&mut Disk> {
         let disk = self.disk(node_of(path));
         if disk.dead {
-            return Err(off());
+            return Err(powered_off());
         }
         Ok(disk)
     }
 
-    /// To be called after each change of a disk: it may have been the last one.
+    /// Counts a change to the disk, and triggers the scheduled crash if it is due.
     ///
     /// # Errors
     /// The disk died with this change.
     pub(crate) fn changed(&mut self, node: u64) -> io::Result<()> {
         let disk = self.disk(node);
         disk.changes += 1;
-        match &mut disk.fuse {
+        match &mut disk.scheduled_crash {
             Some((0, loss)) => {
                 let loss = *loss;
                 self.crash(node, loss);
-                Err(off())
+                Err(powered_off())
             }
             Some((left, _)) => {
                 *left -= 1;
@@ -296,7 +296,7 @@ impl World {
         let mut disk = std::mem::take(self.disk(node));
         if !disk.dead {
             disk.dead = true;
-            disk.life += 1;
+            disk.epoch += 1;
             disk.image.crash(loss, &mut || self.random());
             for database in disk.databases.values_mut() {
                 database.crash(loss, &mut || self.random());
@@ -306,8 +306,8 @@ impl World {
     }
 }
 
-/// What every operation of a dead disk says.
-pub(crate) fn off() -> io::Error {
+/// Returns the error of every operation on a dead disk.
+pub(crate) fn powered_off() -> io::Error {
     io::Error::other("the machine is off")
 }
 

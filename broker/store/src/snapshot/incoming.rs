@@ -1,4 +1,4 @@
-//! The receiving side.
+//! Receives a snapshot, and writes it to staging keyspaces.
 
 use std::fmt;
 
@@ -6,22 +6,22 @@ use bytes::Bytes;
 use millrace_model::tables::Row;
 use millrace_model::{Fault, GroupId, PayloadRef};
 
-use crate::snapshot::chunk::bad;
+use crate::snapshot::chunk::invalid;
 use crate::snapshot::reader::{Reader, Record};
 use crate::tables::{Staging, TableHandle};
 
 /// Bytes of records that are collected before they are written, 16 MiB.
 pub const RUN_BYTES: usize = 16 << 20;
 
-/// A snapshot that is being received. Every call blocks; dropping it forgets what came. After an
-/// error it takes nothing more: begin again.
+/// A snapshot that is being received. All calls block. Dropping it discards the received data.
+/// After an error, the transfer must start again.
 pub struct Incoming {
     reader: Reader,
     run: Run,
     fault: Option<Fault>,
 }
 
-/// Records on their way to the disk.
+/// Buffers records, and writes them to the staging keyspaces in large runs.
 struct Run {
     staging: Staging,
     payloads: Vec<(PayloadRef, u64, Bytes)>,
@@ -30,7 +30,8 @@ struct Run {
 }
 
 impl Incoming {
-    /// Begins to receive for the group of `tables`: one at a time. Nothing of the group is touched.
+    /// Starts receiving a snapshot for the group of `tables`, without changing the group. A group
+    /// can receive only one at a time.
     ///
     /// # Errors
     /// As [`TableHandle::stage`].
@@ -47,21 +48,16 @@ impl Incoming {
         })
     }
 
-    /// Which group it is for.
+    /// Returns the receiving group.
     pub fn group(&self) -> GroupId {
         self.run.staging.group()
     }
 
-    /// The sequence number of the chunk that must come next.
-    pub fn expects(&self) -> u32 {
-        self.reader.expects()
-    }
-
-    /// Takes the next chunk.
+    /// Verifies and stages the next chunk.
     ///
     /// # Errors
-    /// It is damaged, cut off, too long, out of order, repeated, of another snapshot, of another
-    /// group, or of a newer form; or the disk refused. All later calls fail.
+    /// The chunk is invalid ([`Reader::check`]) or belongs to another group, or a write failed. All
+    /// later calls fail too.
     pub fn push(&mut self, chunk: &Bytes) -> Result<(), Fault> {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
@@ -71,10 +67,10 @@ impl Incoming {
         taken
     }
 
-    /// The last chunk came and everything agrees: makes it durable.
+    /// Checks that the snapshot is complete, and makes it durable.
     ///
     /// # Errors
-    /// Chunks are missing, or the disk refused.
+    /// Chunks are missing, or a write failed.
     pub fn finish(mut self) -> Result<Staging, Fault> {
         if let Some(fault) = self.fault {
             return Err(fault);
@@ -92,7 +88,9 @@ impl Incoming {
             None => Ok(()),
             Some(group) => {
                 let own = self.group();
-                Err(bad(format!("it belongs to group {group}, not to {own}")))
+                Err(invalid(format!(
+                    "it belongs to group {group}, not to {own}"
+                )))
             }
         }
     }
@@ -101,9 +99,9 @@ impl Incoming {
 impl Run {
     fn add(&mut self, record: Record) -> Result<(), Fault> {
         match record {
-            Record::Payload(place, count, bytes) => {
+            Record::Payload(location, count, bytes) => {
                 self.bytes += bytes.len();
-                self.payloads.push((place, count, bytes));
+                self.payloads.push((location, count, bytes));
             }
             Record::Row(key, value) => {
                 if !self.payloads.is_empty() {
@@ -136,7 +134,7 @@ impl fmt::Debug for Incoming {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Incoming")
             .field("group", &self.group())
-            .field("expects", &self.expects())
+            .field("reader", &self.reader)
             .finish_non_exhaustive()
     }
 }

@@ -1,9 +1,9 @@
-//! Snapshots of a group, in chunks that can be sent anywhere: its rows at one position, and every
-//! payload that they refer to, once.
+//! Streams a snapshot of a group in chunks: its rows at one position, and one copy of each payload
+//! that they refer to.
 //!
-//! # Form
-//! A stream of chunks, each with a header of [`CHUNK_HEADER_BYTES`] and at most [`CHUNK_BYTES_MAX`]
-//! behind it. All numbers are little-endian.
+//! # Format
+//! Each chunk has a header of [`CHUNK_HEADER_BYTES`] and a payload of at most [`CHUNK_BYTES_MAX`].
+//! Numbers are little-endian unless noted.
 //! ```text
 //! chunk   "MRSC" · format u16 · kind u8 · 0 u8 · stream u64 · sequence u32 · length u32 ·
 //!         crc32c u32 · payload
@@ -17,11 +17,11 @@
 //!                 value: references u64 · bytes
 //!         kind 2: a row
 //! ```
-//! Payloads come first, ascending, then system rows, then the machine's, ascending. So both sides
-//! work in one pass over what the other sends, within bounds of memory: [`WINDOW_PAYLOADS`] places
-//! on the sending side, [`RUN_BYTES`] and one record on the receiving one.
+//! Payloads come first, then system rows, then the state machine's rows, each in ascending order.
+//! So both sides can stream with bounded memory: the sender holds [`WINDOW_PAYLOADS`] payload
+//! locations, and the receiver [`RUN_BYTES`] plus one record.
 //!
-//! Nothing of the receiving group is touched before
+//! The receiving group does not change until
 //! [`GroupTables::install`](crate::tables::GroupTables::install).
 
 mod chunk;
@@ -38,15 +38,13 @@ pub use reader::{Contents, Reader};
 
 use millrace_model::limit::STORED_EVENT_BYTES_MAX;
 
-/// Largest value of a record, in bytes: no row is larger than an event.
+/// The size limit of a record's value, in bytes. No row is larger than an event.
 const VALUE_BYTES_MAX: usize = 4 << 20;
 
-/// Kind of a record: a payload.
 const RECORD_PAYLOAD: u8 = 1;
-/// Kind of a record: a row.
 const RECORD_ROW: u8 = 2;
 
-/// Bytes in front of a record's key.
+/// The size of a record's kind and its two lengths.
 const RECORD_HEADER_BYTES: usize = 7;
 
 const _: () = assert!(STORED_EVENT_BYTES_MAX + 8 <= VALUE_BYTES_MAX);

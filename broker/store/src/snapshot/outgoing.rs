@@ -1,4 +1,4 @@
-//! The sending side.
+//! Takes a snapshot of a group, and encodes it as chunks.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,21 +10,21 @@ use millrace_model::tables::Row;
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::clock::Instant;
-use crate::log::{GroupLog, LogError, LogPin};
+use crate::log::{GroupLog, LogPin};
 use crate::snapshot::chunk::{CHUNK_BYTES_MAX, Header, Kind};
 use crate::snapshot::{RECORD_HEADER_BYTES, RECORD_PAYLOAD, RECORD_ROW, VALUE_BYTES_MAX};
-use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, missing, window};
+use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, read_payloads, window};
 use crate::tables::{TableHandle, TableSnapshot, rows};
 
-/// Places of payloads that are held in memory at once, 256 Ki: about 12 MiB. Each window costs a
-/// pass over the rows.
+/// The number of payload locations held in memory at once, about 12 MiB. Each window costs one pass
+/// over the rows.
 pub const WINDOW_PAYLOADS: usize = 256 << 10;
 
 /// Bytes of payloads that are read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// A group at one moment: its rows, and all payloads that they refer to, kept from being given
-/// back. Cheap until it is read; dropping it releases the rows and segments.
+/// A consistent view of a group's rows, with a pin on the segments that hold their payloads. It is
+/// cheap until it is read. Dropping it releases the rows and the segments.
 pub struct SnapshotSource {
     tables: TableSnapshot,
     log: GroupLog,
@@ -35,8 +35,8 @@ pub struct SnapshotSource {
 }
 
 impl SnapshotSource {
-    /// The group of `tables` and `log` as of now; `references` reads its rows. Waits until the rows
-    /// are in fjall, and synced if asked for: call it where blocking is fine.
+    /// Takes a snapshot of the group of `tables` and `log`. `references` finds the payloads that a
+    /// row refers to. Blocks until the rows are in fjall and, if `synced` is set, durable.
     ///
     /// # Errors
     /// As [`TableHandle::snapshot`].
@@ -63,17 +63,17 @@ impl SnapshotSource {
         })
     }
 
-    /// Which group it is of.
+    /// Returns the snapshot's group.
     pub fn group(&self) -> GroupId {
         self.tables.group()
     }
 
-    /// The index of the last entry that the rows know of.
+    /// Returns the index of the last entry that the snapshot includes.
     pub fn applied(&self) -> u64 {
         self.tables.applied()
     }
 
-    /// The system row `name`.
+    /// Reads the system row `name`.
     ///
     /// # Errors
     /// A [`Fault`] when the row cannot be read.
@@ -81,34 +81,14 @@ impl SnapshotSource {
         self.tables.system(name)
     }
 
-    /// All of it in chunks, made as they are asked for. Each call begins a stream of its own.
+    /// Starts a new stream of chunks, which are encoded on demand.
     pub fn chunks(self: &Arc<Self>) -> Chunks {
         Chunks::new(Arc::clone(self))
     }
 
-    fn payloads(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
-        self.log
-            .or_substitutes(self.all(places), places, |it| self.payload(it))
-    }
-
-    fn all(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
-        if places.iter().all(|place| place.index > self.floor) {
-            match self.log.payloads(places) {
-                Err(LogError::Missing { .. }) => {}
-                found => return found.map_err(failed),
-            }
-        }
-        places.iter().map(|place| self.payload(*place)).collect()
-    }
-
-    fn payload(&self, place: PayloadRef) -> Result<Bytes, Fault> {
-        if place.index > self.floor {
-            match self.log.payload(place.index, place.offset, place.len) {
-                Err(LogError::Missing { .. }) => {}
-                found => return found.map_err(failed),
-            }
-        }
-        self.tables.payload(place)?.ok_or_else(|| missing(place))
+    fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
+        let read_spilled = |location| self.tables.payload(location);
+        read_payloads(&self.log, self.floor, locations, read_spilled, failed)
     }
 }
 
@@ -125,7 +105,7 @@ impl fmt::Debug for SnapshotSource {
     }
 }
 
-/// Where a stream stands.
+/// The part of the snapshot that is encoded next.
 enum Stage {
     First,
     Payloads { after: Option<PayloadRef> },
@@ -134,12 +114,12 @@ enum Stage {
     Done,
 }
 
-/// The chunks of a snapshot, in order. Reads the disk: iterate where blocking is fine. Ends after
-/// the first error.
+/// The chunks of a snapshot, in order. Iterating blocks on the disk, and ends after the first
+/// error.
 pub struct Chunks {
     source: Arc<SnapshotSource>,
     stage: Stage,
-    /// Places with their references that are yet to be read.
+    /// The unread payloads of the current window, with their reference counts.
     window: std::vec::IntoIter<(PayloadRef, u64)>,
     /// Whether this window is the last.
     window_is_last: bool,
@@ -179,7 +159,7 @@ impl Chunks {
             match std::mem::replace(&mut self.stage, Stage::Done) {
                 Stage::First => {
                     self.stage = Stage::Payloads { after: None };
-                    return Ok(Some(self.first()));
+                    return Ok(Some(self.first_chunk()));
                 }
                 Stage::Payloads { after } => self.stage = self.add_payloads(after)?,
                 Stage::Rows(rows) => self.stage = self.add_rows(rows)?,
@@ -188,19 +168,19 @@ impl Chunks {
                     let payload = self.out.split();
                     return Ok(Some(self.chunk(Kind::Middle, &payload)));
                 }
-                Stage::Last => return Ok(Some(self.last())),
+                Stage::Last => return Ok(Some(self.last_chunk())),
                 Stage::Done => return Ok(None),
             }
         }
     }
 
-    fn first(&mut self) -> Bytes {
+    fn first_chunk(&mut self) -> Bytes {
         let group = self.source.group().0.to_le_bytes();
         let applied = self.source.applied().to_le_bytes();
         self.chunk(Kind::First, &[&group[..], &applied].concat())
     }
 
-    fn last(&mut self) -> Bytes {
+    fn last_chunk(&mut self) -> Bytes {
         let chunks = (self.sequence + 1).to_le_bytes();
         let records = self.records.to_le_bytes();
         let digest = self.digester.finish().0;
@@ -235,18 +215,18 @@ impl Chunks {
             after = found.keys().next_back().copied().or(after);
             self.window = found.into_iter().collect::<Vec<_>>().into_iter();
         }
-        let (mut some, mut bytes) = (Vec::new(), 0);
+        let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < READ_BYTES
-            && let Some((place, count)) = self.window.next()
+            && let Some((location, count)) = self.window.next()
         {
-            bytes += place.len as usize;
-            some.push((place, count));
+            bytes += location.len as usize;
+            batch.push((location, count));
         }
-        let places: Vec<_> = some.iter().map(|(place, _)| *place).collect();
-        let read = self.source.payloads(&places)?;
-        for ((place, count), bytes) in some.iter().zip(read) {
+        let locations: Vec<_> = batch.iter().map(|(location, _)| *location).collect();
+        let read = self.source.payloads(&locations)?;
+        for ((location, count), bytes) in batch.iter().zip(read) {
             let value = [&count.to_le_bytes()[..], &bytes].concat();
-            self.record(RECORD_PAYLOAD, &rows::payload_key(*place), &value)?;
+            self.record(RECORD_PAYLOAD, &rows::payload_key(*location), &value)?;
         }
         Ok(Stage::Payloads { after })
     }
@@ -266,12 +246,12 @@ impl Chunks {
     }
 
     fn record(&mut self, kind: u8, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let len = u32::try_from(value.len()).ok();
-        let lens = u16::try_from(key.len())
-            .ok()
-            .zip(len.filter(|len| *len as usize <= VALUE_BYTES_MAX));
-        let (key_len, value_len) =
-            lens.ok_or_else(|| failed("a row is too long for a snapshot"))?;
+        let too_long = || failed("a row is too long for a snapshot");
+        let key_len = u16::try_from(key.len()).map_err(|_| too_long())?;
+        if value.len() > VALUE_BYTES_MAX {
+            return Err(too_long());
+        }
+        let value_len = u32::try_from(value.len()).expect("the limit is below 4 GiB");
         self.out
             .reserve(RECORD_HEADER_BYTES + key.len() + value.len());
         self.out.extend_from_slice(&[kind]);

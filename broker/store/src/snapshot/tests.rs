@@ -1,4 +1,4 @@
-//! From one node's disk to another's.
+//! Tests the transfer of snapshots between the disks of two nodes.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -9,7 +9,7 @@ use millrace_model::{Fault, Tables as _};
 
 use super::*;
 use crate::log::LogId;
-use crate::spill::tests::{GROUP, Node, place, references};
+use crate::spill::tests::{GROUP, Node, location, references};
 use crate::tables::Staging;
 
 fn source(node: &Node) -> Arc<SnapshotSource> {
@@ -28,31 +28,29 @@ fn receive(node: &Node, chunks: &[Bytes]) -> Result<Staging, Fault> {
     incoming.finish()
 }
 
-/// A node with payloads in the log, outside of it, and referred to twice.
+/// Creates a node with payloads in the log, spilled payloads, and a payload with two references.
 fn sender(dir: &std::path::Path) -> Node {
     let mut node = Node::open(dir);
     node.fill(60);
-    node.thin(|place| place.offset == 0);
+    node.thin(|location| location.offset == 0);
     while node.spiller().round().unwrap() > 0 {}
-    assert!(node.tables.handle().outside().payloads > 0);
+    assert!(node.tables.handle().spilled_totals().payloads > 0);
     node.fill(40);
-    node.add(place(70, 3), 1);
+    node.add(location(70, 3), 1);
     node.tables.set_system("members", vec![1, 2, 3]);
     node.commit();
     node
 }
 
 #[test]
-fn rows_and_payloads_arrive_over_whatever_was_there() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+fn installing_replaces_all_rows_and_payloads() {
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let mut sender = sender(from.path());
     let mut receiver = Node::open(to.path());
-    // Entries of the same indexes with another content, of which some are outside the log.
+    // The receiver has other entries at the same indexes, some of them spilled.
     receiver.fill(30);
-    receiver.thin(|place| place.offset == 500);
+    receiver.thin(|location| location.offset == 500);
     while receiver.spiller().round().unwrap() > 0 {}
     let staged = receive(&receiver, &chunks(&sender)).unwrap();
     assert_eq!(staged.system("members").unwrap().unwrap(), [1, 2, 3]);
@@ -69,22 +67,22 @@ fn rows_and_payloads_arrive_over_whatever_was_there() {
         assert_eq!(rows(&receiver), rows(&sender));
         receiver.check();
         drop(receiver);
-        // The log ends before the tables: whoever opens them purges it.
+        // The log now ends before the tables. In a broker, the caller would purge it.
         receiver = Node::open(to.path());
     }
     sender.check();
-    receiver.drop_one(place(70, 3), 0);
+    receiver.drop_one(location(70, 3), 0);
     receiver.commit();
     receiver.check();
-    receiver.drop_one(place(70, 3), 1);
+    receiver.drop_one(location(70, 3), 1);
     receiver.commit();
     receiver.tables.flush().unwrap();
     receiver.check();
     assert_eq!(
-        receiver.tables.handle().payload(place(70, 3)).unwrap(),
+        receiver.tables.handle().payload(location(70, 3)).unwrap(),
         None
     );
-    // From the receiver it goes on to a third one.
+    // The receiver can pass the snapshot on to a third node.
     let third = millrace_tests::fast_temp_dir().unwrap();
     let mut third = Node::open(third.path());
     let staged = receive(&third, &chunks(&receiver)).unwrap();
@@ -94,14 +92,13 @@ fn rows_and_payloads_arrive_over_whatever_was_there() {
 }
 
 #[test]
-fn life_goes_on_behind_a_snapshot_and_what_the_log_held_before_means_nothing() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+fn the_log_continues_after_a_snapshot_and_its_older_entries_are_ignored() {
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
-    // Their segments stay: the last entry is in the same one as the first behind the snapshot.
+    // These stale entries stay on disk, because they share a segment with the first entry after the
+    // snapshot.
     receiver.fill(3);
     let staged = receive(&receiver, &chunks(&sender)).unwrap();
     receiver.tables.install(staged).unwrap();
@@ -109,25 +106,23 @@ fn life_goes_on_behind_a_snapshot_and_what_the_log_held_before_means_nothing() {
     receiver.next = 101;
     receiver.fill(100);
     receiver.check();
-    receiver.thin(|place| place.index > 100 && place.offset == 500);
-    let before = receiver.tables.handle().outside().payloads;
+    receiver.thin(|location| location.index > 100 && location.offset == 500);
+    let before = receiver.tables.handle().spilled_totals().payloads;
     assert_eq!(
         before, 1,
         "of what came with the snapshot, only what is referred to twice"
     );
     while receiver.spiller().round().unwrap() > 0 {}
-    assert!(receiver.tables.handle().outside().payloads > 50);
+    assert!(receiver.tables.handle().spilled_totals().payloads > 50);
     receiver.check();
     drop(receiver);
     Node::open(to.path()).check();
 }
 
 #[test]
-fn what_a_snapshot_needs_stays_until_it_is_read() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+fn a_snapshot_pins_its_segments_until_it_is_dropped() {
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let mut sender = sender(from.path());
     let live = sender.live();
     let source = source(&sender);
@@ -142,7 +137,7 @@ fn what_a_snapshot_needs_stays_until_it_is_read() {
     assert_eq!(receiver.live(), live);
     receiver.check();
     drop(source);
-    crate::spill::tests::eventually("segments are given back", || {
+    crate::spill::tests::eventually("segments are recycled", || {
         sender.tables.flush().unwrap();
         sender.segments() < segments
     });
@@ -150,10 +145,8 @@ fn what_a_snapshot_needs_stays_until_it_is_read() {
 
 #[test]
 fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);
@@ -202,11 +195,9 @@ fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn chunks_that_are_sound_and_lie_are_refused() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+fn chunks_with_valid_checksums_and_wrong_contents_are_refused() {
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);
@@ -241,11 +232,9 @@ fn chunks_that_are_sound_and_lie_are_refused() {
 }
 
 #[test]
-fn a_crash_while_it_arrives_leaves_the_old_state() {
-    let (from, to) = (
-        millrace_tests::fast_temp_dir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+fn a_crash_during_the_transfer_leaves_the_old_state() {
+    let from = millrace_tests::fast_temp_dir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);

@@ -7,18 +7,21 @@ use millrace_model::{Fault, PayloadRef};
 
 use crate::log::{Log, SegmentId};
 use crate::spill::{ReferencesOf, window};
-use crate::tables::TableSnapshot;
+use crate::tables::{SpilledTotals, TableSnapshot};
 
-/// Payloads that are looked at in one pass over the rows.
+/// The number of payloads that one pass over the rows checks.
 const WINDOW: usize = 1 << 20;
 
-/// Most findings that are told; the rest is counted.
+/// The most findings that are described. Further ones are only counted.
 const FINDINGS_MAX: usize = 32;
 
-/// Describes each violation of these rules: each payload that a row refers to is in the log or
-/// outside, outside with the right number of references and sound bytes; nothing else is outside;
-/// each segment has as many references as were counted. Reads every row and every payload outside
-/// the log.
+/// Returns a description of each violation of these rules:
+/// - Every payload that a row refers to is either in the log or spilled.
+/// - A spilled payload has the right reference count and a valid checksum.
+/// - No unreferenced payload is spilled.
+/// - Each segment's count matches the references to it.
+///
+/// Reads every row and every spilled payload.
 ///
 /// # Errors
 /// A [`Fault`] when rows cannot be read.
@@ -32,8 +35,8 @@ pub fn audit(
     loop {
         let found = window(snapshot, references, after, WINDOW, |_| true)?;
         after = found.keys().next_back().copied();
-        for (place, count) in &found {
-            audit.referred(*place, *count)?;
+        for (location, count) in &found {
+            audit.check_payload(*location, *count)?;
         }
         if found.len() < WINDOW {
             break;
@@ -42,93 +45,100 @@ pub fn audit(
     audit.finish()
 }
 
-/// Payloads with their counts outside the log, in order.
-type Counted<'a> = Box<dyn Iterator<Item = Result<(PayloadRef, u64), Fault>> + 'a>;
+/// Spilled payloads with their stored reference counts, in order.
+type StoredCounts<'a> = Box<dyn Iterator<Item = Result<(PayloadRef, u64), Fault>> + 'a>;
 
 struct Audit<'a> {
     snapshot: &'a TableSnapshot,
     group: crate::log::GroupLog,
-    spilled: crate::tables::spilled::Spilled,
-    /// Counts outside the log that no row has been found for yet, in order.
-    counted: Peekable<Counted<'a>>,
-    inside: BTreeMap<SegmentId, u64>,
-    outside: (u64, u64),
+    spilled: crate::tables::spilled::SpillState,
+    /// The stored counts that have not been matched with a row yet.
+    counted: Peekable<StoredCounts<'a>>,
+    /// The references found for each segment.
+    segment_references: BTreeMap<SegmentId, u64>,
+    /// The totals of the spilled payloads that rows refer to.
+    spilled_totals: SpilledTotals,
     findings: Vec<String>,
-    more: u64,
+    /// The number of findings beyond [`FINDINGS_MAX`].
+    omitted: u64,
 }
 
 impl<'a> Audit<'a> {
     fn new(snapshot: &'a TableSnapshot, log: &Log) -> Result<Self, Fault> {
-        let counted: Counted<'a> = Box::new(snapshot.counted());
+        let counted: StoredCounts<'a> = Box::new(snapshot.counted());
         Ok(Self {
             snapshot,
             group: log.group(snapshot.group()),
             spilled: snapshot.spilled()?,
             counted: counted.peekable(),
-            inside: BTreeMap::new(),
-            outside: (0, 0),
+            segment_references: BTreeMap::new(),
+            spilled_totals: SpilledTotals::default(),
             findings: Vec::new(),
-            more: 0,
+            omitted: 0,
         })
     }
 
-    fn tell(&mut self, finding: String) {
+    fn report(&mut self, finding: String) {
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(finding);
         } else {
-            self.more += 1;
+            self.omitted += 1;
         }
     }
 
-    /// Rows refer to `place`, `count` times.
-    fn referred(&mut self, place: PayloadRef, count: u64) -> Result<(), Fault> {
-        let segment = self.group.segment_of(place.index);
-        match segment.filter(|_| !self.spilled.holds(place.index, segment)) {
-            Some(segment) => *self.inside.entry(segment).or_default() += count,
-            None => self.outside(place, count)?,
+    /// Checks a payload to which the rows have `count` references.
+    fn check_payload(&mut self, location: PayloadRef, count: u64) -> Result<(), Fault> {
+        let segment = self.group.segment_of(location.index);
+        match segment.filter(|_| !self.spilled.is_spilled(location.index, segment)) {
+            Some(segment) => *self.segment_references.entry(segment).or_default() += count,
+            None => self.check_spilled(location, count)?,
         }
         Ok(())
     }
 
-    fn outside(&mut self, place: PayloadRef, count: u64) -> Result<(), Fault> {
-        let counted = self.counted_for(place)?;
-        self.outside.0 += 1;
-        self.outside.1 += u64::from(place.len);
-        let PayloadRef { index, offset, .. } = place;
+    fn check_spilled(&mut self, location: PayloadRef, count: u64) -> Result<(), Fault> {
+        let counted = self.take_count(location)?;
+        self.spilled_totals.payloads += 1;
+        self.spilled_totals.bytes += u64::from(location.len);
+        let PayloadRef { index, offset, .. } = location;
         if counted != Some(count) {
             let counted = counted.unwrap_or(0);
-            self.tell(format!(
+            self.report(format!(
                 "the payload at {offset} of entry {index} has {count} references, but its count \
                  outside the log is {counted}"
             ));
         }
-        match self.snapshot.payload(place) {
+        match self.snapshot.payload(location) {
             Ok(Some(_)) => {}
-            Ok(None) => self.tell(format!("the payload at {offset} of entry {index} is lost: it is neither in the log nor outside")),
-            Err(fault) => self.tell(fault.to_string()),
+            Ok(None) => self.report(format!(
+                "the payload at {offset} of entry {index} is lost: it is neither in the log nor \
+                 outside"
+            )),
+            Err(fault) => self.report(fault.to_string()),
         }
         Ok(())
     }
 
-    /// The count of `place`; those before it belong to no row.
-    fn counted_for(&mut self, place: PayloadRef) -> Result<Option<u64>, Fault> {
+    /// Returns the stored count of `location`. Counts that sort before it belong to no row, and are
+    /// reported as orphans.
+    fn take_count(&mut self, location: PayloadRef) -> Result<Option<u64>, Fault> {
         while let Some(next) = self
             .counted
-            .next_if(|next| !matches!(next, Ok((at, _)) if *at >= place))
+            .next_if(|next| !matches!(next, Ok((at, _)) if *at >= location))
         {
             let (orphan, _) = next?;
-            self.orphan(orphan);
+            self.report_orphan(orphan);
         }
         let found = self
             .counted
-            .next_if(|next| matches!(next, Ok((at, _)) if *at == place));
+            .next_if(|next| matches!(next, Ok((at, _)) if *at == location));
         Ok(found.transpose()?.map(|(_, count)| count))
     }
 
-    fn orphan(&mut self, place: PayloadRef) {
-        let PayloadRef { index, offset, .. } = place;
+    fn report_orphan(&mut self, location: PayloadRef) {
+        let PayloadRef { index, offset, .. } = location;
         if !self.spilled.copying {
-            self.tell(format!(
+            self.report(format!(
                 "the payload at {offset} of entry {index} is stored outside the log, but no row \
                  refers to it"
             ));
@@ -137,35 +147,35 @@ impl<'a> Audit<'a> {
 
     fn finish(mut self) -> Result<Vec<String>, Fault> {
         while let Some(orphan) = self.counted.next() {
-            self.orphan(orphan?.0);
+            self.report_orphan(orphan?.0);
         }
         self.check_stored()?;
         for (segment, live) in self.snapshot.live()? {
-            let found = self.inside.remove(&segment).unwrap_or(0);
+            let found = self.segment_references.remove(&segment).unwrap_or(0);
             if found != live.references {
                 let counted = live.references;
-                self.tell(format!(
+                self.report(format!(
                     "rows have {found} references to segment {}, but its count is {counted}",
                     segment.0
                 ));
             }
         }
-        for (segment, found) in std::mem::take(&mut self.inside) {
-            self.tell(format!(
+        for (segment, found) in std::mem::take(&mut self.segment_references) {
+            self.report(format!(
                 "rows have {found} references to segment {}, but it has no count",
                 segment.0
             ));
         }
-        if self.outside != (self.spilled.payloads, self.spilled.bytes) {
-            let ((payloads, bytes), spilled) = (self.outside, &self.spilled);
+        let (SpilledTotals { payloads, bytes }, spilled) = (self.spilled_totals, &self.spilled);
+        if payloads != spilled.payloads || bytes != spilled.bytes {
             let finding = format!(
                 "{payloads} payloads of {bytes} bytes are outside the log; expected {} of {}",
                 spilled.payloads, spilled.bytes
             );
-            self.tell(finding);
+            self.report(finding);
         }
-        if self.more > 0 {
-            self.findings.push(format!("and {} more", self.more));
+        if self.omitted > 0 {
+            self.findings.push(format!("and {} more", self.omitted));
         }
         Ok(self.findings)
     }
@@ -184,7 +194,7 @@ impl<'a> Audit<'a> {
                 .next_if(|next| matches!(next, Ok((at, _)) if *at == stored))
                 .is_none()
             {
-                self.orphan(stored);
+                self.report_orphan(stored);
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Which segments to empty.
+//! Chooses the segments whose payloads are worth spilling.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,27 +6,27 @@ use std::time::Duration;
 use crate::clock::Instant;
 use crate::log::SegmentId;
 
-/// When payloads are moved out of the log. `SpillOptions::default()` is for production; tests make
-/// everything small.
+/// The options of spilling. The defaults are for production. Tests use smaller values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpillOptions {
     /// Segments with at most this share of live bytes are always emptied, in percent: 25.
     pub sparse_percent: u64,
     /// Fuller segments are emptied too, sparsest first, once disk use exceeds 1.5 times the live
-    /// bytes by this much, 128 MiB. With the segments in use and those that stand ready it makes up
-    /// the 256 MiB that a node may take beyond one and a half times what lives.
+    /// bytes by this much, 128 MiB. Together with the active and spare segments, this makes up a
+    /// node's allowed overhead of 256 MiB.
     pub slack_bytes: u64,
-    /// Most segments that one round empties, 16.
+    /// The most segments that one round empties, 16.
     pub segments_max: usize,
-    /// Most bytes that one round moves, once it has one segment, 64 MiB.
+    /// The most bytes that one round moves, 64 MiB. The first segment may exceed it.
     pub round_bytes_max: u64,
-    /// The least time between two rounds, 5 s; kept by whoever calls them.
+    /// The minimum time between two rounds, 5 s. The caller of
+    /// [`Spiller::round`](super::Spiller::round) enforces it.
     pub pause: Duration,
-    /// Most payloads that one round moves for one group, 1 Mi: 48 MiB of memory.
+    /// The most payloads that one round moves for one group, 1 Mi, which take 48 MiB of memory.
     pub round_payloads_max: usize,
-    /// How long a segment must have kept all its references before it is emptied while the disk is
-    /// not over its bound, 3 min. One that loses some is soon empty by itself: topics drop the
-    /// oldest of the events that they keep, all the time.
+    /// How long a segment's reference count must be unchanged before it is emptied, 3 min. Ignored
+    /// while disk use exceeds its bound. A segment that is losing references usually empties by
+    /// itself, because topics keep dropping their oldest events.
     pub rest: Duration,
 }
 
@@ -44,118 +44,142 @@ impl Default for SpillOptions {
     }
 }
 
-/// Emptying a fuller segment than this frees less than it copies, in percent.
+/// The share of live bytes, in percent, above which emptying a segment copies too much for the
+/// space that it frees.
 const WORTHWHILE_PERCENT: u64 = 66;
 
-/// What a payload takes outside the log beside its bytes: two keys, a count and a checksum. In the
-/// log its command takes as much.
+/// The overhead of a spilled payload: two keys, a count and a checksum. Its command in the log has
+/// a similar overhead.
 const PAYLOAD_BYTES: u64 = 64;
 
-/// A sealed segment that is kept for payloads alone.
+/// A sealed segment that is retained only for its payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct Candidate {
     pub(crate) id: SegmentId,
     /// Bytes on disk.
     pub(crate) size: u64,
-    /// Lengths of its live payloads, once for each reference: an upper bound.
+    /// The lengths of its live payloads, summed once per reference. This is an upper bound of the
+    /// live bytes.
     pub(crate) referred: u64,
     /// References to its payloads.
     pub(crate) references: u64,
 }
 
-impl Kept {
-    /// What `live` bytes of its payloads would take outside the log.
-    fn outside(&self, live: u64) -> u64 {
+impl Candidate {
+    /// Estimates the space that `live` bytes of its payloads would take when spilled.
+    fn spilled_size(&self, live: u64) -> u64 {
         let payloads = u128::from(self.references) * u128::from(live);
         let payloads = payloads / u128::from(self.referred.max(1));
         live + PAYLOAD_BYTES * u64::try_from(payloads).unwrap_or(0)
     }
 }
 
-/// Estimates about segments.
+/// Estimates the live bytes of each candidate, and tracks how long its references were stable.
 #[derive(Debug, Default)]
 pub(crate) struct Estimates {
-    /// Estimates of live bytes that are closer than the upper bound: a payload with a hundred
-    /// references is counted a hundred times in [`Kept::referred`].
-    live: BTreeMap<SegmentId, (u64, u64)>,
-    /// How many references each segment had when it was looked at last, and since when.
-    rests: BTreeMap<SegmentId, (u64, Instant)>,
+    /// Refines [`Candidate::referred`], which counts a payload once for each of its references.
+    measurements: BTreeMap<SegmentId, Measurement>,
+    last_changes: BTreeMap<SegmentId, LastChange>,
+}
+
+/// The live bytes of a segment, with its [`Candidate::referred`] at the same time.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    referred: u64,
+    live: u64,
+}
+
+/// The reference count of a segment, and when that count was first observed.
+#[derive(Clone, Copy, Debug)]
+struct LastChange {
+    references: u64,
+    at: Instant,
 }
 
 impl Estimates {
-    /// Forgets segments that are gone, and looks at new ones.
-    pub(crate) fn look(&mut self, kept: &[Kept]) {
-        let is_there = |id: &SegmentId| kept.iter().any(|kept| kept.id == *id);
-        self.live.retain(|id, _| is_there(id));
-        self.rests.retain(|id, _| is_there(id));
-        for kept in kept {
-            let first = (kept.referred, kept.referred.min(kept.size));
-            self.live.entry(kept.id).or_insert(first);
-            let now = (kept.references, Instant::now());
-            let rests = self.rests.entry(kept.id).or_insert(now);
-            if rests.0 != kept.references {
-                *rests = now;
+    /// Tracks the current `candidates`, and forgets all other segments.
+    pub(crate) fn update(&mut self, candidates: &[Candidate]) {
+        let is_candidate = |id: &SegmentId| candidates.iter().any(|candidate| candidate.id == *id);
+        self.measurements.retain(|id, _| is_candidate(id));
+        self.last_changes.retain(|id, _| is_candidate(id));
+        for candidate in candidates {
+            self.measurements
+                .entry(candidate.id)
+                .or_insert(Measurement {
+                    referred: candidate.referred,
+                    live: candidate.referred.min(candidate.size),
+                });
+            let current = LastChange {
+                references: candidate.references,
+                at: Instant::now(),
+            };
+            let last_change = self.last_changes.entry(candidate.id).or_insert(current);
+            if last_change.references != candidate.references {
+                *last_change = current;
             }
         }
     }
 
-    /// Whether a segment has lost no reference for so long.
-    fn has_rested(&self, kept: &Kept, rest: Duration) -> bool {
-        let rests = self.rests.get(&kept.id);
-        rest.is_zero() || rests.is_some_and(|(_, since)| since.elapsed() >= rest)
+    /// Returns whether the segment's reference count has been unchanged for `period`.
+    fn is_stable(&self, candidate: &Candidate, period: Duration) -> bool {
+        let last_change = self.last_changes.get(&candidate.id);
+        period.is_zero() || last_change.is_some_and(|change| change.at.elapsed() >= period)
     }
 
-    /// The payloads of a segment were looked at one by one: `live` bytes.
-    pub(crate) fn measured(&mut self, kept: &Kept, live: u64) {
-        self.live.insert(kept.id, (kept.referred, live));
+    /// Records that a scan of the rows found exactly `live` bytes in the segment.
+    pub(crate) fn record_measurement(&mut self, candidate: &Candidate, live: u64) {
+        let referred = candidate.referred;
+        self.measurements
+            .insert(candidate.id, Measurement { referred, live });
     }
 
-    /// Live bytes: they shrink as the references do.
-    pub(crate) fn live(&self, kept: &Kept) -> u64 {
-        let Some((then, live)) = self.live.get(&kept.id).copied() else {
-            return kept.referred.min(kept.size);
+    /// Estimates the live bytes, assuming that they shrink in proportion to the references.
+    pub(crate) fn live(&self, candidate: &Candidate) -> u64 {
+        let Some(&Measurement { referred, live }) = self.measurements.get(&candidate.id) else {
+            return candidate.referred.min(candidate.size);
         };
-        if then == 0 {
-            // Counted by an earlier broker, which knew no bytes.
-            return live.min(kept.size);
+        if referred == 0 {
+            // Earlier versions of the broker counted references, but not bytes.
+            return live.min(candidate.size);
         }
-        let live = u128::from(live) * u128::from(kept.referred) / u128::from(then);
-        u64::try_from(live).unwrap_or(u64::MAX).min(kept.size)
+        let live = u128::from(live) * u128::from(candidate.referred) / u128::from(referred);
+        u64::try_from(live).unwrap_or(u64::MAX).min(candidate.size)
     }
 }
 
-/// The segments to empty now, sparsest first; `moved` are the bytes that lie outside the log
-/// already.
+/// Returns the segments to empty now, sparsest first. `spilled_bytes` is the size of the payloads
+/// that are already spilled.
 pub(crate) fn choose(
-    kept: &[Kept],
+    candidates: &[Candidate],
     estimates: &Estimates,
-    moved: u64,
+    spilled_bytes: u64,
     options: &SpillOptions,
-) -> Vec<Kept> {
-    let mut sparsest: Vec<_> = kept
+) -> Vec<Candidate> {
+    let mut sparsest: Vec<_> = candidates
         .iter()
-        .map(|kept| (estimates.live(kept), *kept))
+        .map(|candidate| (estimates.live(candidate), *candidate))
         .collect();
-    sparsest.sort_by_key(|(live, kept)| (live * 1_000 / kept.size.max(1), kept.id));
-    let mut disk = moved + kept.iter().map(|kept| kept.size).sum::<u64>();
-    let alive = moved + sparsest.iter().map(|(live, _)| live).sum::<u64>();
+    sparsest.sort_by_key(|(live, candidate)| (live * 1_000 / candidate.size.max(1), candidate.id));
+    let mut disk = spilled_bytes + candidates.iter().map(|it| it.size).sum::<u64>();
+    let alive = spilled_bytes + sparsest.iter().map(|(live, _)| live).sum::<u64>();
     let bound = alive + alive / 2 + options.slack_bytes;
     let (mut chosen, mut bytes) = (Vec::new(), 0);
-    for (live, kept) in sparsest {
-        let is_sparse = live * 100 <= kept.size * options.sparse_percent;
-        let sparse = is_sparse && (disk > bound || estimates.has_rested(&kept, options.rest));
-        let over = disk > bound && kept.outside(live) * 100 <= kept.size * WORTHWHILE_PERCENT;
-        let full = chosen.len() >= options.segments_max
+    for (live, candidate) in sparsest {
+        let is_sparse = live * 100 <= candidate.size * options.sparse_percent;
+        let is_due = is_sparse && (disk > bound || estimates.is_stable(&candidate, options.rest));
+        let relieves_disk = disk > bound
+            && candidate.spilled_size(live) * 100 <= candidate.size * WORTHWHILE_PERCENT;
+        let is_round_full = chosen.len() >= options.segments_max
             || (bytes + live > options.round_bytes_max && !chosen.is_empty());
-        if full || !(is_sparse || over) {
+        if is_round_full || !(is_sparse || relieves_disk) {
             break;
         }
-        if !(sparse || over) {
+        if !(is_due || relieves_disk) {
             continue;
         }
         bytes += live;
-        disk = disk.saturating_sub(kept.size - live);
-        chosen.push(kept);
+        disk = disk.saturating_sub(candidate.size - live);
+        chosen.push(candidate);
     }
     chosen
 }
@@ -164,8 +188,8 @@ pub(crate) fn choose(
 mod tests {
     use super::*;
 
-    fn kept(id: u64, referred: u64) -> Kept {
-        Kept {
+    fn candidate(id: u64, referred: u64) -> Candidate {
+        Candidate {
             id: SegmentId(id),
             size: 100,
             referred,
@@ -173,63 +197,71 @@ mod tests {
         }
     }
 
-    fn chosen(kept: &[Kept], estimates: &Estimates, slack: u64) -> Vec<u64> {
+    fn chosen(candidates: &[Candidate], estimates: &Estimates, slack: u64) -> Vec<u64> {
         let options = SpillOptions {
             slack_bytes: slack,
             round_bytes_max: 100,
             rest: Duration::ZERO,
             ..SpillOptions::default()
         };
-        let chosen = choose(kept, estimates, 0, &options);
-        chosen.into_iter().map(|kept| kept.id.0).collect()
+        let chosen = choose(candidates, estimates, 0, &options);
+        chosen.into_iter().map(|candidate| candidate.id.0).collect()
     }
 
     #[test]
-    fn sparse_segments_go_always_and_fuller_ones_when_the_disk_is_over_its_bound() {
+    fn fuller_segments_are_chosen_only_when_the_disk_is_over_its_bound() {
         let all = [
-            kept(1, 90),
-            kept(2, 60),
-            kept(3, 5),
-            kept(4, 50),
-            kept(5, 25),
+            candidate(1, 90),
+            candidate(2, 60),
+            candidate(3, 5),
+            candidate(4, 50),
+            candidate(5, 25),
         ];
         let none = Estimates::default();
         assert_eq!(chosen(&all, &none, 1_000), [3, 5]);
         // 500 on disk, 230 live: the bound is 345; without 3 and 5, 330 are left.
         assert_eq!(chosen(&all, &none, 0), [3, 5]);
-        let fuller = [kept(1, 90), kept(2, 60), kept(4, 30), kept(5, 30)];
+        let fuller = [
+            candidate(1, 90),
+            candidate(2, 60),
+            candidate(4, 30),
+            candidate(5, 30),
+        ];
         // 400 on disk, 210 live: the bound is 315, reached with two.
         assert_eq!(chosen(&fuller, &none, 0), [4, 5]);
         assert_eq!(chosen(&fuller, &none, 100), [0_u64; 0]);
-        assert_eq!(chosen(&[kept(1, 90), kept(2, 70)], &none, 0), [0_u64; 0]);
+        assert_eq!(
+            chosen(&[candidate(1, 90), candidate(2, 70)], &none, 0),
+            [0_u64; 0]
+        );
     }
 
     #[test]
     fn a_segment_that_loses_references_is_left_alone_until_the_disk_is_over_its_bound() {
         let mut estimates = Estimates::default();
-        let losing = |references| Kept {
+        let losing = |references| Candidate {
             references,
-            ..kept(1, 5)
+            ..candidate(1, 5)
         };
-        estimates.look(&[losing(2)]);
-        estimates.look(&[losing(1)]);
+        estimates.update(&[losing(2)]);
+        estimates.update(&[losing(1)]);
         let chosen = |slack| choose(&[losing(1)], &estimates, 0, &options(slack)).len();
         assert_eq!((chosen(1_000), chosen(0)), (0, 1));
     }
 
     #[test]
     fn small_payloads_are_not_moved_where_they_would_take_as_much() {
-        let small = Kept {
+        let small = Candidate {
             size: 200 << 10,
             referred: 100 << 10,
             references: 1 << 10,
             id: SegmentId(1),
         };
-        let large = Kept {
+        let large = Candidate {
             references: 10,
             ..small
         };
-        let chosen = |kept| choose(&[kept], &Estimates::default(), 0, &options(0)).len();
+        let chosen = |candidate| choose(&[candidate], &Estimates::default(), 0, &options(0)).len();
         assert_eq!((chosen(small), chosen(large)), (0, 1));
     }
 
@@ -243,16 +275,24 @@ mod tests {
     #[test]
     fn a_fan_out_is_measured_once_and_estimated_from_there() {
         let mut estimates = Estimates::default();
-        estimates.look(&[kept(1, 1_000)]);
-        assert_eq!(estimates.live(&kept(1, 1_000)), 100);
-        assert_eq!(estimates.live(&kept(1, 100)), 10, "as the references go");
-        // It turned out that every payload has one reference left.
-        estimates.measured(&kept(1, 100), 100);
-        assert_eq!(estimates.live(&kept(1, 100)), 100);
-        assert_eq!(estimates.live(&kept(1, 20)), 20);
-        estimates.look(&[kept(2, 0)]);
-        assert_eq!(estimates.live(&kept(2, 0)), 0, "nothing is known: look");
-        estimates.measured(&kept(2, 0), 80);
-        assert_eq!(estimates.live(&kept(2, 0)), 80);
+        estimates.update(&[candidate(1, 1_000)]);
+        assert_eq!(estimates.live(&candidate(1, 1_000)), 100);
+        assert_eq!(
+            estimates.live(&candidate(1, 100)),
+            10,
+            "shrinks with references"
+        );
+        // A scan finds that every payload has one reference left.
+        estimates.record_measurement(&candidate(1, 100), 100);
+        assert_eq!(estimates.live(&candidate(1, 100)), 100);
+        assert_eq!(estimates.live(&candidate(1, 20)), 20);
+        estimates.update(&[candidate(2, 0)]);
+        assert_eq!(
+            estimates.live(&candidate(2, 0)),
+            0,
+            "unknown until measured"
+        );
+        estimates.record_measurement(&candidate(2, 0), 80);
+        assert_eq!(estimates.live(&candidate(2, 0)), 80);
     }
 }

@@ -1,4 +1,4 @@
-//! Which payloads rows refer to, and how often: within bounds of memory.
+//! Counts the references from rows to payloads, with bounded memory.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use millrace_model::{Fault, PayloadRef};
 
 use crate::tables::TableSnapshot;
 
-/// Calls its last argument with every payload that a row refers to: the rows are a machine's, and
-/// only it can read them.
+/// Calls `each` for every payload that a row refers to. The caller supplies it, because only the
+/// state machine can decode its rows.
 pub type ReferencesOf =
     fn(key: &[u8], value: &[u8], each: &mut dyn FnMut(PayloadRef)) -> Result<(), Fault>;
 
-/// The first payloads after `after`, `max` of them at most, that the rows of `snapshot` refer to
-/// and that `wanted` takes, with their number of references. Reads every row: with more payloads
-/// than `max` it takes several passes.
+/// Returns the first `max` referenced payloads after `after` that `wanted` accepts, with their
+/// reference counts. Reads every row, so a caller that needs more payloads makes several passes.
 ///
 /// # Errors
 /// A row cannot be read.
@@ -30,15 +29,15 @@ pub(crate) fn window(
     let mut end: Option<PayloadRef> = None;
     for row in snapshot.rows() {
         let (key, value) = row?;
-        references(&key, &value, &mut |place| {
-            let is_behind = after.is_none_or(|after| after < place);
-            let is_within = is_behind && end.is_none_or(|end| place < end);
-            if !is_within || !wanted(place) {
+        references(&key, &value, &mut |location| {
+            let is_after = after.is_none_or(|after| after < location);
+            let is_within = is_after && end.is_none_or(|end| location < end);
+            if !is_within || !wanted(location) {
                 return;
             }
-            *found.entry(place).or_default() += 1;
+            *found.entry(location).or_default() += 1;
             if found.len() > max {
-                end = found.pop_last().map(|(place, _)| place);
+                end = found.pop_last().map(|(location, _)| location);
             }
         })?;
     }

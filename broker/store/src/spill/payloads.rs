@@ -1,4 +1,4 @@
-//! Reading payloads, wherever they are.
+//! Reads payloads from the log, or from the tables if they were spilled.
 
 use bytes::Bytes;
 use millrace_model::{Fault, PayloadRef};
@@ -6,7 +6,7 @@ use millrace_model::{Fault, PayloadRef};
 use crate::log::{GroupLog, LogError};
 use crate::tables::TableHandle;
 
-/// The payloads of one group: in the log, or moved out of it. Cheap to clone.
+/// Reads the payloads of one group. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Payloads {
     log: GroupLog,
@@ -14,54 +14,65 @@ pub struct Payloads {
 }
 
 impl Payloads {
-    /// Of the group that `log` and `tables` both belong to.
+    /// Creates a reader. `log` and `tables` must belong to the same group.
     pub fn new(log: GroupLog, tables: TableHandle) -> Self {
         debug_assert_eq!(log.id(), tables.id(), "log and tables of one group");
         Self { log, tables }
     }
 
-    /// The bytes of `places`, in the order asked; neighbours in the log are read from disk
-    /// together. Every byte that comes from the disk is verified.
+    /// Reads payloads, and returns them in the requested order. Neighbours in the log are read
+    /// together. All data from the disk is verified.
     ///
     /// # Errors
-    /// A payload is in neither place (its last reference is gone), is damaged, or cannot be read.
-    pub fn read(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
-        let floor = self.tables.floor();
-        let read = self.all(places, floor);
-        self.log
-            .or_substitutes(read, places, |it| self.one(it, floor))
+    /// A payload was deleted with its last reference, is damaged, or cannot be read.
+    pub fn read(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
+        let read_spilled = |location| self.tables.payload(location);
+        read_payloads(
+            &self.log,
+            self.tables.floor(),
+            locations,
+            read_spilled,
+            failed,
+        )
     }
 
-    fn all(&self, places: &[PayloadRef], floor: u64) -> Result<Vec<Bytes>, Fault> {
-        if places.iter().all(|place| place.index > floor) {
-            match self.log.payloads(places) {
-                Err(LogError::Missing { .. }) => {}
-                found => return found.map_err(failed),
-            }
-        }
-        places.iter().map(|place| self.one(*place, floor)).collect()
-    }
-
-    /// As [`Payloads::read`], of those that are in memory or in the page cache: waits for no disk.
-    /// `None` when one of them is not there, or anything else is wrong, which [`Payloads::read`]
-    /// tells.
-    pub fn at_hand(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
+    /// Like [`Payloads::read`], but reads only from memory and the page cache. Returns `None` on a
+    /// cache miss or any error. Call [`Payloads::read`] to get the error.
+    pub fn read_cached(&self, locations: &[PayloadRef]) -> Option<Vec<Bytes>> {
         let floor = self.tables.floor();
-        if places.iter().any(|place| place.index <= floor) {
+        if locations.iter().any(|location| location.index <= floor) {
             return None;
         }
-        self.log.payloads_at_hand(places)
+        self.log.cached_payloads(locations)
     }
+}
 
-    fn one(&self, place: PayloadRef, floor: u64) -> Result<Bytes, Fault> {
-        if place.index > floor {
-            match self.log.payload(place.index, place.offset, place.len) {
+/// Reads payloads from `log`. Those at or below `floor`, and those that the log no longer has, come
+/// from `read_spilled`.
+pub(crate) fn read_payloads(
+    log: &GroupLog,
+    floor: u64,
+    locations: &[PayloadRef],
+    read_spilled: impl Fn(PayloadRef) -> Result<Option<Bytes>, Fault>,
+    to_fault: fn(LogError) -> Fault,
+) -> Result<Vec<Bytes>, Fault> {
+    let read_one = |location: PayloadRef| {
+        if location.index > floor {
+            match log.payload(location.index, location.offset, location.len) {
                 Err(LogError::Missing { .. }) => {}
-                found => return found.map_err(failed),
+                result => return result.map_err(to_fault),
             }
         }
-        self.tables.payload(place)?.ok_or_else(|| missing(place))
-    }
+        read_spilled(location)?.ok_or_else(|| missing(location))
+    };
+    let is_above_floor = locations.iter().all(|location| location.index > floor);
+    let result = match is_above_floor.then(|| log.payloads(locations)) {
+        None | Some(Err(LogError::Missing { .. })) => {
+            locations.iter().copied().map(read_one).collect()
+        }
+        Some(result) => result.map_err(to_fault),
+    };
+    log.or_substitutes(result, locations, read_one)
 }
 
 fn failed(error: LogError) -> Fault {
@@ -72,9 +83,9 @@ fn failed(error: LogError) -> Fault {
     }
 }
 
-/// The fault of a payload that is nowhere.
-pub(crate) fn missing(place: PayloadRef) -> Fault {
-    let PayloadRef { index, offset, len } = place;
+/// Returns the fault for a payload that is neither in the log nor spilled.
+fn missing(location: PayloadRef) -> Fault {
+    let PayloadRef { index, offset, len } = location;
     let reason = format!(
         "{len} bytes at {offset} of entry {index} are neither in the log nor outside of it"
     );

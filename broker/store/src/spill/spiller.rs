@@ -1,4 +1,4 @@
-//! Rounds of moving payloads out of sparse segments.
+//! Runs the rounds of spilling and compaction for all groups of a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,39 +10,41 @@ use millrace_model::Fault;
 
 use crate::clock::Instant;
 use crate::log::{Log, SegmentId};
-use crate::spill::choose::{Estimates, Kept, choose};
+use crate::spill::choose::{Candidate, Estimates, choose};
 use crate::spill::round::Round;
 use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, SpillOptions};
-use crate::tables::TableHandle;
+use crate::tables::counts::SegmentRefs;
+use crate::tables::{SpilledTotals, TableHandle};
 
-/// Moves payloads out of sparse segments, a round at a time.
+/// Moves payloads out of sparse segments, one round at a time.
 pub struct Spiller {
     log: Arc<Log>,
     groups: Vec<TableHandle>,
     references: ReferencesOf,
     options: SpillOptions,
     estimates: Estimates,
-    counted: Arc<Moved>,
-    /// When tables were tidied last.
-    tidied: Option<Instant>,
+    counters: Arc<SpillCounters>,
+    /// The time of the last compaction.
+    compacted_at: Option<Instant>,
 }
 
-/// The least time between two compactions.
-const TIDY_PAUSE: Duration = Duration::from_secs(60);
+/// The minimum time between two compactions.
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Counts of the payloads that were moved since the start.
+/// Counts what has been spilled since the node started.
 #[derive(Debug, Default)]
-pub struct Moved {
+pub struct SpillCounters {
     /// Segments emptied.
     pub segments: AtomicU64,
     /// Payloads copied out of the log.
     pub payloads: AtomicU64,
-    /// Their bytes.
+    /// The total size of those payloads.
     pub bytes: AtomicU64,
 }
 
 impl Spiller {
-    /// For `groups`, all of which have their entries in `log`; `references` reads their rows.
+    /// Creates a spiller for `groups`, whose entries are in `log`. `references` finds the payloads
+    /// that a row refers to.
     pub fn new(
         log: Arc<Log>,
         groups: Vec<TableHandle>,
@@ -55,14 +57,14 @@ impl Spiller {
             references,
             options,
             estimates: Estimates::default(),
-            counted: Arc::default(),
-            tidied: None,
+            counters: Arc::default(),
+            compacted_at: None,
         }
     }
 
-    /// Counts of the payloads that were moved since the start.
-    pub fn moved(&self) -> Arc<Moved> {
-        Arc::clone(&self.counted)
+    /// Returns the counters, which the spiller keeps updating.
+    pub fn moved(&self) -> Arc<SpillCounters> {
+        Arc::clone(&self.counters)
     }
 
     /// Adds a group whose tables were opened later.
@@ -75,63 +77,76 @@ impl Spiller {
         self.groups.retain(|it| it.id() != group);
     }
 
-    /// Looks whether segments are to be emptied and empties some. Nearly free when there are none;
-    /// else it reads every row, and takes seconds: call it where blocking is fine, and not without
-    /// a pause. How many segments were emptied.
+    /// Empties the segments that are worth it, and returns their number.
+    ///
+    /// This is nearly free if there are none. Otherwise it reads every row and blocks for seconds,
+    /// so the caller must pause between rounds.
     ///
     /// # Errors
-    /// A payload or row is damaged or gone, references do not add up, the tables are closed:
-    /// nothing was changed.
+    /// A payload or row is damaged or missing, the reference counts are inconsistent, or the tables
+    /// are closed. The failed move changes nothing.
     pub fn round(&mut self) -> Result<usize, Fault> {
         self.log.expire_pins(SNAPSHOT_AGE_MAX);
-        let kept = self.kept();
-        self.estimates.look(&kept);
-        let outside = self.groups.iter().map(|group| group.outside().bytes).sum();
+        let candidates = self.candidates();
+        self.estimates.update(&candidates);
+        let spilled_bytes = self
+            .groups
+            .iter()
+            .map(|group| group.spilled_totals().bytes)
+            .sum();
         let mut options = self.options;
-        // A full disk has no slack, and no time to see whether a segment empties by itself.
+        // A full disk has no slack, and cannot wait for a segment to empty by itself.
         if self.log.space().full {
             options.slack_bytes = 0;
         }
-        let chosen = choose(&kept, &self.estimates, outside, &options);
+        let chosen = choose(&candidates, &self.estimates, spilled_bytes, &options);
         if chosen.is_empty() {
             return Ok(0);
         }
         let mut emptied = BTreeSet::new();
         for group in self.groups.clone() {
             let live = group.live();
-            let some = |kept: &&Kept| live.contains_key(&kept.id);
-            let segments: Vec<_> = chosen.iter().filter(some).copied().collect();
+            let is_used = |candidate: &&Candidate| live.contains_key(&candidate.id);
+            let segments: Vec<_> = chosen.iter().filter(is_used).copied().collect();
             if !segments.is_empty() {
                 emptied.extend(self.empty(&group, &segments)?);
             }
         }
-        self.counted
+        self.counters
             .segments
             .fetch_add(emptied.len() as u64, Relaxed);
         Ok(emptied.len())
     }
 
-    /// Gives room back that payloads and rows have left: [`TableHandle::tidy`]. Does nothing for a
-    /// minute after a compaction: while a snapshot is read, dead data cannot be removed, and
-    /// another try would only rewrite the live data.
+    /// Reclaims the space of deleted payloads and rows with [`TableHandle::compact`]. Does nothing
+    /// for a minute after a compaction: while a snapshot is read, dead data cannot be removed, and
+    /// another attempt would only rewrite the live data.
     ///
     /// # Errors
-    /// The disk refused; the tables are closed.
-    pub fn tidy(&mut self, slack_bytes: u64) -> Result<(), Fault> {
-        if self.tidied.is_some_and(|at| at.elapsed() < TIDY_PAUSE) {
+    /// A write failed, or the tables are closed.
+    pub fn compact(&mut self, slack_bytes: u64) -> Result<(), Fault> {
+        if self
+            .compacted_at
+            .is_some_and(|at| at.elapsed() < COMPACTION_INTERVAL)
+        {
             return Ok(());
         }
         for group in &self.groups {
-            if group.tidy(slack_bytes)? {
-                self.tidied = Some(Instant::now());
+            if group.compact(slack_bytes)? {
+                self.compacted_at = Some(Instant::now());
             }
         }
         Ok(())
     }
 
-    /// Moves the payloads of one group out of `segments`; those that were not worth it stay.
-    fn empty(&mut self, group: &TableHandle, segments: &[Kept]) -> Result<Vec<SegmentId>, Fault> {
-        let ids = segments.iter().map(|kept| kept.id).collect();
+    /// Moves one group's payloads out of those `segments` that are still worth it after measuring.
+    /// Returns the emptied segments.
+    fn empty(
+        &mut self,
+        group: &TableHandle,
+        segments: &[Candidate],
+    ) -> Result<Vec<SegmentId>, Fault> {
+        let ids = segments.iter().map(|candidate| candidate.id).collect();
         let mut round = Round::begin(group, self.log.group(group.id()), ids)?;
         let Some(live) = round.collect(self.references, self.options.round_payloads_max)? else {
             // Too many payloads: try the first segment alone. A segment that has too many by itself
@@ -139,31 +154,27 @@ impl Spiller {
             drop(round);
             return match segments {
                 [one] => {
-                    self.estimates.measured(one, one.size);
+                    self.estimates.record_measurement(one, one.size);
                     Ok(Vec::new())
                 }
                 [first, ..] => self.empty(group, &[*first]),
                 [] => Ok(Vec::new()),
             };
         };
-        let mut worth = Vec::new();
-        for kept in segments {
-            let live = live.get(&kept.id).copied().unwrap_or(0);
-            self.estimates.measured(kept, live);
-            let again = choose(
-                &[*kept],
-                &self.estimates,
-                0,
-                &SpillOptions {
-                    slack_bytes: 0,
-                    rest: Duration::ZERO,
-                    ..self.options
-                },
-            );
-            worth.extend(again.iter().map(|kept| kept.id));
+        let options = SpillOptions {
+            slack_bytes: 0,
+            rest: Duration::ZERO,
+            ..self.options
+        };
+        let mut worthwhile = Vec::new();
+        for candidate in segments {
+            let live = live.get(&candidate.id).copied().unwrap_or(0);
+            self.estimates.record_measurement(candidate, live);
+            let rechosen = choose(&[*candidate], &self.estimates, 0, &options);
+            worthwhile.extend(rechosen.iter().map(|candidate| candidate.id));
         }
-        if worth.is_empty() {
-            return Ok(worth);
+        if worthwhile.is_empty() {
+            return Ok(worthwhile);
         }
         let present = self
             .log
@@ -171,34 +182,37 @@ impl Spiller {
             .iter()
             .map(|segment| segment.id)
             .collect();
-        let (payloads, bytes) = round.move_out(&worth, &present)?;
-        self.counted.payloads.fetch_add(payloads, Relaxed);
-        self.counted.bytes.fetch_add(bytes, Relaxed);
-        tracing::info!(group = %group.id(), segments = worth.len(), payloads, bytes, "moved payloads out of sparse segments");
-        Ok(worth)
+        let SpilledTotals { payloads, bytes } = round.move_out(&worthwhile, &present)?;
+        self.counters.payloads.fetch_add(payloads, Relaxed);
+        self.counters.bytes.fetch_add(bytes, Relaxed);
+        tracing::info!(
+            group = %group.id(), segments = worthwhile.len(), payloads, bytes,
+            "moved payloads out of sparse segments"
+        );
+        Ok(worthwhile)
     }
 
-    fn kept(&self) -> Vec<Kept> {
-        let segments = self.log.kept_for_payloads();
+    fn candidates(&self) -> Vec<Candidate> {
+        let segments = self.log.retained_for_payloads();
         if segments.is_empty() {
             return Vec::new();
         }
-        let mut live: BTreeMap<SegmentId, (u64, u64)> = BTreeMap::new();
-        for (id, more) in self.groups.iter().flat_map(TableHandle::live) {
-            let (referred, references) = live.entry(id).or_default();
-            *referred += more.bytes;
-            *references += more.references;
+        let mut totals: BTreeMap<SegmentId, SegmentRefs> = BTreeMap::new();
+        for (id, refs) in self.groups.iter().flat_map(TableHandle::live) {
+            let total = totals.entry(id).or_default();
+            total.bytes += refs.bytes;
+            total.references += refs.references;
         }
-        let kept = |(id, size)| {
-            let (referred, references) = live.get(&id).copied()?;
-            Some(Kept {
+        let to_candidate = |(id, size)| {
+            let total = totals.get(&id)?;
+            Some(Candidate {
                 id,
                 size,
-                referred,
-                references,
+                referred: total.bytes,
+                references: total.references,
             })
         };
-        segments.into_iter().filter_map(kept).collect()
+        segments.into_iter().filter_map(to_candidate).collect()
     }
 }
 

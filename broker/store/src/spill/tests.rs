@@ -1,4 +1,4 @@
-//! Moves on a real log and real tables, with a crash after each step.
+//! Tests spilling on a real log and real tables, with a crash after each step.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -21,12 +21,10 @@ use crate::tables::{GroupTables, TableOptions, TableStore, rows};
 
 pub(crate) const GROUP: GroupId = GroupId(1);
 
-/// Payloads in one entry.
 const PER_ENTRY: u32 = 10;
-/// Bytes of one payload.
 const PAYLOAD_BYTES: u32 = 500;
 
-/// A node: one entry holds ten payloads, one row refers to each.
+/// A test node. Each entry holds ten payloads, and one row refers to each payload.
 pub(crate) struct Node {
     pub(crate) tables: GroupTables,
     pub(crate) payloads: Payloads,
@@ -35,7 +33,7 @@ pub(crate) struct Node {
     pub(crate) next: u64,
 }
 
-/// The payload that a row of these tests refers to.
+/// Finds the payload that a test row refers to.
 pub(crate) fn references(
     _: &[u8],
     value: &[u8],
@@ -45,7 +43,7 @@ pub(crate) fn references(
     Ok(())
 }
 
-pub(crate) fn place(index: u64, ordinal: u32) -> PayloadRef {
+pub(crate) fn location(index: u64, ordinal: u32) -> PayloadRef {
     PayloadRef {
         index,
         offset: ordinal * PAYLOAD_BYTES,
@@ -53,15 +51,15 @@ pub(crate) fn place(index: u64, ordinal: u32) -> PayloadRef {
     }
 }
 
-pub(crate) fn bytes(place: PayloadRef) -> Vec<u8> {
-    let seed = place.index * 31 + u64::from(place.offset);
-    (0..u64::from(place.len))
+pub(crate) fn bytes(location: PayloadRef) -> Vec<u8> {
+    let seed = location.index * 31 + u64::from(location.offset);
+    (0..u64::from(location.len))
         .map(|at| (seed.wrapping_mul(0x9e37_79b9) >> (at % 24)) as u8 ^ at as u8)
         .collect()
 }
 
-fn key(place: PayloadRef, copy: u8) -> Vec<u8> {
-    [&b"c"[..], &rows::payload_key(place), &[copy]].concat()
+fn key(location: PayloadRef, copy: u8) -> Vec<u8> {
+    [&b"c"[..], &rows::payload_key(location), &[copy]].concat()
 }
 
 impl Node {
@@ -94,7 +92,7 @@ impl Node {
         node
     }
 
-    /// Applies again what the tables have forgotten in a crash.
+    /// Reapplies the entries that the tables lost in a crash.
     fn replay(&mut self) {
         for index in self.tables.applied() + 1..self.next {
             self.apply(index);
@@ -104,72 +102,75 @@ impl Node {
 
     fn apply(&mut self, index: u64) {
         for ordinal in 0..PER_ENTRY {
-            self.add(place(index, ordinal), 0);
+            self.add(location(index, ordinal), 0);
         }
         self.tables.commit(index);
     }
 
-    /// Writes and applies `entries` entries, all payloads of which live.
+    /// Appends and applies `entries` entries, with a reference to every payload.
     pub(crate) fn fill(&mut self, entries: u64) {
         for _ in 0..entries {
             let index = self.next;
-            let places: Vec<_> = (0..PER_ENTRY)
-                .map(|ordinal| place(index, ordinal))
+            let locations: Vec<_> = (0..PER_ENTRY)
+                .map(|ordinal| location(index, ordinal))
                 .collect();
-            let body: Vec<u8> = places.iter().flat_map(|place| bytes(*place)).collect();
+            let body: Vec<u8> = locations
+                .iter()
+                .flat_map(|location| bytes(*location))
+                .collect();
             let entry = LogEntry {
                 term: 1,
                 index,
                 tag: 0,
                 body: Bytes::from(body),
             };
-            let (tell, told) = mpsc::channel();
-            let done = Box::new(move |result| drop(tell.send(result)));
+            let (sender, receiver) = mpsc::channel();
+            let done = Box::new(move |result| drop(sender.send(result)));
             self.log.group(GROUP).append(vec![entry], done).unwrap();
-            told.recv().unwrap().unwrap();
+            receiver.recv().unwrap().unwrap();
             self.apply(index);
             self.next += 1;
         }
     }
 
-    pub(crate) fn add(&mut self, place: PayloadRef, copy: u8) {
-        let value = rows::payload_key(place).to_vec();
-        self.tables.put(&key(place, copy), value);
-        self.tables.retain(place, 1);
+    pub(crate) fn add(&mut self, location: PayloadRef, copy: u8) {
+        let value = rows::payload_key(location).to_vec();
+        self.tables.put(&key(location, copy), value);
+        self.tables.retain(location, 1);
     }
 
-    pub(crate) fn drop_one(&mut self, place: PayloadRef, copy: u8) {
-        self.tables.remove(&key(place, copy));
-        self.tables.release(place, 1);
+    pub(crate) fn drop_one(&mut self, location: PayloadRef, copy: u8) {
+        self.tables.remove(&key(location, copy));
+        self.tables.release(location, 1);
     }
 
-    /// Ends the batch: as an entry of its own, so that a replay would do it again.
+    /// Commits the batch at the current index, without a new log entry.
     pub(crate) fn commit(&mut self) {
         let index = self.tables.applied();
         self.tables.commit(index);
         self.tables.health().unwrap();
     }
 
-    /// Keeps of all entries so far only the payloads for which `keep` holds, and makes all durable.
+    /// Releases the payloads that `keep` rejects, and makes the result durable.
     pub(crate) fn thin(&mut self, keep: impl Fn(PayloadRef) -> bool) {
-        for place in self.live() {
-            if !keep(place) {
-                self.drop_one(place, 0);
+        for location in self.live() {
+            if !keep(location) {
+                self.drop_one(location, 0);
             }
         }
         self.commit();
         self.settle();
     }
 
-    /// Purges the log and waits until it has heard what the tables refer to.
+    /// Flushes the tables and purges the log, and waits until both are durable.
     pub(crate) fn settle(&mut self) {
         self.tables.flush().unwrap();
         let group = self.log.group(GROUP);
         group.purge(group.last().unwrap()).unwrap();
-        let (tell, told) = mpsc::channel();
-        let done = Box::new(move |result| drop(tell.send(result)));
+        let (sender, receiver) = mpsc::channel();
+        let done = Box::new(move |result| drop(sender.send(result)));
         group.save_vote(Bytes::from_static(b"v"), done).unwrap();
-        told.recv().unwrap().unwrap();
+        receiver.recv().unwrap().unwrap();
     }
 
     pub(crate) fn settle_if_any(&mut self) {
@@ -178,11 +179,11 @@ impl Node {
         }
     }
 
-    /// The payloads that rows refer to.
+    /// Returns the payloads that rows refer to.
     pub(crate) fn live(&self) -> BTreeSet<PayloadRef> {
         let rows = self.tables.scan(b"c", b"d", usize::MAX).unwrap();
-        let places = rows.iter().map(|(_, value)| rows::read_payload_key(value));
-        places.map(Option::unwrap).collect()
+        let locations = rows.iter().map(|(_, value)| rows::read_payload_key(value));
+        locations.map(Option::unwrap).collect()
     }
 
     pub(crate) fn spiller(&self) -> Spiller {
@@ -195,13 +196,12 @@ impl Node {
         Spiller::new(self.log.clone(), groups, references, options)
     }
 
-    /// Every payload that a row refers to is read as it was written, and the counts are those of
-    /// the rows.
+    /// Asserts that every referenced payload reads back intact, and that the audit finds nothing.
     pub(crate) fn check(&mut self) {
         let live: Vec<_> = self.live().into_iter().collect();
         let read = self.payloads.read(&live).unwrap();
-        for (place, read) in live.iter().zip(read) {
-            assert_eq!(read, bytes(*place), "{place:?}");
+        for (location, read) in live.iter().zip(read) {
+            assert_eq!(read, bytes(*location), "{location:?}");
         }
         self.tables.health().unwrap();
         let snapshot = self.tables.handle().snapshot(false).unwrap();
@@ -216,7 +216,7 @@ impl Node {
     }
 }
 
-/// A copy of the folder, as a crash would leave it.
+/// Copies the directory as a crash would leave it.
 pub(crate) fn copy(from: &Path) -> tempfile::TempDir {
     let to = millrace_tests::fast_temp_dir().unwrap();
     copy_all(from, to.path());
@@ -231,7 +231,7 @@ fn copy_all(from: &Path, to: &Path) {
         if file.file_type().unwrap().is_dir() {
             copy_all(&file.path(), &to);
         } else {
-            // Spare segments and finished compactions come and go meanwhile.
+            // Spare segments and compacted files may disappear during the copy.
             let _ = std::fs::copy(file.path(), to);
         }
     }

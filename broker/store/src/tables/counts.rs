@@ -1,4 +1,4 @@
-//! Live references to log entries, counted for each segment.
+//! Counts a group's references to the payloads in each segment of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,30 +6,30 @@ use millrace_model::Fault;
 
 use crate::log::SegmentId;
 
-/// What refers to one segment.
+/// The references to one segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Live {
-    /// References; exact.
+pub(crate) struct SegmentRefs {
+    /// The exact number of references.
     pub(crate) references: u64,
     /// The lengths of the payloads, added once for each reference: an upper bound of the live
     /// bytes.
     pub(crate) bytes: u64,
 }
 
-/// A change of [`Live`].
+/// A change of [`SegmentRefs`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) references: i64,
     pub(crate) bytes: i64,
 }
 
-impl Live {
-    /// As a row.
+impl SegmentRefs {
+    /// Encodes the counts as the value of a row.
     pub(crate) fn encode(self) -> Vec<u8> {
         [self.references.to_be_bytes(), self.bytes.to_be_bytes()].concat()
     }
 
-    /// Inverse of [`Live::encode`]. Rows of earlier brokers have no bytes.
+    /// Decodes a row. Earlier versions of the broker did not store `bytes`.
     pub(crate) fn decode(row: &[u8]) -> Option<Self> {
         let (references, rest) = row.split_first_chunk()?;
         let bytes = match rest {
@@ -48,7 +48,7 @@ impl Live {
     }
 }
 
-/// Live references of each segment.
+/// The reference counts of all segments.
 ///
 /// # Invariants
 /// 1. A segment is in `counts` exactly if its count is not zero.
@@ -58,14 +58,14 @@ impl Live {
 ///    is written.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    counts: BTreeMap<SegmentId, Live>,
+    counts: BTreeMap<SegmentId, SegmentRefs>,
     zeroed: BTreeMap<SegmentId, u64>,
     changed: BTreeSet<SegmentId>,
 }
 
 impl Counts {
-    /// The counts that were read from synced rows.
-    pub(crate) fn restored(counts: BTreeMap<SegmentId, Live>) -> Self {
+    /// Creates the counts from synced rows.
+    pub(crate) fn restored(counts: BTreeMap<SegmentId, SegmentRefs>) -> Self {
         Self {
             counts,
             ..Self::default()
@@ -75,7 +75,7 @@ impl Counts {
     /// Adds `change` to the count of `segment`, in commit number `seq`.
     ///
     /// # Errors
-    /// More was released than there was.
+    /// The count would become negative.
     pub(crate) fn change(
         &mut self,
         segment: SegmentId,
@@ -103,7 +103,7 @@ impl Counts {
         Ok(())
     }
 
-    /// Drops all references to `segment` in commit number `seq`: they count elsewhere now.
+    /// Drops all references to `segment` in commit number `seq`, because its payloads were spilled.
     pub(crate) fn move_out(&mut self, segment: SegmentId, seq: u64) {
         if self.counts.remove(&segment).is_some() {
             self.zeroed.insert(segment, seq);
@@ -111,24 +111,27 @@ impl Counts {
         }
     }
 
-    /// What changed since the last call, with the counts now; `None` for those that are zero.
-    pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = (SegmentId, Option<Live>)> {
+    /// Returns the counts that changed since the last call. A count of zero is `None`.
+    pub(crate) fn take_changed(
+        &mut self,
+    ) -> impl Iterator<Item = (SegmentId, Option<SegmentRefs>)> {
         let changed = std::mem::take(&mut self.changed);
         let count = |segment| (segment, self.counts.get(&segment).copied());
         changed.into_iter().map(count)
     }
 
-    /// Everything up to commit number `seq` is synced.
+    /// Records that all commits up to number `seq` are synced.
     pub(crate) fn synced(&mut self, seq: u64) {
         self.zeroed.retain(|_, zeroed| *zeroed > seq);
     }
 
-    /// The counts that are not zero.
-    pub(crate) fn live(&self) -> &BTreeMap<SegmentId, Live> {
+    /// Returns the counts that are not zero.
+    pub(crate) fn live(&self) -> &BTreeMap<SegmentId, SegmentRefs> {
         &self.counts
     }
 
-    /// Every segment that the synced state, the present one or one between refers to.
+    /// Returns every segment that the synced state, the current state, or any state in between
+    /// refers to.
     pub(crate) fn needed(&self) -> BTreeSet<SegmentId> {
         self.counts
             .keys()
@@ -150,15 +153,15 @@ mod tests {
         }
     }
 
-    fn live(references: u64) -> Live {
-        Live {
+    fn live(references: u64) -> SegmentRefs {
+        SegmentRefs {
             references,
             bytes: references * 10,
         }
     }
 
     #[test]
-    fn a_segment_is_needed_until_the_sync_that_knows_of_its_last_release() {
+    fn a_segment_is_needed_until_its_last_release_is_synced() {
         let (one, two) = (SegmentId(1), SegmentId(2));
         let mut counts = Counts::default();
         counts.change(one, by(3), 1).unwrap();
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_absolute_counts_and_told_once() {
+    fn changes_are_absolute_counts_and_returned_once() {
         let mut counts = Counts::restored(BTreeMap::from([(SegmentId(7), live(2))]));
         counts.change(SegmentId(7), by(-2), 1).unwrap();
         counts.change(SegmentId(8), by(5), 1).unwrap();
@@ -197,10 +200,10 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_back_those_of_earlier_brokers_too() {
-        assert_eq!(Live::decode(&live(7).encode()), Some(live(7)));
-        let old = Live::decode(&7_u64.to_be_bytes()).unwrap();
+    fn current_and_earlier_rows_are_decoded() {
+        assert_eq!(SegmentRefs::decode(&live(7).encode()), Some(live(7)));
+        let old = SegmentRefs::decode(&7_u64.to_be_bytes()).unwrap();
         assert_eq!((old.references, old.bytes), (7, 0));
-        assert_eq!(Live::decode(&[0; 9]), None);
+        assert_eq!(SegmentRefs::decode(&[0; 9]), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Room on the disk, kept for the day when it is full.
+//! Reserves disk space for the tables, so that they can still be flushed when the disk is full.
 
 use std::path::{Path, PathBuf};
 
@@ -8,85 +8,85 @@ use rustix::io::Errno;
 
 use crate::disk::{File, OpenOptions, fallocate, statvfs};
 
-/// What a flush leaves free beyond twice its rows (once in fjall's journal, once in a sorted file):
-/// fjall's own threads rewrite files behind our back, and one failed write of theirs stops the
-/// node.
-const SPARE_BYTES: u64 = 24 << 20;
+/// The free space that a flush needs in addition to twice its rows (once in fjall's journal, once
+/// in a sorted file). fjall's workers rewrite files in the background, and a single failed write
+/// stops the node.
+const MARGIN_BYTES: u64 = 24 << 20;
 
-/// The reserve of tables that hold little: enough for a last flush and for the removal of all that
-/// they hold.
-const FIRST_BYTES: u64 = 40 << 20;
+/// The reserve of small tables. It is enough for a last flush and for removing all their rows.
+const INITIAL_BYTES: u64 = 40 << 20;
 
-/// Tables hold little until they take so many bytes, or so many were written to them since they
+/// Tables count as small until they store this many bytes, or this many were written since they
 /// were opened.
-const LITTLE_BYTES: u64 = 8 << 20;
+const SMALL_TABLES_BYTES: u64 = 8 << 20;
 
-/// By how much the reserve shrinks at least.
+/// The reserve shrinks in multiples of this size.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// A file that takes up room next to the tables. fjall never recovers from a full disk, so nothing
-/// is handed to it without room for it; when others have filled the disk, the reserve shrinks by
-/// what a flush needs. Receives and acks go on that way. It never shrinks by more, or the log would
-/// take the freed space for a new segment.
-pub(crate) struct Room {
+/// A file next to the tables that holds their reserved space.
+///
+/// fjall never recovers from a full disk, so it only gets writes that fit. When the disk is full,
+/// the reserve shrinks by the space that a flush needs, which lets receives and acks continue. It
+/// never shrinks by more, or the log would take the freed space for a new segment.
+pub(crate) struct DiskReserve {
     dir: PathBuf,
-    reserve: File,
+    file: File,
+    /// The current size of the file.
     bytes: u64,
     /// The size that the reserve should have now.
-    bytes_wanted: u64,
+    target_bytes: u64,
     bytes_max: u64,
-    /// Bytes of rows that were written.
+    /// The bytes of rows written since the tables were opened.
     written: u64,
 }
 
-impl Room {
-    /// Beside the tables in `dir`; `bytes_max` is what it becomes when the tables are used. A disk
-    /// without room for it is no error: the reserve fills up later.
+impl DiskReserve {
+    /// Opens the reserve next to the tables in `dir`. It grows to `bytes_max` once the tables are
+    /// no longer small. A lack of space is not an error: the reserve is filled later.
     pub(crate) fn open(dir: &Path, bytes_max: u64) -> Result<Self, Fault> {
         let path = dir.with_extension("reserve");
         let failed = |error| Fault::new("open the reserve of tables", error);
-        let reserve = OpenOptions::new()
+        let file = OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
             .open(path)
             .map_err(failed)?;
-        let bytes = reserve.metadata().map_err(failed)?.len().min(bytes_max);
-        let has_grown = bytes > FIRST_BYTES;
-        let first = FIRST_BYTES.min(bytes_max);
-        reserve.set_len(bytes).map_err(failed)?;
-        let dir = dir.to_path_buf();
-        let mut room = Self {
-            dir,
-            reserve,
+        let bytes = file.metadata().map_err(failed)?.len().min(bytes_max);
+        let has_grown = bytes > INITIAL_BYTES;
+        let initial = INITIAL_BYTES.min(bytes_max);
+        file.set_len(bytes).map_err(failed)?;
+        let mut reserve = Self {
+            dir: dir.to_path_buf(),
+            file,
             bytes,
-            bytes_wanted: if has_grown { bytes_max } else { first },
+            target_bytes: if has_grown { bytes_max } else { initial },
             bytes_max,
             written: 0,
         };
-        room.refill()?;
-        Ok(room)
+        reserve.refill()?;
+        Ok(reserve)
     }
 
-    /// Whether rows of `bytes` can be written, if need be with room from the reserve; `stored` is
-    /// what there is on the disk.
-    pub(crate) fn make(
+    /// Returns whether `bytes` of rows can be written, shrinking the reserve if necessary. `stored`
+    /// returns the tables' current size on disk.
+    pub(crate) fn make_space(
         &mut self,
         bytes: usize,
         stored: impl FnOnce() -> u64,
     ) -> Result<bool, Fault> {
         self.written += bytes as u64;
-        let is_first = self.bytes_wanted < self.bytes_max;
-        if is_first && (self.written > LITTLE_BYTES || stored() > LITTLE_BYTES) {
-            self.bytes_wanted = self.bytes_max;
+        let is_initial = self.target_bytes < self.bytes_max;
+        if is_initial && (self.written > SMALL_TABLES_BYTES || stored() > SMALL_TABLES_BYTES) {
+            self.target_bytes = self.bytes_max;
         }
         self.refill()?;
-        let needed = SPARE_BYTES + 2 * bytes as u64;
-        let lacking = needed.saturating_sub(self.free()?);
+        let needed = MARGIN_BYTES + 2 * bytes as u64;
+        let lacking = needed.saturating_sub(self.free_bytes()?);
         if lacking == 0 || self.bytes == 0 {
             return Ok(lacking == 0);
         }
-        // File systems give back whole blocks.
+        // File systems free only whole blocks.
         self.bytes = self
             .bytes
             .saturating_sub(lacking.next_multiple_of(STEP_BYTES));
@@ -95,48 +95,50 @@ impl Room {
             "the disk is full: the tables are using their reserve"
         );
         let failed = |error| Fault::new("use the reserve of tables", error);
-        self.reserve.set_len(self.bytes).map_err(failed)?;
-        // The program that has filled the disk may take this too. Rows then wait in memory.
+        self.file.set_len(self.bytes).map_err(failed)?;
+        // The program that filled the disk may take the freed space too, so wait before checking.
+        // If it does, the rows stay in memory.
         #[cfg(not(simulation))]
         std::thread::sleep(std::time::Duration::from_millis(250));
-        Ok(self.free()? >= needed)
+        Ok(self.free_bytes()? >= needed)
     }
 
-    /// Whether the reserve has been used and could not be filled up again.
-    pub(crate) fn is_short(&self) -> bool {
-        self.bytes < self.bytes_wanted
+    /// Returns whether the reserve is below its target size.
+    pub(crate) fn is_depleted(&self) -> bool {
+        self.bytes < self.target_bytes
     }
 
-    /// Fills the reserve up, when that leaves room enough for a flush.
+    /// Grows the reserve to its target size, if that leaves enough space for a flush.
     pub(crate) fn refill(&mut self) -> Result<(), Fault> {
-        let lacking = self.bytes_wanted - self.bytes;
-        if lacking == 0 || self.free()? < lacking + 3 * SPARE_BYTES {
+        let lacking = self.target_bytes - self.bytes;
+        if lacking == 0 || self.free_bytes()? < lacking + 3 * MARGIN_BYTES {
             return Ok(());
         }
-        match fallocate(&self.reserve, FallocateFlags::empty(), 0, self.bytes_wanted) {
-            Ok(()) => self.bytes = self.bytes_wanted,
-            // The file system cannot keep a reserve, so none is wanted: flushes wait for room.
-            Err(Errno::OPNOTSUPP) => (self.bytes_wanted, self.bytes_max) = (self.bytes, self.bytes),
+        match fallocate(&self.file, FallocateFlags::empty(), 0, self.target_bytes) {
+            Ok(()) => self.bytes = self.target_bytes,
+            // This file system cannot reserve space. Without a reserve, flushes wait for free
+            // space.
+            Err(Errno::OPNOTSUPP) => (self.target_bytes, self.bytes_max) = (self.bytes, self.bytes),
             // Another writer took the space first: the reserve stays short.
             Err(_) => {
                 let failed = |error| Fault::new("keep the reserve of tables", error);
-                self.reserve.set_len(self.bytes).map_err(failed)?;
+                self.file.set_len(self.bytes).map_err(failed)?;
             }
         }
         Ok(())
     }
 
-    fn free(&self) -> Result<u64, Fault> {
-        free(&self.dir)
+    fn free_bytes(&self) -> Result<u64, Fault> {
+        free_bytes(&self.dir)
     }
 }
 
-/// Whether fjall may be given `bytes` beside what the flusher writes.
-pub(crate) fn is_there(dir: &Path, bytes: usize) -> Result<bool, Fault> {
-    Ok(free(dir)? >= SPARE_BYTES + 2 * bytes as u64)
+/// Returns whether the disk has space for writing `bytes` to fjall without using the reserve.
+pub(crate) fn has_space(dir: &Path, bytes: usize) -> Result<bool, Fault> {
+    Ok(free_bytes(dir)? >= MARGIN_BYTES + 2 * bytes as u64)
 }
 
-fn free(dir: &Path) -> Result<u64, Fault> {
+fn free_bytes(dir: &Path) -> Result<u64, Fault> {
     let stat = statvfs(dir).map_err(|error| Fault::new("check free space for tables", error))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
@@ -148,19 +150,26 @@ mod tests {
 
     #[test]
     fn a_file_system_without_fallocate_does_not_count_as_full() {
-        // The files of `/proc` answer `fallocate` with EOPNOTSUPP. Nothing is written to the file.
-        let reserve = OpenOptions::new().write(true).open("/proc/self/comm");
-        let mut room = Room {
+        // Files in `/proc` fail `fallocate` with EOPNOTSUPP. Nothing is written to the file.
+        let file = OpenOptions::new().write(true).open("/proc/self/comm");
+        let mut reserve = DiskReserve {
             dir: std::env::temp_dir(),
-            reserve: reserve.expect("a file of this process"),
+            file: file.expect("a file of this process"),
             bytes: 0,
-            bytes_wanted: STEP_BYTES,
+            target_bytes: STEP_BYTES,
             bytes_max: 2 * STEP_BYTES,
             written: 0,
         };
-        room.refill().expect("no fault");
-        assert!(!room.is_short());
-        assert!(room.make(1, || 2 * LITTLE_BYTES).expect("no fault"));
-        assert!(!room.is_short(), "tables that have grown want no reserve");
+        reserve.refill().expect("no fault");
+        assert!(!reserve.is_depleted());
+        assert!(
+            reserve
+                .make_space(1, || 2 * SMALL_TABLES_BYTES)
+                .expect("no fault")
+        );
+        assert!(
+            !reserve.is_depleted(),
+            "tables that have grown want no reserve"
+        );
     }
 }

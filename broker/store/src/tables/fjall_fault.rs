@@ -1,8 +1,8 @@
-//! fjall's errors as faults.
+//! Converts fjall's errors to faults.
 
 use millrace_model::Fault;
 
-/// Words by which an error of fjall is known to mean damaged data.
+/// The words that identify an error of fjall as data corruption.
 const DAMAGE: [&str; 6] = [
     "ChecksumMismatch",
     "Decompress",
@@ -12,15 +12,15 @@ const DAMAGE: [&str; 6] = [
     "Unrecoverable",
 ];
 
-/// fjall's error as a fault met while doing `context`: `.map_err(fault("read a row"))`.
+/// Returns a closure for `map_err` that adds `context`: `.map_err(fault("read a row"))`.
 pub(crate) fn fault(context: &'static str) -> impl FnOnce(crate::kv::Error) -> Fault {
     move |error| {
-        let said = error.to_string();
-        let is_damage = DAMAGE.iter().any(|word| said.contains(word));
+        let message = error.to_string();
+        let is_damage = DAMAGE.iter().any(|word| message.contains(word));
         if is_damage {
-            Fault::damage(context, format_args!("the tables are damaged: {said}"))
+            Fault::damage(context, format_args!("the tables are damaged: {message}"))
         } else {
-            Fault::new(context, said)
+            Fault::new(context, message)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The tables of one group.
+//! [`GroupTables`]: the interface through which the apply thread reads and writes a group's rows.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,54 +15,58 @@ use millrace_model::tables::{KEY_BYTES_MAX, Row};
 use millrace_model::{Fault, GroupId, PayloadRef, Tables};
 
 use crate::log::SegmentId;
-use crate::tables::cell::Cell;
 use crate::tables::counts::Counts;
-use crate::tables::home::Home;
 use crate::tables::key::Key;
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::metrics::nanos_since;
 use crate::tables::overlay::Overlay;
 use crate::tables::page::PageKey;
-use crate::tables::spilled::Spilled;
+use crate::tables::shared::SharedState;
+use crate::tables::staging::StagedTables;
 use crate::tables::state::{Position, State};
-use crate::tables::store::{Loaded, StoreInner};
+use crate::tables::store::{LoadedTables, StoreInner};
 use crate::tables::{Staging, TableHandle, merge, orphans, references, rows};
 
-/// The tables of one group, owned by the thread that applies. Dropping them drops what was not yet
-/// flushed, as a crash does: the log is replayed from [`GroupTables::applied`] as it is found at
-/// the next open.
+/// The tables of one group, owned by its apply thread. Dropping them discards unflushed commits, as
+/// a crash does. After reopening, the log must be replayed from [`GroupTables::applied`].
 pub struct GroupTables {
     store: Arc<StoreInner>,
-    cell: Arc<Cell>,
-    // The same as in the state, to read from without its lock.
-    home: Home,
+    shared: Arc<SharedState>,
+    // A copy of the state's keyspaces, for reading without the lock.
+    keyspaces: Keyspaces,
     recent: RefCell<RecentPages>,
     applied: u64,
     leftovers: usize,
     /// Changes of references since the last commit.
     references: Vec<(PayloadRef, i64)>,
-    /// Bytes of log since a sync was asked for.
+    /// The bytes of log applied since the last request for a sync.
     log_bytes: u64,
 }
 
 impl GroupTables {
     pub(crate) fn open(store: Arc<StoreInner>, group: GroupId) -> Result<Self, Fault> {
-        let Loaded {
-            home,
+        let LoadedTables {
+            keyspaces,
             applied,
             counts,
             mut spilled,
             leftovers,
         } = store.load(group)?;
-        orphans::sweep(&store, group, &home, &mut spilled)?;
-        let state = State::new(home.clone(), applied, Counts::restored(counts), spilled);
+        orphans::sweep(&store, group, &keyspaces, &mut spilled)?;
+        let state = State::new(
+            keyspaces.clone(),
+            applied,
+            Counts::restored(counts),
+            spilled,
+        );
         let synced = state.synced;
-        let cell = Arc::new(Cell::new(group, state));
-        store.desk.add(&cell)?;
-        cell.synced(synced, &*store.options.segments);
+        let shared = Arc::new(SharedState::new(group, state));
+        store.control.add(&shared)?;
+        shared.synced(synced, &*store.options.segments);
         Ok(Self {
             store,
-            cell,
-            home,
+            shared,
+            keyspaces,
             applied,
             leftovers,
             references: Vec::new(),
@@ -71,23 +75,24 @@ impl GroupTables {
         })
     }
 
-    /// Snapshots that were found incomplete, or replaced, when these tables were opened: a crash
-    /// left them, and they were removed.
+    /// Returns the number of incomplete or replaced snapshots that a crash left behind. They were
+    /// removed when these tables were opened.
     pub fn leftovers(&self) -> usize {
         self.leftovers
     }
 
-    /// A way to these tables for others than their owner.
+    /// Returns a handle for other threads.
     pub fn handle(&self) -> TableHandle {
-        TableHandle::new(&self.store, &self.cell)
+        TableHandle::new(&self.store, &self.shared)
     }
 
-    /// Which group this is.
+    /// Returns the id of the group.
     pub fn id(&self) -> GroupId {
-        self.cell.id
+        self.shared.id
     }
 
-    /// The system row `name`: invisible to `get`, `scan` and so to digests.
+    /// Reads the system row `name`. System rows are hidden from `get` and `scan`, and so from
+    /// digests.
     ///
     /// # Errors
     /// A [`Fault`] when the row cannot be read.
@@ -95,15 +100,15 @@ impl GroupTables {
         self.read(&rows::system_key(name))
     }
 
-    /// Writes the system row `name`; part of the next [`GroupTables::commit`].
+    /// Writes the system row `name`, as part of the next [`GroupTables::commit`].
     pub fn set_system(&mut self, name: &str, value: Vec<u8>) {
         let key = Key::new(&rows::system_key(name));
         self.write(|active| active.put(key, value));
     }
 
-    /// Ends one applied log entry: everything written since the last commit becomes one unit
-    /// together with `index`. After a crash the tables stand at some commit, never between two. The
-    /// same index again is fine (system rows).
+    /// Commits the writes since the last commit atomically, as the result of log entry `index`.
+    /// After a crash, the tables are always at some commit. Repeating an index is allowed, to write
+    /// system rows.
     ///
     /// Blocks while memory is full and the flusher is behind.
     ///
@@ -116,18 +121,18 @@ impl GroupTables {
             self.applied
         );
         let now = Instant::now();
-        let mut state = self.cell.lock();
+        let mut state = self.shared.lock();
         let seq = state.committed.seq + 1;
         if let Err(fault) = references::settle(
             &self.store,
-            self.cell.id,
+            self.shared.id,
             &mut state,
             &mut self.references,
             seq,
         ) {
             state.fail(fault);
         }
-        state.open = false;
+        state.in_batch = false;
         state.committed = Position {
             seq,
             applied: index,
@@ -136,37 +141,36 @@ impl GroupTables {
         state.dirty_since.get_or_insert(now);
         let frozen = state.freeze_if_due(now, &self.store.options);
         if was_clean || frozen {
-            self.store.desk.wake();
+            self.store.control.wake();
         }
-        self.wait_for_room(state);
+        self.wait_for_flusher(state);
         self.applied = index;
     }
 
-    /// The index of the last commit; 0 when there is none. After open: where to replay the log
-    /// from. If the log was purged beyond it, these tables have lost something: do not start.
+    /// Returns the index of the last commit, or 0. After opening, the log is replayed from here. If
+    /// the log is purged beyond it, data was lost, and the node must not start.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// The index up to which everything is in fjall and synced: the log may forget what only later
-    /// state needs.
+    /// Returns the index up to which all commits are in fjall and synced.
     pub fn flushed(&self) -> u64 {
-        self.cell.lock().synced.applied
+        self.shared.lock().synced.applied
     }
 
-    /// Whether an earlier call or the flusher met a fault. Ask after a batch, before its outcomes
-    /// are told.
+    /// Checks whether an earlier call or the flusher has failed. Call it after applying a batch,
+    /// before reporting its outcomes.
     ///
     /// # Errors
     /// The first fault; from then on every fallible call returns it.
     pub fn health(&self) -> Result<(), Fault> {
-        self.cell.lock().check()
+        self.shared.lock().check()
     }
 
-    /// Blocks until everything committed is in fjall and synced: for a clean stop.
+    /// Blocks until all commits are in fjall and synced. Used for a clean shutdown.
     ///
     /// # Errors
-    /// The disk refused; it is full, which passes: then `health` is still fine.
+    /// A write failed, or the disk is full. A full disk is temporary, and does not affect `health`.
     ///
     /// # Panics
     /// In the middle of a batch.
@@ -176,16 +180,16 @@ impl GroupTables {
         self.drain(state, |state| state.synced.seq)
     }
 
-    /// Asks for a flush and a sync soon (at most every `sync_pause`) and returns at once: the log
-    /// is short of segments.
+    /// Requests a flush and a sync without waiting, so that the log can recycle segments. Syncs
+    /// stay at least `sync_pause` apart.
     pub fn request_sync(&self) {
-        let mut state = self.cell.lock();
+        let mut state = self.shared.lock();
         state.freeze_wanted = state.committed.seq;
         state.sync_wanted = state.committed.seq;
-        self.store.desk.wake();
+        self.store.control.wake();
     }
 
-    /// Says that `bytes` of log were applied, so that syncs keep up with the log.
+    /// Records that `bytes` of log were applied, so that syncs keep up with the log.
     pub fn note_log_bytes(&mut self, bytes: u64) {
         self.log_bytes += bytes;
         if self.log_bytes >= self.store.options.sync_log_bytes {
@@ -194,35 +198,36 @@ impl GroupTables {
         }
     }
 
-    /// Live references of each segment, as of the last commit. After open, before the first apply:
-    /// if one of these segments is gone, payloads are lost.
+    /// Returns the number of references to each segment at the last commit. If one of these
+    /// segments is missing after opening, payloads were lost.
     pub fn references(&self) -> BTreeMap<SegmentId, u64> {
-        let state = self.cell.lock();
+        let state = self.shared.lock();
         let live = state.counts.live().iter();
         live.map(|(segment, live)| (*segment, live.references))
             .collect()
     }
 
-    /// The segments that must stay: see [`crate::refs`]. The log is told the same after every sync.
+    /// Returns the segments that the log must retain, as reported after every sync. See
+    /// [`crate::refs`].
     pub fn live_segments_flushed(&self) -> BTreeSet<SegmentId> {
-        self.cell.lock().counts.needed()
+        self.shared.lock().counts.needed()
     }
 
-    /// Replaces everything by what was staged, durable on return. After a crash in the middle the
-    /// old rows are there, complete, or the new ones. From now on entries up to the staged position
-    /// count as gone from the log, whatever it still holds of them: purge it.
+    /// Durably replaces all rows with the staged snapshot. A crash leaves either all old rows or
+    /// all new rows. The log's entries up to the snapshot's position are no longer read, and the
+    /// caller should purge them.
     ///
     /// # Errors
-    /// The disk refused, or what was staged is of another group or was never completed: the old
-    /// tables stay as they were, unless [`GroupTables::health`] says otherwise.
+    /// A write failed, or the snapshot is incomplete or belongs to another group. The old tables
+    /// are unchanged, unless [`GroupTables::health`] fails.
     ///
     /// # Panics
     /// In the middle of a batch.
-    pub fn install(&mut self, mut staged: Staging) -> Result<(), Fault> {
+    pub fn install(&mut self, mut staging: Staging) -> Result<(), Fault> {
         self.between_commits().check()?;
-        let (home, applied, spilled) = staged.complete(self.id())?;
-        let old = self.switch(home, Position { seq: 0, applied }, spilled)?;
-        if let Err(fault) = self.store.delete_home(old) {
+        let staged = staging.complete(self.id())?;
+        let old = self.switch(staged)?;
+        if let Err(fault) = self.store.delete_keyspaces(old) {
             tracing::warn!(
                 %fault, group = %self.id(),
                 "could not remove replaced rows; retrying at the next start"
@@ -231,46 +236,55 @@ impl GroupTables {
         Ok(())
     }
 
-    /// Switches to the staged keyspaces and returns the old ones. The flusher no longer writes to
-    /// the old ones; rows that wait for room on the disk are dropped.
-    fn switch(&mut self, home: Home, mut at: Position, spilled: Spilled) -> Result<Home, Fault> {
-        let state = self.cell.lock();
-        let writing = |state: &State| state.in_flight.is_some() && !state.held;
-        let mut state = self.cell.wait(state, writing);
+    /// Switches to the staged keyspaces, and returns the old ones. The flusher no longer writes to
+    /// those. Rows that were waiting for disk space are dropped.
+    fn switch(&mut self, staged: StagedTables) -> Result<Keyspaces, Fault> {
+        let StagedTables {
+            keyspaces,
+            applied,
+            spilled,
+        } = staged;
+        let state = self.shared.lock();
+        let writing = |state: &State| state.in_flight.is_some() && !state.awaits_space;
+        let mut state = self.shared.wait(state, writing);
         state.check()?;
-        at.seq = state.committed.seq + 1;
-        self.cell.set_floor(spilled.floor);
-        self.home = home.clone();
+        let at = Position {
+            seq: state.committed.seq + 1,
+            applied,
+        };
+        self.shared.set_floor(spilled.floor);
+        self.keyspaces = keyspaces.clone();
         self.recent.replace(RecentPages::new());
-        let new = State::new(home, at.applied, Counts::default(), spilled);
+        let new = State::new(keyspaces, at.applied, Counts::default(), spilled);
         let old = std::mem::replace(&mut *state, new);
         state.replace(&old, at);
         self.store.metrics.report(&mut state);
         drop(state);
-        self.cell.synced(at, &*self.store.options.segments);
-        self.cell.tell();
+        self.shared.synced(at, &*self.store.options.segments);
+        self.shared.notify_all();
         self.applied = at.applied;
-        Ok(old.home)
+        Ok(old.keyspaces)
     }
 
     #[cfg(test)]
     pub(crate) fn keyspace(&self) -> &Keyspace {
-        &self.home.rows
+        &self.keyspaces.rows
     }
 
-    /// Waits until `reached` has come to the last commit. A full disk is an error that passes.
+    /// Waits until the position that `reached` selects is at the last commit. Fails without
+    /// recording a fault if the disk is full.
     fn drain(
         &self,
         mut state: MutexGuard<'_, State>,
         reached: fn(&State) -> u64,
     ) -> Result<(), Fault> {
-        let (target, holds) = (state.committed.seq, state.holds);
+        let (target, space_waits) = (state.committed.seq, state.space_waits);
         state.freeze_wanted = target;
-        self.store.desk.wake();
+        self.store.control.wake();
         let behind = |state: &State| reached(state) < target;
-        let state = self
-            .cell
-            .wait(state, |state| behind(state) && state.holds == holds);
+        let state = self.shared.wait(state, |state| {
+            behind(state) && state.space_waits == space_waits
+        });
         state.check()?;
         if behind(&state) {
             return Err(Fault::new("flush tables", "the disk is full"));
@@ -279,36 +293,37 @@ impl GroupTables {
     }
 
     fn between_commits(&self) -> MutexGuard<'_, State> {
-        let state = self.cell.lock();
-        assert!(!state.open && self.references.is_empty(), "a batch is open");
+        let state = self.shared.lock();
+        assert!(
+            !state.in_batch && self.references.is_empty(),
+            "a batch is open"
+        );
         state
     }
 
-    fn wait_for_room(&self, state: MutexGuard<'_, State>) {
+    fn wait_for_flusher(&self, state: MutexGuard<'_, State>) {
         let options = &self.store.options;
         let full = |state: &State| state.active.bytes() >= options.flush_bytes_max;
         let mut state = state;
         if full(&state) && state.in_flight.is_some() {
             let start = Instant::now();
             state = self
-                .cell
+                .shared
                 .wait(state, |state| full(state) && state.in_flight.is_some());
             if state.freeze_if_due(Instant::now(), options) {
-                self.store.desk.wake();
+                self.store.control.wake();
             }
-            self.store.metrics.stalls.fetch_add(1, Relaxed);
-            self.store
-                .metrics
-                .stall_nanos
-                .fetch_add(nanos_since(start), Relaxed);
+            let metrics = &self.store.metrics;
+            metrics.stalls.fetch_add(1, Relaxed);
+            metrics.stall_nanos.fetch_add(nanos_since(start), Relaxed);
         }
         self.store.metrics.report(&mut state);
     }
 
     fn change_references(&mut self, payload: PayloadRef, change: i64) {
-        // Sets `open` only once between two commits, since the lock costs more than the rest.
+        // Sets `in_batch` only once between two commits, because the lock costs more than the rest.
         if self.references.is_empty() {
-            self.cell.lock().open = true;
+            self.shared.lock().in_batch = true;
         }
         match self.references.last_mut() {
             Some(last) if last.0 == payload => last.1 += change,
@@ -317,14 +332,14 @@ impl GroupTables {
     }
 
     fn write(&mut self, change: impl FnOnce(&mut Overlay)) {
-        let mut state = self.cell.lock();
-        state.open = true;
+        let mut state = self.shared.lock();
+        state.in_batch = true;
         change(&mut state.active);
     }
 
     fn read(&self, bytes: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         let key = Key::new(bytes);
-        let state = self.cell.lock();
+        let state = self.shared.lock();
         state.check()?;
         let in_flight = || state.in_flight.as_ref()?.rows.get(&key);
         if let Some(slot) = state.active.get(&key).or_else(in_flight) {
@@ -335,26 +350,23 @@ impl GroupTables {
         drop(state);
         self.recent
             .borrow_mut()
-            .get(&self.home, written, bytes)
+            .get(&self.keyspaces, written, bytes)
             .map_err(|fault| self.failed(fault))
     }
 
     fn failed(&self, fault: Fault) -> Fault {
-        self.cell.fail(fault.clone());
+        self.shared.fail(fault.clone());
         fault
     }
 }
 
-fn checked(key: &[u8]) -> Key {
+fn validate_key(key: &[u8]) -> Key {
     assert!(
         key.first().is_some_and(|b| *b != rows::RESERVED),
         "key {key:02x?} is reserved"
     );
     assert!(key.len() <= KEY_BYTES_MAX, "a key of {} bytes", key.len());
-    assert!(
-        PageKey::fits(key),
-        "key {key:02x?} is neither of a sequence nor of something else"
-    );
+    assert!(PageKey::fits(key), "key {key:02x?} is not a valid row key");
     Key::new(key)
 }
 
@@ -372,23 +384,23 @@ impl Tables for GroupTables {
             return self.health().map(|()| Vec::new());
         }
         let (first, end) = (Key::new(from), Key::new(until));
-        let nothing = Overlay::default();
-        // Locked to the end: what is in flight must stay in memory until fjall's part is read.
-        let state = self.cell.lock();
+        let empty = Overlay::default();
+        // Hold the lock throughout, so that the rows in flight stay in memory until fjall is read.
+        let state = self.shared.lock();
         state.check()?;
         let older = state
             .in_flight
             .as_ref()
-            .map_or(&nothing, |frozen| &frozen.rows);
-        let above = merge::overlays(state.active.range(&first, &end), older.range(&first, &end));
-        let below = self.home.range(from, until);
-        let found = merge::rows(above, below, limit);
+            .map_or(&empty, |frozen| &frozen.rows);
+        let overlay = merge::overlays(state.active.range(&first, &end), older.range(&first, &end));
+        let stored = self.keyspaces.range(from, until);
+        let found = merge::rows(overlay, stored, limit);
         drop(state);
         found.map_err(|fault| self.failed(fault))
     }
 
     fn insert(&mut self, key: &[u8], value: Vec<u8>) {
-        let row = checked(key);
+        let row = validate_key(key);
         debug_assert!(
             !matches!(self.get(key), Ok(Some(_))),
             "row {key:02x?} is there already"
@@ -397,12 +409,12 @@ impl Tables for GroupTables {
     }
 
     fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        let row = checked(key);
+        let row = validate_key(key);
         self.write(|active| active.put(row, value));
     }
 
     fn remove(&mut self, key: &[u8]) {
-        let row = checked(key);
+        let row = validate_key(key);
         self.write(|active| active.remove(row));
     }
 
@@ -417,21 +429,21 @@ impl Tables for GroupTables {
 
 impl Drop for GroupTables {
     fn drop(&mut self) {
-        let mut state = self.cell.lock();
-        // Nothing more is frozen, so once nothing is in flight either the rows may have another
-        // owner.
-        state.open = true;
+        let mut state = self.shared.lock();
+        // Prevent further freezes. Once nothing is in flight either, the group can be reopened.
+        state.in_batch = true;
         state.closed = true;
-        self.cell.tell();
-        let writing =
-            |state: &State| state.watch.is_some() || (state.in_flight.is_some() && !state.held);
-        let mut state = self.cell.wait(state, writing);
-        // Drops rows that wait for room on a full disk: that wait might never end.
+        self.shared.notify_all();
+        let writing = |state: &State| {
+            state.move_tracker.is_some() || (state.in_flight.is_some() && !state.awaits_space)
+        };
+        let mut state = self.shared.wait(state, writing);
+        // Drop the rows that are waiting for disk space, because that wait might never end.
         state.in_flight = None;
-        // After a fault the group stays taken: nobody may go on with it.
+        // A failed group stays registered, so that it cannot be reopened.
         if state.fault.is_none() {
             drop(state);
-            self.store.desk.remove(&self.cell);
+            self.store.control.remove(&self.shared);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A way to a group's tables for others than their owner.
+//! [`TableHandle`]: access to a group's tables from other threads than their owner's.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,166 +10,166 @@ use bytes::Bytes;
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::log::SegmentId;
-use crate::tables::cell::Cell;
-use crate::tables::counts::Live;
+use crate::tables::counts::SegmentRefs;
 use crate::tables::fjall_fault::fault;
+use crate::tables::shared::SharedState;
 use crate::tables::store::StoreInner;
 use crate::tables::{Staging, TableSnapshot, payload, rows};
 
-/// A way to a group's tables for others than their owner: payloads outside the log, views,
-/// snapshots that arrive. Cloning is cheap, and it does not keep the tables open: once their owner
-/// is gone every call fails.
+/// Reads spilled payloads, and takes or receives snapshots. Clones are cheap. A handle does not
+/// keep the tables open: once their owner has dropped them, every call fails.
 #[derive(Clone)]
 pub struct TableHandle {
     id: GroupId,
     store: Weak<StoreInner>,
-    cell: Weak<Cell>,
+    shared: Weak<SharedState>,
     floor: Arc<AtomicU64>,
 }
 
-/// What a group has outside the log.
+/// The totals of a set of spilled payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outside {
-    /// Payloads.
+pub struct SpilledTotals {
+    /// The number of payloads.
     pub payloads: u64,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
 }
 
 impl TableHandle {
-    pub(crate) fn new(store: &Arc<StoreInner>, cell: &Arc<Cell>) -> Self {
+    pub(crate) fn new(store: &Arc<StoreInner>, shared: &Arc<SharedState>) -> Self {
         Self {
-            id: cell.id,
+            id: shared.id,
             store: Arc::downgrade(store),
-            cell: Arc::downgrade(cell),
-            floor: cell.floor(),
+            shared: Arc::downgrade(shared),
+            floor: shared.floor(),
         }
     }
 
-    /// Which group this is.
+    /// Returns the id of the group.
     pub fn id(&self) -> GroupId {
         self.id
     }
 
-    /// The last entry that came with a snapshot: whatever the log still holds up to there means
-    /// nothing. Cheap.
+    /// Returns the last index that an installed snapshot covers. The log's entries up to it are
+    /// stale, and must not be read. Takes no lock.
     pub fn floor(&self) -> u64 {
         self.floor.load(Ordering::Acquire)
     }
 
-    /// The bytes of a payload that lies outside the log; `None` when it does not. May read the
-    /// disk.
+    /// Reads a spilled payload, or returns `None` if it is not spilled. May block on the disk.
     ///
     /// # Errors
     /// The bytes are damaged or cannot be read; the tables are closed.
-    pub fn payload(&self, place: PayloadRef) -> Result<Option<Bytes>, Fault> {
-        let (_store, cell) = self.upgrade()?;
-        let home = cell.lock().home.clone();
-        let value = home.payloads.get(rows::payload_key(place));
+    pub fn payload(&self, location: PayloadRef) -> Result<Option<Bytes>, Fault> {
+        let (_store, shared) = self.upgrade()?;
+        let keyspaces = shared.lock().keyspaces.clone();
+        let value = keyspaces.payloads.get(rows::payload_key(location));
         let value = value.map_err(fault("read a payload"))?;
         value
-            .map(|value| payload::decode(place, &value))
+            .map(|value| payload::decode(location, &value))
             .transpose()
     }
 
-    /// Whether the disk is full, as [`TableStore::is_short`](crate::tables::TableStore::is_short)
-    /// says; `false` once the tables are closed.
-    pub fn is_short(&self) -> bool {
+    /// Returns [`TableStore::is_low_on_space`](crate::tables::TableStore::is_low_on_space), or
+    /// `false` once the tables are closed.
+    pub fn is_low_on_space(&self) -> bool {
         let store = self.store.upgrade();
         store.is_some_and(|store| store.metrics.short.load(Ordering::Relaxed) != 0)
     }
 
-    /// All rows as of now. Waits until they are in fjall, synced if asked for: call it where
-    /// blocking is fine. Holds up neither the owner nor the flusher.
+    /// Takes a snapshot of all committed rows. Blocks until they are in fjall and, if `synced` is
+    /// set, durable. Does not block the owner or the flusher.
     ///
     /// # Errors
-    /// A fault of the tables; they are closed or were replaced meanwhile; the disk is full.
+    /// The tables have failed, were closed or were replaced, or the disk is full.
     pub fn snapshot(&self, synced: bool) -> Result<TableSnapshot, Fault> {
-        let (store, cell) = self.upgrade()?;
-        TableSnapshot::take(&store, &cell, synced)
+        let (store, shared) = self.upgrade()?;
+        TableSnapshot::take(&store, &shared, synced)
     }
 
-    /// Begins to receive rows that are to replace these: one at a time.
+    /// Starts staging a snapshot that will replace these tables.
     ///
     /// # Errors
-    /// Another is being received; the tables are closed; the disk refused.
+    /// Another snapshot is being staged, the tables are closed, or a write failed.
     pub fn stage(&self) -> Result<Staging, Fault> {
-        let (store, cell) = self.upgrade()?;
-        Staging::begin(&store, &cell)
+        let (store, shared) = self.upgrade()?;
+        Staging::begin(&store, &shared)
     }
 
-    /// What lies outside the log.
-    pub fn outside(&self) -> Outside {
-        let Ok((_store, cell)) = self.upgrade() else {
-            return Outside::default();
+    /// Returns the totals of the group's spilled payloads.
+    pub fn spilled_totals(&self) -> SpilledTotals {
+        let Ok((_store, shared)) = self.upgrade() else {
+            return SpilledTotals::default();
         };
-        let spilled = &cell.lock().spilled;
-        Outside {
+        let spilled = &shared.lock().spilled;
+        SpilledTotals {
             payloads: spilled.payloads,
             bytes: spilled.bytes,
         }
     }
 
-    /// Gives room on the disk back: that of payloads outside the log when they take more than one
-    /// and a half times what lives and `slack_bytes`, and that of rows when a good part of them are
-    /// tombstones. fjall does it by itself only as more is written. Blocks, up to seconds. Returns
-    /// whether there was something to do.
+    /// Reclaims disk space, which fjall does by itself only while more is written. Blocks for up to
+    /// several seconds, and returns whether anything was compacted.
+    ///
+    /// Spilled payloads are compacted when they take more than 1.5 times their live size plus
+    /// `slack_bytes`. Rows are compacted when a quarter of them are tombstones.
     ///
     /// # Errors
-    /// The disk refused; the tables are closed.
-    pub fn tidy(&self, slack_bytes: u64) -> Result<bool, Fault> {
-        let (_store, cell) = self.upgrade()?;
-        let (home, live, removed) = {
-            let state = cell.lock();
-            (state.home.clone(), state.spilled.bytes, state.removed)
+    /// A write failed, or the tables are closed.
+    pub fn compact(&self, slack_bytes: u64) -> Result<bool, Fault> {
+        let (_store, shared) = self.upgrade()?;
+        let (keyspaces, live, removed) = {
+            let state = shared.lock();
+            (state.keyspaces.clone(), state.spilled.bytes, state.removed)
         };
-        let taken = home.payloads.disk_space();
-        let payloads = taken > live + live / 2 + slack_bytes;
-        if payloads {
-            compact(&home.payloads)?;
+        let compacts_payloads = keyspaces.payloads.disk_space() > live + live / 2 + slack_bytes;
+        if compacts_payloads {
+            compact_keyspace(&keyspaces.payloads)?;
         }
-        let rows = removed >= TIDY_ROWS && removed >= home.rows.approximate_len() as u64 / 4;
-        if rows {
-            cell.lock().removed = 0;
-            compact(&home.rows)?;
+        let compacts_rows = removed >= COMPACTION_ROWS_MIN
+            && removed >= keyspaces.rows.approximate_len() as u64 / 4;
+        if compacts_rows {
+            shared.lock().removed = 0;
+            compact_keyspace(&keyspaces.rows)?;
         }
-        Ok(payloads || rows)
+        Ok(compacts_payloads || compacts_rows)
     }
 
-    /// The lengths of the payloads in the log that rows refer to, once for each reference.
+    /// Returns the total length of the referenced payloads in the log, counted once per reference.
     pub fn referred_bytes(&self) -> u64 {
         self.live().values().map(|live| live.bytes).sum()
     }
 
-    /// What refers to each segment of the log.
-    pub(crate) fn live(&self) -> BTreeMap<SegmentId, Live> {
+    /// Returns the references to each segment of the log.
+    pub(crate) fn live(&self) -> BTreeMap<SegmentId, SegmentRefs> {
         let upgraded = self.upgrade();
         upgraded.map_or_else(
             |_| BTreeMap::new(),
-            |(_store, cell)| cell.lock().counts.live().clone(),
+            |(_store, shared)| shared.lock().counts.live().clone(),
         )
     }
 
-    pub(crate) fn upgrade(&self) -> Result<(Arc<StoreInner>, Arc<Cell>), Fault> {
+    pub(crate) fn upgrade(&self) -> Result<(Arc<StoreInner>, Arc<SharedState>), Fault> {
         let closed = || Fault::new("inspect tables", "they are closed");
         let store = self.store.upgrade().ok_or_else(closed)?;
-        let cell = self.cell.upgrade().ok_or_else(closed)?;
-        if cell.lock().closed {
+        let shared = self.shared.upgrade().ok_or_else(closed)?;
+        if shared.lock().closed {
             return Err(closed());
         }
-        Ok((store, cell))
+        Ok((store, shared))
     }
 }
 
-/// Rows that must have been removed before it is worth the work.
-const TIDY_ROWS: u64 = 100_000;
+/// The minimum number of removed rows that is worth a compaction.
+const COMPACTION_ROWS_MIN: u64 = 100_000;
 
-/// Rewrites what lives. The first pass learns which values are dead, the second rewrites the files
-/// that they lie in.
-fn compact(keyspace: &Keyspace) -> Result<(), Fault> {
+/// Rewrites the live data. Separated values need two passes: the first finds the dead values, and
+/// the second rewrites their files.
+fn compact_keyspace(keyspace: &Keyspace) -> Result<(), Fault> {
     let failed = || fault("compact tables");
     keyspace.rotate_memtable_and_wait().map_err(failed())?;
-    for _ in 0..if keyspace.is_kv_separated() { 2 } else { 1 } {
+    let passes = if keyspace.is_kv_separated() { 2 } else { 1 };
+    for _ in 0..passes {
         keyspace.major_compact().map_err(failed())?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Cutting the end of fjall's journal where a power loss tore it in a way that fjall refuses.
+//! Repairs fjall's journal after a power loss has torn it in a way that fjall cannot recover from.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read};
@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use millrace_model::Fault;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Cuts the newest journal in `dir` after its last sound batch, and says how many bytes went; 0
-/// when it is sound.
+/// Truncates the newest journal in `dir` after its last valid batch. Returns the number of bytes
+/// removed.
 ///
-/// Flushes are not synced at once, and after a power loss blocks may be missing anywhere in what
-/// was not. fjall takes an undecodable entry for the end and cuts there by itself. But where a
-/// missing block lies within one value, everything decodes, the batch's checksum is wrong, and
-/// fjall refuses to open. Cutting is as safe there as it is elsewhere: the tables come back at an
-/// earlier commit and the log is replayed, or does not reach back so far, which is noticed. Older
-/// journals were synced before a newer one was begun, so they are never cut: damage there is real.
+/// Flushes are not synced immediately, so a power loss can lose any block of the unsynced part.
+/// fjall truncates at an entry that it cannot decode. But if the lost block is inside one value,
+/// only the batch's checksum is wrong, and fjall refuses to open.
+///
+/// Truncating there is equally safe: the tables return to an earlier commit and the log is
+/// replayed, or startup detects that the log no longer reaches back that far. Older journals were
+/// synced before the next one began, so damage in them is real, and they are never truncated.
 pub(crate) fn cut_torn_end(dir: &Path) -> Result<u64, Fault> {
     let failed = |error| Fault::new("read the newest journal of tables", error);
     let Some(path) = newest(dir).map_err(failed)? else {
@@ -27,11 +28,11 @@ pub(crate) fn cut_torn_end(dir: &Path) -> Result<u64, Fault> {
         .open(path)
         .map_err(failed)?;
     let len = file.metadata().map_err(failed)?.len();
-    let sound = sound_bytes(&file).map_err(failed)?;
-    file.set_len(sound)
+    let valid = valid_bytes(&file).map_err(failed)?;
+    file.set_len(valid)
         .and_then(|()| file.sync_all())
         .map_err(failed)?;
-    Ok(len - sound)
+    Ok(len - valid)
 }
 
 fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
@@ -47,15 +48,15 @@ fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(journals.into_iter().max().map(|(_, path)| path))
 }
 
-/// Length of the sound batches at the start of a journal.
-fn sound_bytes(file: &File) -> io::Result<u64> {
+/// Returns the total length of the valid batches at the start of a journal.
+fn valid_bytes(file: &File) -> io::Result<u64> {
     let mut reader = BufReader::new(file);
-    let mut sound = 0;
+    let mut valid = 0;
     loop {
-        match batch(&mut reader) {
-            Ok(Some(bytes)) => sound += bytes,
-            Ok(None) => return Ok(sound),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(sound),
+        match read_batch(&mut reader) {
+            Ok(Some(bytes)) => valid += bytes,
+            Ok(None) => return Ok(valid),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(valid),
             Err(error) => return Err(error),
         }
     }
@@ -72,9 +73,9 @@ const ITEM_BYTES: usize = 1 + 1 + 1 + 8 + 2 + 4 + 4;
 /// Tag, checksum of all items, trailer.
 const END_BYTES: usize = 1 + 8 + 4;
 
-/// Length of the batch that starts here; `None` when it is not sound. Compressed values and
-/// clearings of keyspaces are not: tables make neither. All numbers are little-endian.
-fn batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
+/// Reads one batch, and returns its length, or `None` if it is invalid. Compressed values and
+/// keyspace clears count as invalid, because the tables write neither. Numbers are little-endian.
+fn read_batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
     let mut start = [0; START_BYTES];
     reader.read_exact(&mut start)?;
     let [START, items @ ..] = start else {
@@ -84,7 +85,7 @@ fn batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
     let mut checksum = Xxh3::new();
     let mut bytes = (START_BYTES + END_BYTES) as u64;
     for _ in 0..u32::from_le_bytes([a, b, c, d]) {
-        match item(reader, &mut checksum)? {
+        match read_item(reader, &mut checksum)? {
             Some(more) => bytes += more,
             None => return Ok(None),
         }
@@ -97,7 +98,7 @@ fn batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
     Ok((end == expected).then_some(bytes))
 }
 
-fn item(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<Option<u64>> {
+fn read_item(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<Option<u64>> {
     let mut head = [0; ITEM_BYTES];
     reader.read_exact(&mut head)?;
     let [ITEM, _, 0, _, _, _, _, _, _, _, _, rest @ ..] = head else {

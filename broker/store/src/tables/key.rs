@@ -2,13 +2,11 @@
 
 use std::cmp::Ordering;
 
-/// The key of a row in memory: compared by machine words instead of bytes, and without an
-/// allocation up to 24 bytes, which is what makes an ordered map three times as fast as one of byte
-/// vectors.
+/// The key of a row in memory. It is compared by machine words, and needs no allocation up to 24
+/// bytes. That makes an ordered map three times as fast as with byte vectors.
 ///
-/// Keys sort in byte order, because the head is padded with zeros:
-/// equal heads mean that the shorter key is a beginning of the longer one, or that both are long
-/// and the tails decide.
+/// Keys sort in byte order, because the head is padded with zeros. If two heads are equal, either
+/// the shorter key is a prefix of the longer, or both have tails, which decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
     head: [u64; WORDS],
@@ -42,12 +40,11 @@ impl PartialOrd for Key {
 }
 
 impl Key {
-    /// The first byte, which names the kind of row.
+    /// Returns the first byte, which identifies the kind of row.
     pub(crate) fn tag(&self) -> usize {
         (self.head[0] >> 56) as usize
     }
 
-    /// The key of these bytes.
     pub(crate) fn new(bytes: &[u8]) -> Self {
         let (head, tail) = bytes.split_at(bytes.len().min(HEAD));
         let mut filled = [0; HEAD];
@@ -62,7 +59,7 @@ impl Key {
         Self { head, tail, len }
     }
 
-    /// Calls `with` with the bytes; long keys are put together for it.
+    /// Calls `with` with the key's bytes. Allocates only for a long key.
     pub(crate) fn with_bytes<T>(&self, with: impl FnOnce(&[u8]) -> T) -> T {
         let mut filled = [0; HEAD];
         let (words, _) = filled.as_chunks_mut::<8>();
@@ -75,12 +72,11 @@ impl Key {
         }
     }
 
-    /// The bytes.
     pub(crate) fn to_vec(&self) -> Vec<u8> {
         self.with_bytes(<[u8]>::to_vec)
     }
 
-    /// Bytes on the heap.
+    /// Returns the length of the tail, which is on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.len.saturating_sub(HEAD)
     }

@@ -32,19 +32,19 @@ pub(crate) fn overlays<'a>(
     })
 }
 
-/// The first `limit` rows of `above` and `below`; if both have a key, `above` wins.
+/// Returns the first `limit` rows of the merged inputs. If both have a key, `overlay` wins.
 pub(crate) fn rows<'a>(
-    above: impl Iterator<Item = (&'a Key, &'a Slot)>,
-    below: impl Iterator<Item = Result<Row, Fault>>,
+    overlay: impl Iterator<Item = (&'a Key, &'a Slot)>,
+    stored: impl Iterator<Item = Result<Row, Fault>>,
     limit: usize,
 ) -> Result<Vec<Row>, Fault> {
-    let mut above = above.peekable();
+    let mut overlay = overlay.peekable();
     let mut found = Vec::new();
-    for row in below {
-        // Also when the limit is reached: an error here must not look like the end.
+    for row in stored {
+        // Checked before the limit, so that an error is not mistaken for the end.
         let (key, value) = row?;
         let key_words = Key::new(&key);
-        let shadowed = take_until(&mut above, &key_words, limit, &mut found);
+        let shadowed = take_until(&mut overlay, &key_words, limit, &mut found);
         if found.len() >= limit {
             return Ok(found);
         }
@@ -55,31 +55,32 @@ pub(crate) fn rows<'a>(
             }
         }
     }
-    let rest = above.filter_map(present);
+    let rest = overlay.filter_map(|(key, slot)| to_row(key, slot));
     found.extend(rest.take(limit - found.len()));
     Ok(found)
 }
 
-/// Takes the rows of `above` up to `key`, `limit` at most in all; returns whether `above` has `key`
-/// itself.
+/// Moves the rows of `overlay` up to `key` into `found`, until that has `limit` rows. Returns
+/// whether `overlay` contained `key` itself.
 fn take_until<'a>(
-    above: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Slot)>>,
+    overlay: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Slot)>>,
     key: &Key,
     limit: usize,
     found: &mut Vec<Row>,
 ) -> bool {
     while found.len() < limit {
-        let Some(row) = above.next_if(|(next, _)| *next <= key) else {
+        let Some((next, slot)) = overlay.next_if(|(next, _)| *next <= key) else {
             return false;
         };
-        found.extend(present(row));
-        if row.0 == key {
+        found.extend(to_row(next, slot));
+        if next == key {
             return true;
         }
     }
     false
 }
 
-fn present((key, slot): (&Key, &Slot)) -> Option<Row> {
+/// Returns `None` for a removed row.
+fn to_row(key: &Key, slot: &Slot) -> Option<Row> {
     Some((key.to_vec(), slot.value()?.clone()))
 }

@@ -1,4 +1,4 @@
-//! What tables count.
+//! The metrics of the tables.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,12 +21,12 @@ pub struct TableMetrics {
     pub(crate) short: AtomicU64,
 }
 
-/// The metrics at one moment.
+/// A copy of the current values of [`TableMetrics`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reading {
+pub struct TableStats {
     /// Overlays written to fjall.
     pub flushes: u64,
-    /// Time spent in that.
+    /// The total time of those flushes.
     pub flush_time: Duration,
     /// Rows written to fjall, removals included.
     pub rows_written: u64,
@@ -36,33 +36,33 @@ pub struct Reading {
     pub overlay_bytes: u64,
     /// How often an apply thread waited for the flusher.
     pub stalls: u64,
-    /// Time spent in that.
+    /// The total time of those stalls.
     pub stall_time: Duration,
     /// Syncs of fjall's journal.
     pub syncs: u64,
-    /// Time spent in them.
+    /// The total time of those syncs.
     pub sync_time: Duration,
     /// fjall's journals at the last flush; should stay below 4.
     pub journals: u64,
     /// Whether the disk was too full at the last flush:
-    /// [`TableStore::is_short`](crate::tables::TableStore::is_short).
+    /// [`TableStore::is_low_on_space`](crate::tables::TableStore::is_short).
     pub short: bool,
 }
 
 impl TableMetrics {
-    /// Puts the group's bytes in memory into the gauge.
+    /// Updates the group's share of the `overlay_bytes` gauge.
     pub(crate) fn report(&self, state: &mut State) {
         let bytes = state.bytes() as u64;
-        // Wrapping, as atomics do: the sum over all groups is what counts.
+        // A decrease wraps around here and again in `fetch_add`, so the sum is correct.
         let change = bytes.wrapping_sub(state.reported);
         self.overlay_bytes.fetch_add(change, Ordering::Relaxed);
         state.reported = bytes;
     }
 
-    /// Every metric now. Each is exact; together they are not one moment's.
-    pub fn read(&self) -> Reading {
+    /// Reads all metrics. Each value is read atomically, but they may be from different moments.
+    pub fn read(&self) -> TableStats {
         let get = |value: &AtomicU64| value.load(Ordering::Relaxed);
-        Reading {
+        TableStats {
             flushes: get(&self.flushes),
             flush_time: Duration::from_nanos(get(&self.flush_nanos)),
             rows_written: get(&self.rows_written),
@@ -78,7 +78,6 @@ impl TableMetrics {
     }
 }
 
-/// Nanoseconds since `start`.
 pub(crate) fn nanos_since(start: crate::clock::Instant) -> u64 {
     u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! What can be set about tables.
+//! The options of the tables.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,41 +8,40 @@ use millrace_model::Fault;
 
 use crate::refs::Segments;
 
-/// What can be set about tables. [`TableOptions::new`] is for production; tests make everything
-/// small.
+/// The options of the tables. [`TableOptions::new`] returns the production values. Tests use
+/// smaller ones.
 #[derive(Clone)]
 pub struct TableOptions {
     /// The log of the node.
     pub segments: Arc<dyn Segments>,
-    /// Bytes in memory of one group after which they are written to fjall, 8 MiB. With the rows in
-    /// flight, their copy in fjall's batch and its memtables it makes up nearly all memory of
-    /// tables: about 110 MiB at the peak of a burst of new rows; twice as much here is twice as
-    /// much there.
+    /// The size at which a group's overlay is flushed, 8 MiB. It determines nearly all memory use
+    /// of the tables, through the rows in flight, fjall's batch and its memtables. A burst of new
+    /// rows peaks at about 110 MiB, and the peak is proportional to this value.
     pub flush_bytes: usize,
-    /// Bytes in memory of one group after which its apply thread waits for the flusher, 16 MiB. At
+    /// The size of a group's overlay at which its apply thread waits for the flusher, 16 MiB. At
     /// least `flush_bytes`.
     pub flush_bytes_max: usize,
     /// Age after which rows in memory are written to fjall, 1 s.
     pub flush_age: Duration,
-    /// Bytes of log applied since the last sync after which there is another one, 64 MiB.
+    /// The bytes of applied log entries that trigger a sync, 64 MiB.
     pub sync_log_bytes: u64,
     /// Age after which rows that are in fjall are synced, 10 s.
     pub sync_age: Duration,
     /// Off only for salvage, where rows may refer to lost payloads. No payload is freed then.
     pub counts_references: bool,
-    /// Shortest time from one sync to the next, unless a flush asks for it, 2 s.
+    /// The minimum time between two syncs, unless a caller is waiting for one, 2 s.
     pub sync_pause: Duration,
     /// fjall's block cache, 16 MiB.
     pub cache_bytes: u64,
     /// fjall's memtable of one group, 16 MiB.
     pub memtable_bytes: u64,
-    /// Room on the disk that is kept for tables alone, so that receives and acks go on when it is
-    /// full, 96 MiB; 40 MiB while they hold less than 8 MiB.
+    /// The disk space reserved for the tables, so that receives and acks continue on a full disk,
+    /// 96 MiB. Only 40 MiB are reserved while the tables hold less than 8 MiB.
     pub reserve_bytes: u64,
 }
 
 impl TableOptions {
-    /// The defaults, beside the log `segments`.
+    /// Returns the default options, with `segments` as the log.
     pub fn new(segments: Arc<dyn Segments>) -> Self {
         Self {
             segments,

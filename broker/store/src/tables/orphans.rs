@@ -1,48 +1,51 @@
-//! What an interrupted move out of the log left behind.
+//! Removes the orphaned payloads and counts that an interrupted spill left behind.
 
 use crate::kv::{Guard, PersistMode};
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::tables::fjall_fault::fault;
-use crate::tables::home::Home;
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::rows;
-use crate::tables::spilled::Spilled;
+use crate::tables::spilled::SpillState;
 use crate::tables::store::StoreInner;
 
-/// Removals that are written at once.
+/// The number of removals per batch.
 const BATCH_ROWS: usize = 1_024;
 
-/// Removes counts whose references still count for a segment, and bytes without a count. Costs
-/// nothing unless a move was interrupted.
+/// Removes the counts of payloads that are still counted in a segment, and stored payloads that
+/// have no count. Does nothing unless a spill was interrupted.
 pub(crate) fn sweep(
     store: &StoreInner,
     group: GroupId,
-    home: &Home,
-    spilled: &mut Spilled,
+    keyspaces: &Keyspaces,
+    spilled: &mut SpillState,
 ) -> Result<(), Fault> {
     if !spilled.copying {
         return Ok(());
     }
     let segment_of = |index| store.options.segments.segment_of(group, index);
-    let uncounted = home.rows.prefix(rows::PAYLOADS).map(count_key);
+    let uncounted = keyspaces.rows.prefix(rows::PAYLOADS).map(count_key);
     let uncounted = uncounted.filter(|found| match found {
-        Ok(payload) => !spilled.holds(payload.index, segment_of(payload.index)),
+        Ok(payload) => !spilled.is_spilled(payload.index, segment_of(payload.index)),
         Err(_) => true,
     });
-    let counts = remove(store, home, uncounted, true)?;
-    let stored = home.payloads.iter().map(payload_key);
+    let counts = remove(store, keyspaces, uncounted, true)?;
+    let stored = keyspaces.payloads.iter().map(payload_key);
     let unreferred = stored.filter_map(|found| match found {
-        Ok(payload) => match home.rows.contains_key(rows::payload_count_key(payload)) {
+        Ok(payload) => match keyspaces
+            .rows
+            .contains_key(rows::payload_count_key(payload))
+        {
             Ok(true) => None,
             Ok(false) => Some(Ok(payload)),
             Err(error) => Some(Err(fault("find orphaned payloads")(error))),
         },
         Err(fault) => Some(Err(fault)),
     });
-    let bytes = remove(store, home, unreferred, false)?;
+    let bytes = remove(store, keyspaces, unreferred, false)?;
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
-    batch.insert(&home.rows, rows::SPILLED, spilled.encode());
+    batch.insert(&keyspaces.rows, rows::SPILLED, spilled.encode());
     batch.commit().map_err(fault("remove orphaned payloads"))?;
     tracing::info!(
         %group, counts, payloads = bytes,
@@ -51,7 +54,7 @@ pub(crate) fn sweep(
     Ok(())
 }
 
-/// The payload that a row counts.
+/// Parses the key of a payload's count row.
 pub(crate) fn count_key(guard: Guard) -> Result<PayloadRef, Fault> {
     let key = guard.key().map_err(fault("read the counts of payloads"))?;
     let payload = key
@@ -60,17 +63,17 @@ pub(crate) fn count_key(guard: Guard) -> Result<PayloadRef, Fault> {
     payload.ok_or_else(|| Fault::new("read the counts of payloads", "a key has a wrong length"))
 }
 
-/// The payload that a value is of.
+/// Parses the key of a stored payload.
 pub(crate) fn payload_key(guard: Guard) -> Result<PayloadRef, Fault> {
     let key = guard.key().map_err(fault("read the keys of payloads"))?;
     let bad = || Fault::new("read the keys of payloads", "a key has a wrong length");
     rows::read_payload_key(&key).ok_or_else(bad)
 }
 
-/// Removes the bytes of `payloads`, and their counts if they have any; says how many those were.
+/// Removes the stored `payloads` and, if `counted` is set, their counts. Returns their number.
 pub(crate) fn remove(
     store: &StoreInner,
-    home: &Home,
+    keyspaces: &Keyspaces,
     payloads: impl Iterator<Item = Result<PayloadRef, Fault>>,
     counted: bool,
 ) -> Result<u64, Fault> {
@@ -78,9 +81,9 @@ pub(crate) fn remove(
     for payload in payloads {
         let payload = payload?;
         if counted {
-            batch.remove(&home.rows, rows::payload_count_key(payload));
+            batch.remove(&keyspaces.rows, rows::payload_count_key(payload));
         }
-        batch.remove(&home.payloads, rows::payload_key(payload));
+        batch.remove(&keyspaces.payloads, rows::payload_key(payload));
         removed += 1;
         if batch.len() >= BATCH_ROWS {
             let full = std::mem::replace(&mut batch, store.db.batch());

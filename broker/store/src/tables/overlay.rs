@@ -1,27 +1,26 @@
-//! Rows that are in memory only.
+//! Overlays: the rows that have been written, but not yet flushed to fjall.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use crate::tables::key::Key;
 
-/// What memory knows of one row.
+/// The state of one row in an overlay.
 #[derive(Debug)]
 pub(crate) enum Slot {
-    /// The row is here and nowhere below: removing it leaves no trace.
+    /// A row that exists in no older layer, so removing it needs no tombstone.
     Fresh(Vec<u8>),
-    /// The row is here, and maybe an older value below.
+    /// A row that may replace a value in an older layer.
     Value(Vec<u8>),
-    /// The row was removed; maybe there is a value below.
-    Gone,
+    /// A tombstone, which hides any value in an older layer.
+    Removed,
 }
 
 impl Slot {
-    /// The value, unless removed.
     pub(crate) fn value(&self) -> Option<&Vec<u8>> {
         match self {
             Self::Fresh(value) | Self::Value(value) => Some(value),
-            Self::Gone => None,
+            Self::Removed => None,
         }
     }
 
@@ -30,7 +29,8 @@ impl Slot {
     }
 }
 
-/// Rows in memory, in order, in front of older ones.
+/// An ordered map of changes that takes precedence over the older layers: the overlay in flight,
+/// and fjall.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
     /// One map per tag, so that short-lived rows are not searched among those of a backlog.
@@ -39,40 +39,40 @@ pub(crate) struct Overlay {
     elided: u64,
 }
 
-/// What a row takes besides key tail and value: the map's nodes are two thirds full, the allocator
-/// rounds up.
+/// The memory of a row, excluding its key's tail and its value. The map's nodes are about two
+/// thirds full, and the allocator rounds sizes up.
 const ROW_BYTES: usize = (size_of::<Key>() + size_of::<Slot>()) * 3 / 2 + 16;
 
 impl Overlay {
-    /// Bytes of memory, about.
+    /// Returns the approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Rows, removals included.
+    /// Returns the number of rows, including tombstones.
     pub(crate) fn len(&self) -> usize {
         self.rows.iter().map(BTreeMap::len).sum()
     }
 
-    /// Rows that came and went without a trace.
+    /// Returns the number of rows that were inserted and removed without reaching fjall.
     pub(crate) fn elided(&self) -> u64 {
         self.elided
     }
 
-    /// What is known of `key`; `None` says: look below.
+    /// Looks up `key`. `None` means that the caller must check the older layers.
     pub(crate) fn get(&self, key: &Key) -> Option<&Slot> {
         self.rows.get(key.tag())?.get(key)
     }
 
-    /// Writes a row of which the caller promises that there is none.
+    /// Inserts a row. The caller guarantees that the key does not exist.
     pub(crate) fn insert(&mut self, key: Key, value: Vec<u8>) {
         self.bytes += ROW_BYTES + key.heap_bytes() + value.capacity();
         match entry(&mut self.rows, key) {
             Entry::Vacant(entry) => {
                 entry.insert(Slot::Fresh(value));
             }
-            // A removal in memory may stand for a row below, which must not come back when the new
-            // row goes.
+            // The tombstone may hide an older row, which must not reappear when the new row is
+            // removed.
             Entry::Occupied(mut entry) => {
                 self.bytes -= ROW_BYTES + entry.key().heap_bytes() + entry.get().bytes();
                 entry.insert(Slot::Value(value));
@@ -80,7 +80,7 @@ impl Overlay {
         }
     }
 
-    /// Writes a row, new or not.
+    /// Inserts or replaces a row.
     pub(crate) fn put(&mut self, key: Key, value: Vec<u8>) {
         self.bytes += ROW_BYTES + key.heap_bytes() + value.capacity();
         match entry(&mut self.rows, key) {
@@ -99,29 +99,28 @@ impl Overlay {
         }
     }
 
-    /// Removes a row.
     pub(crate) fn remove(&mut self, key: Key) {
         let row_bytes = ROW_BYTES + key.heap_bytes();
         match entry(&mut self.rows, key) {
             Entry::Vacant(entry) => {
-                entry.insert(Slot::Gone);
+                entry.insert(Slot::Removed);
                 self.bytes += row_bytes;
             }
             Entry::Occupied(entry) if matches!(entry.get(), Slot::Fresh(_)) => {
                 self.bytes -= row_bytes + entry.remove().bytes();
                 self.elided += 1;
             }
-            Entry::Occupied(mut entry) => self.bytes -= entry.insert(Slot::Gone).bytes(),
+            Entry::Occupied(mut entry) => self.bytes -= entry.insert(Slot::Removed).bytes(),
         }
     }
 
-    /// The rows from `from` to before `until`, which is not before `from`.
+    /// Returns the rows in `from..until`. `until` must not be less than `from`.
     pub(crate) fn range(&self, from: &Key, until: &Key) -> impl Iterator<Item = (&Key, &Slot)> {
         let maps = self.rows.iter().take(until.tag() + 1).skip(from.tag());
         maps.flat_map(move |it| it.range(from..until))
     }
 
-    /// All rows in order.
+    /// Returns all rows in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &Slot)> {
         self.rows.iter().flatten()
     }
@@ -157,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_may_be_below_leaves_a_removal() {
+    fn a_row_that_may_be_in_an_older_layer_leaves_a_tombstone() {
         let mut overlay = Overlay::default();
         overlay.put(key(1), vec![1]);
         overlay.remove(key(1));
-        assert!(matches!(overlay.get(&key(1)), Some(Slot::Gone)));
+        assert!(matches!(overlay.get(&key(1)), Some(Slot::Removed)));
         overlay.insert(key(1), vec![2]);
         overlay.remove(key(1));
-        assert!(matches!(overlay.get(&key(1)), Some(Slot::Gone)));
+        assert!(matches!(overlay.get(&key(1)), Some(Slot::Removed)));
         assert_eq!(overlay.elided(), 0);
     }
 }

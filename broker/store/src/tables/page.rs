@@ -1,13 +1,12 @@
-//! Pages: neighbours of a sequence as one row of fjall.
+//! Pages: adjacent rows of a sequence, stored as one fjall row.
 //!
-//! A row costs fjall about a microsecond to write, another to remove, and work again at each
-//! compaction, whatever its size; those of a sequence ([`SEQUENCES`]) are small, many, and come and
-//! go next to each other. So up to [`ROWS`] of them are kept as one row. Only the flusher writes
-//! pages; everybody else sees rows.
+//! Whatever its size, a row costs fjall about a microsecond to write, another to remove, and more
+//! at each compaction. The rows of a sequence ([`SEQUENCES`]) are small and numerous, and
+//! neighbours are added and removed together. So up to [`ROWS`] of them share one fjall row.
 //!
-//! A page's key is that of its first row, with the highest bit of the first byte set, which is how
-//! it is told from a row. Its value is a byte for its form, and then for each row, in order: its
-//! place, its length (one byte, or 255 and four, little-endian), its value.
+//! A page's key is the key of its first row, with the highest bit of the first byte set to
+//! distinguish it from a row. Its value is a format byte, followed by each row in order: the
+//! position in the page, the length (one byte, or 255 and four little-endian bytes), and the value.
 
 use millrace_model::Fault;
 use millrace_model::tables::{Row, SEQUENCE_KEY_BYTES, SEQUENCES};
@@ -15,46 +14,46 @@ use millrace_model::tables::{Row, SEQUENCE_KEY_BYTES, SEQUENCES};
 use crate::kv::{Guard, Value};
 use crate::tables::fjall_fault::fault;
 
-/// Most rows of a page.
-pub(crate) const ROWS: usize = 1 << PLACE_BITS;
+/// The most rows in a page.
+pub(crate) const ROWS: usize = 1 << POSITION_BITS;
 
-const PLACE_BITS: u32 = 6;
+const POSITION_BITS: u32 = 6;
 
-/// The low bits of a key's last byte, which say where in its page a row is.
-const PLACE: u8 = (1 << PLACE_BITS) - 1;
+/// Selects a row's position in its page from the last byte of its key.
+const POSITION_MASK: u8 = (1 << POSITION_BITS) - 1;
 
-/// The bit of a key's first byte that a page has and no row.
+/// The bit of a key's first byte that is set only for pages.
 const MARK: u8 = 0x80;
 
 /// The first byte of a page's value.
-const FORM: u8 = 1;
+const FORMAT: u8 = 1;
 
-/// The first key that a page may have.
+/// The lowest possible key of a page.
 pub(crate) const FIRST: &[u8] = &[MARK];
 
-/// A length that does not fit into one byte follows in four.
+/// The length byte that announces a four-byte length.
 const LONG: u8 = u8::MAX;
 
-/// The key of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PageKey([u8; SEQUENCE_KEY_BYTES]);
 
 impl PageKey {
-    /// The page that a row of this key belongs to, and its place there; `None` when it is a row by
-    /// itself.
+    /// Returns the page of the row with this key, and the row's position in it. Returns `None` for
+    /// an unpaged row.
     pub(crate) fn of(key: &[u8]) -> Option<(Self, u8)> {
         let mut page: [u8; SEQUENCE_KEY_BYTES] = key.try_into().ok()?;
         let [first, .., last] = &mut page;
         if !SEQUENCES.contains(first) {
             return None;
         }
-        let place = *last & PLACE;
+        let position = *last & POSITION_MASK;
         *first |= MARK;
-        *last &= !PLACE;
-        Some((Self(page), place))
+        *last &= !POSITION_MASK;
+        Some((Self(page), position))
     }
 
-    /// Whether a row may have this key, as [`SEQUENCES`] says.
+    /// Returns whether `key` is valid for a row: it has the length that [`SEQUENCES`] requires, and
+    /// cannot be mistaken for a page.
     pub(crate) fn fits(key: &[u8]) -> bool {
         match key.first() {
             Some(first) if SEQUENCES.contains(first) => key.len() == SEQUENCE_KEY_BYTES,
@@ -67,12 +66,12 @@ impl PageKey {
         key.try_into().ok().map(Self)
     }
 
-    /// The key of the row at `place`.
-    fn row(self, place: u8) -> [u8; SEQUENCE_KEY_BYTES] {
+    /// Returns the key of the row at `position`.
+    fn row(self, position: u8) -> [u8; SEQUENCE_KEY_BYTES] {
         let mut key = self.0;
         let [first, .., last] = &mut key;
         *first &= !MARK;
-        *last |= place;
+        *last |= position;
         key
     }
 }
@@ -83,18 +82,18 @@ impl AsRef<[u8]> for PageKey {
     }
 }
 
-/// The key of the first page that may hold rows from the key `from` on. `from` may be longer or
-/// shorter than the key of a row.
+/// Returns the key of the first page that may hold rows at or after `from`, which may have any
+/// length.
 pub(crate) fn first(from: &[u8]) -> Vec<u8> {
     let mut first = marked(from);
     first.truncate(SEQUENCE_KEY_BYTES);
     if let Some(last) = first.get_mut(SEQUENCE_KEY_BYTES - 1) {
-        *last &= !PLACE;
+        *last &= !POSITION_MASK;
     }
     first
 }
 
-/// The end of the pages that may hold rows before the key `until`.
+/// Returns the exclusive end of the pages that may hold rows before `until`.
 pub(crate) fn end(until: &[u8]) -> Vec<u8> {
     marked(until)
 }
@@ -107,15 +106,14 @@ fn marked(key: &[u8]) -> Vec<u8> {
     key
 }
 
-/// One row of a page.
-struct Cell<'a> {
-    place: u8,
+struct PageRow<'a> {
+    position: u8,
     value: &'a [u8],
 }
 
 /// Takes the next row off the front of `rest`.
-fn split<'a>(rest: &mut &'a [u8]) -> Option<Cell<'a>> {
-    let (place, after) = rest.split_first()?;
+fn take_row<'a>(rest: &mut &'a [u8]) -> Option<PageRow<'a>> {
+    let (position, after) = rest.split_first()?;
     let (short, after) = after.split_first()?;
     let (length, after) = match *short {
         LONG => {
@@ -126,15 +124,15 @@ fn split<'a>(rest: &mut &'a [u8]) -> Option<Cell<'a>> {
     };
     let (value, after) = after.split_at_checked(length)?;
     *rest = after;
-    Some(Cell {
-        place: *place,
+    Some(PageRow {
+        position: *position,
         value,
     })
 }
 
 fn content(page: &[u8]) -> Result<&[u8], Fault> {
     match page.split_first() {
-        Some((&FORM, content)) => Ok(content),
+        Some((&FORMAT, content)) => Ok(content),
         _ => Err(damaged()),
     }
 }
@@ -146,8 +144,8 @@ fn damaged() -> Fault {
     )
 }
 
-fn push(page: &mut Vec<u8>, place: u8, value: &[u8]) {
-    page.push(place);
+fn push(page: &mut Vec<u8>, position: u8, value: &[u8]) {
+    page.push(position);
     match u8::try_from(value.len()) {
         Ok(short) if short != LONG => page.push(short),
         _ => {
@@ -159,92 +157,112 @@ fn push(page: &mut Vec<u8>, place: u8, value: &[u8]) {
     page.extend_from_slice(value);
 }
 
-/// A page with the offset of each row; 0 where it has none.
-pub(crate) struct Indexed<P>(P, [u32; ROWS]);
+/// A page with an index, for reading single rows without a scan.
+pub(crate) struct IndexedPage<P> {
+    page: P,
+    /// The offset of the row at each position, or 0 if there is none.
+    offsets: [u32; ROWS],
+}
 
-impl<P: AsRef<[u8]>> Indexed<P> {
+impl<P: AsRef<[u8]>> IndexedPage<P> {
     pub(crate) fn new(page: P) -> Result<Self, Fault> {
         let (mut rest, mut offsets) = (content(page.as_ref())?, [0; ROWS]);
         while !rest.is_empty() {
             let offset = (page.as_ref().len() - rest.len()) as u32;
-            let slot = split(&mut rest).and_then(|it| offsets.get_mut(usize::from(it.place)));
+            let slot =
+                take_row(&mut rest).and_then(|row| offsets.get_mut(usize::from(row.position)));
             *slot.ok_or_else(damaged)? = offset;
         }
-        Ok(Self(page, offsets))
+        Ok(Self { page, offsets })
     }
 
-    pub(crate) fn row(&self, place: u8) -> Option<Vec<u8>> {
-        let offset = Some(self.1[usize::from(place)] as usize).filter(|it| *it > 0)?;
-        Some(split(&mut &self.0.as_ref()[offset..])?.value.to_vec())
+    pub(crate) fn row(&self, position: u8) -> Option<Vec<u8>> {
+        let offset = self.offsets[usize::from(position)] as usize;
+        if offset == 0 {
+            return None;
+        }
+        Some(take_row(&mut &self.page.as_ref()[offset..])?.value.to_vec())
     }
 }
 
-/// A page after `changes`, which are in order of their places: new values, or removals. `None` when
-/// no row is left.
+/// Applies `changes` to a page. Each change is a position with its new value, or `None` for a
+/// removal, and they must be sorted. Returns `None` if no row is left.
 pub(crate) fn rewrite(
     page: Option<&[u8]>,
     changes: &[(u8, Option<&[u8]>)],
 ) -> Result<Option<Vec<u8>>, Fault> {
     let mut rest = page.map_or(Ok(&[][..]), content)?;
     let mut changes = changes.iter().peekable();
-    let mut new = vec![FORM];
+    let mut new = vec![FORMAT];
     while !rest.is_empty() {
-        let cell = split(&mut rest).ok_or_else(damaged)?;
-        while let Some((place, value)) = changes.next_if(|(place, _)| *place < cell.place) {
-            push_some(&mut new, *place, *value);
+        let row = take_row(&mut rest).ok_or_else(damaged)?;
+        while let Some((position, value)) =
+            changes.next_if(|(position, _)| *position < row.position)
+        {
+            push_some(&mut new, *position, *value);
         }
-        match changes.next_if(|(place, _)| *place == cell.place) {
-            Some((place, value)) => push_some(&mut new, *place, *value),
-            None => push(&mut new, cell.place, cell.value),
+        match changes.next_if(|(position, _)| *position == row.position) {
+            Some((position, value)) => push_some(&mut new, *position, *value),
+            None => push(&mut new, row.position, row.value),
         }
     }
-    for (place, value) in changes {
-        push_some(&mut new, *place, *value);
+    for (position, value) in changes {
+        push_some(&mut new, *position, *value);
     }
     Ok((new.len() > 1).then_some(new))
 }
 
-fn push_some(page: &mut Vec<u8>, place: u8, value: Option<&[u8]>) {
+fn push_some(page: &mut Vec<u8>, position: u8, value: Option<&[u8]>) {
     if let Some(value) = value {
-        push(page, place, value);
+        push(page, position, value);
     }
 }
 
-/// Makes pages of rows that come in order of their keys.
+/// Packs rows that arrive in key order into pages. Holds the page being filled.
 #[derive(Debug, Default)]
 pub(crate) struct Packer(Option<(PageKey, Vec<u8>)>);
 
 impl Packer {
-    /// Takes the row at `place` of `page`; gives the page before, once it is complete.
-    pub(crate) fn add(&mut self, page: PageKey, place: u8, value: &[u8]) -> Option<Row> {
+    /// Adds the row at `position` of `page`. Returns the previous page if this row starts a new
+    /// one.
+    pub(crate) fn add(&mut self, page: PageKey, position: u8, value: &[u8]) -> Option<Row> {
         let before = match &self.0 {
             Some((open, _)) if *open == page => None,
             _ => self.end(),
         };
-        let (_, rows) = self.0.get_or_insert_with(|| (page, vec![FORM]));
-        push(rows, place, value);
+        let (_, rows) = self.0.get_or_insert_with(|| (page, vec![FORMAT]));
+        push(rows, position, value);
         before
     }
 
-    /// The last page.
+    /// Returns the page being filled.
     pub(crate) fn end(&mut self) -> Option<Row> {
         let (page, rows) = self.0.take()?;
         Some((page.0.to_vec(), rows))
     }
 }
 
-/// The rows of pages that come in order of their keys.
-pub(crate) struct Unpacked<I> {
+/// Iterates over the rows of pages that arrive in key order.
+pub(crate) struct PageRows<I> {
     pages: I,
-    open: Option<(PageKey, Value, usize)>,
+    current: Option<PageCursor>,
+    /// The page and position of the first row to return.
     first: Option<(PageKey, u8)>,
 }
 
-impl<I> Unpacked<I> {
+/// A page that is being read.
+struct PageCursor {
+    key: PageKey,
+    value: Value,
+    /// The offset of the next row in `value`.
+    offset: usize,
+}
+
+impl<I> PageRows<I> {
     pub(crate) fn new(pages: I) -> Self {
         Self {
             pages,
-            open: None,
+            current: None,
             first: None,
         }
     }
@@ -257,48 +275,53 @@ impl<I> Unpacked<I> {
         }
     }
 
-    fn next_of_open(&mut self) -> Option<Result<Row, Fault>> {
-        let (key, value, at) = self.open.as_mut()?;
-        let mut rest = value.get(*at..).filter(|rest| !rest.is_empty())?;
-        let mut cell = split(&mut rest);
-        if let Some((page, place)) = self.first.take()
+    fn next_in_page(&mut self) -> Option<Result<Row, Fault>> {
+        let PageCursor { key, value, offset } = self.current.as_mut()?;
+        let mut rest = value.get(*offset..).filter(|rest| !rest.is_empty())?;
+        let mut row = take_row(&mut rest);
+        if let Some((page, position)) = self.first.take()
             && page == *key
         {
-            while cell.as_ref().is_some_and(|it| it.place < place) {
+            while row.as_ref().is_some_and(|row| row.position < position) {
                 if rest.is_empty() {
                     return None;
                 }
-                cell = split(&mut rest);
+                row = take_row(&mut rest);
             }
         }
-        *at = value.len() - rest.len();
-        let row = cell.map(|cell| (key.row(cell.place).to_vec(), cell.value.to_vec()));
-        if row.is_none() {
-            *at = value.len();
-        }
-        Some(row.ok_or_else(damaged))
+        let Some(row) = row else {
+            *offset = value.len();
+            return Some(Err(damaged()));
+        };
+        *offset = value.len() - rest.len();
+        Some(Ok((key.row(row.position).to_vec(), row.value.to_vec())))
     }
 }
 
-impl<I: Iterator<Item = Guard>> Iterator for Unpacked<I> {
+impl<I: Iterator<Item = Guard>> Iterator for PageRows<I> {
     type Item = Result<Row, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(row) = self.next_of_open() {
+            if let Some(row) = self.next_in_page() {
                 return Some(row);
             }
-            self.open = None;
+            self.current = None;
             let page = self.pages.next()?.into_inner();
             let opened = page
                 .map_err(fault("read a page of rows"))
                 .and_then(|(key, value)| {
                     content(&value)?;
                     let key = PageKey::read(&key).ok_or_else(damaged)?;
-                    Ok((key, value, 1))
+                    // The rows start after the format byte.
+                    Ok(PageCursor {
+                        key,
+                        value,
+                        offset: 1,
+                    })
                 });
             match opened {
-                Ok(open) => self.open = Some(open),
+                Ok(cursor) => self.current = Some(cursor),
                 Err(fault) => return Some(Err(fault)),
             }
         }
@@ -319,9 +342,9 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_share_a_page_and_everything_else_stands_alone() {
-        let (page, place) = PageKey::of(&key(b'e', 64)).unwrap();
-        assert_eq!(place, 0);
+    fn neighbours_share_a_page_and_other_rows_are_unpaged() {
+        let (page, position) = PageKey::of(&key(b'e', 64)).unwrap();
+        assert_eq!(position, 0);
         assert_eq!(PageKey::of(&key(b'e', 127)).unwrap(), (page, 63));
         assert_ne!(PageKey::of(&key(b'e', 128)).unwrap().0, page);
         assert_ne!(PageKey::of(&key(b'o', 64)).unwrap().0, page);
@@ -333,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_ordered_as_their_rows_and_come_after_all_that_stands_alone() {
+    fn pages_sort_like_their_rows_and_after_unpaged_rows() {
         let pages = [key(b'e', 1), key(b'e', 70), key(b'o', 1), key(b'p', 0)];
         let pages = pages.map(|row| PageKey::of(&row).unwrap().0.0);
         assert!(pages.is_sorted());
@@ -344,42 +367,48 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_page_is_damage() {
+    fn malformed_pages_are_refused() {
         for bad in [
             &b""[..],
-            &[FORM + 1],
-            &[FORM, 3],
-            &[FORM, 3, 2, 0],
-            &[FORM, 3, LONG, 1, 0],
+            &[FORMAT + 1],
+            &[FORMAT, 3],
+            &[FORMAT, 3, 2, 0],
+            &[FORMAT, 3, LONG, 1, 0],
         ] {
-            assert!(Indexed::new(bad).is_err(), "{bad:02x?}");
+            assert!(IndexedPage::new(bad).is_err(), "{bad:02x?}");
             assert!(rewrite(Some(bad), &[(9, None)]).is_err(), "{bad:02x?}");
         }
     }
 
     proptest! {
         #[test]
-        fn a_page_is_a_map_of_places(
+        fn a_page_behaves_like_a_map(
             rounds in proptest::collection::vec(
-                proptest::collection::btree_map(0_u8..64, proptest::option::of(0_usize..600), 0..64), 1..5),
+                proptest::collection::btree_map(
+                    0_u8..64, proptest::option::of(0_usize..600), 0..64),
+                1..5),
         ) {
             let mut model: BTreeMap<u8, Vec<u8>> = BTreeMap::new();
             let mut page: Option<Vec<u8>> = None;
             for round in rounds {
-                let values = round.into_iter().map(|(place, length)| (place, length.map(|n| vec![place; n])));
+                let values = round
+                    .into_iter()
+                    .map(|(position, length)| (position, length.map(|n| vec![position; n])));
                 let values: Vec<_> = values.collect();
-                let changes: Vec<_> = values.iter().map(|(place, value)| (*place, value.as_deref())).collect();
+                let changes: Vec<_> =
+                    values.iter().map(|(position, value)| (*position, value.as_deref())).collect();
                 page = rewrite(page.as_deref(), &changes).unwrap();
-                for (place, value) in values {
+                for (position, value) in values {
                     match value {
-                        Some(value) => model.insert(place, value),
-                        None => model.remove(&place),
+                        Some(value) => model.insert(position, value),
+                        None => model.remove(&position),
                     };
                 }
                 prop_assert_eq!(page.is_none(), model.is_empty());
-                for place in 0..64 {
-                    let found = page.as_ref().and_then(|it| Indexed::new(it).unwrap().row(place));
-                    prop_assert_eq!(found.as_ref(), model.get(&place));
+                for position in 0..64 {
+                    let found =
+                        page.as_ref().and_then(|it| IndexedPage::new(it).unwrap().row(position));
+                    prop_assert_eq!(found.as_ref(), model.get(&position));
                 }
             }
         }

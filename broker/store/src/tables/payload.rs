@@ -1,15 +1,14 @@
-//! How the bytes of a payload lie in fjall.
+//! The encoding of a spilled payload in fjall.
 
 use bytes::Bytes;
 use millrace_model::{Fault, PayloadRef};
 
 use crate::tables::rows;
 
-/// Bytes of the checksum in front.
 const SUM_BYTES: usize = 4;
 
-/// A payload as a value: a checksum of key and bytes, then the bytes. fjall has checksums of its
-/// own; this one tells also that the value belongs to its key.
+/// Encodes a payload as a checksum of its key and bytes, followed by the bytes. Unlike fjall's own
+/// checksums, this one also proves that the value belongs to its key.
 pub(crate) fn encode(payload: PayloadRef, bytes: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(SUM_BYTES + bytes.len());
     value.extend_from_slice(&sum(payload, bytes).to_le_bytes());
@@ -17,17 +16,17 @@ pub(crate) fn encode(payload: PayloadRef, bytes: &[u8]) -> Vec<u8> {
     value
 }
 
-/// The bytes of `payload` in a value.
+/// Verifies a stored value, and returns the payload's bytes.
 ///
 /// # Errors
-/// They are not what was written.
+/// The length or the checksum is wrong.
 pub(crate) fn decode(payload: PayloadRef, value: &[u8]) -> Result<Bytes, Fault> {
-    let sound = value
+    let valid = value
         .split_first_chunk::<SUM_BYTES>()
         .filter(|(expected, bytes)| {
             bytes.len() == payload.len as usize && sum(payload, bytes).to_le_bytes() == **expected
         });
-    let (_, bytes) = sound.ok_or_else(|| damaged(payload))?;
+    let (_, bytes) = valid.ok_or_else(|| damaged(payload))?;
     Ok(Bytes::copy_from_slice(bytes))
 }
 
@@ -49,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payload_comes_back_and_a_changed_one_never() {
+    fn a_payload_round_trips_and_any_change_is_detected() {
         let payload = PayloadRef {
             index: 7,
             offset: 3,

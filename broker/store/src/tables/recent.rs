@@ -1,5 +1,5 @@
-//! Recently read pages and rows. A queue with keys reads its entries one by one, and a lookup in
-//! fjall costs much more than finding a row in its page.
+//! Caches recently read pages and rows. A queue with keys reads its entries one by one, and a
+//! lookup in fjall costs much more than finding a row in its page.
 
 use std::collections::HashMap;
 
@@ -7,8 +7,8 @@ use millrace_model::Fault;
 use quick_cache::unsync::Cache;
 
 use crate::kv::Value;
-use crate::tables::home::Home;
-use crate::tables::page::{Indexed, PageKey};
+use crate::tables::keyspaces::Keyspaces;
+use crate::tables::page::{IndexedPage, PageKey};
 
 const PAGES_MAX: usize = 512;
 
@@ -20,7 +20,7 @@ pub(super) struct RecentPages {
     /// The last commit that was known to be in fjall when the pages were read. Rows that changed
     /// later are in an overlay until this number changes.
     written: u64,
-    pages: Cache<PageKey, Option<Box<Indexed<Value>>>>,
+    pages: Cache<PageKey, Option<Box<IndexedPage<Value>>>>,
     /// The last unpaged key that was not found. A new idempotency key is looked up twice.
     missing: Vec<u8>,
     /// Unpaged rows that were read once. A step of a cursor reads the state and timers of its
@@ -46,7 +46,7 @@ impl RecentPages {
     /// Reads a row that is in no overlay.
     pub(super) fn get(
         &mut self,
-        home: &Home,
+        keyspaces: &Keyspaces,
         written: u64,
         key: &[u8],
     ) -> Result<Option<Vec<u8>>, Fault> {
@@ -55,17 +55,18 @@ impl RecentPages {
             self.missing.clear();
             self.rows.clear();
         }
-        let Some((key, place)) = PageKey::of(key) else {
-            return self.get_unpaged(home, key);
+        let Some((key, position)) = PageKey::of(key) else {
+            return self.get_unpaged(keyspaces, key);
         };
-        let find =
-            |page: &Option<Box<Indexed<Value>>>| Ok(page.as_ref().and_then(|it| it.row(place)));
+        let find = |page: &Option<Box<IndexedPage<Value>>>| {
+            Ok(page.as_ref().and_then(|it| it.row(position)))
+        };
         if let Some(page) = self.pages.get(&key) {
             return find(page);
         }
-        let page = home
+        let page = keyspaces
             .get(key.as_ref())?
-            .map(Indexed::new)
+            .map(IndexedPage::new)
             .transpose()?
             .map(Box::new);
         let row = find(&page);
@@ -73,14 +74,14 @@ impl RecentPages {
         row
     }
 
-    fn get_unpaged(&mut self, home: &Home, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+    fn get_unpaged(&mut self, keyspaces: &Keyspaces, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         if self.missing == key {
             return Ok(None);
         }
         if let Some(value) = self.rows.remove(key) {
             return Ok(Some(value));
         }
-        let Some(value) = home.get(key)? else {
+        let Some(value) = keyspaces.get(key)? else {
             key.clone_into(&mut self.missing);
             return Ok(None);
         };

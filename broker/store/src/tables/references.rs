@@ -1,5 +1,4 @@
-//! What a batch does to references: counted for each segment of the log, or for each payload
-//! outside of it.
+//! Applies a batch's changes of references to the counts of segments and of spilled payloads.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +12,11 @@ use crate::tables::rows;
 use crate::tables::state::State;
 use crate::tables::store::StoreInner;
 
-/// Adds `references` to the counts in commit number `seq`, and leaves them empty. Additions and
-/// removals of one segment, or of one payload outside, are one change, so that a count never passes
-/// zero within a batch.
+/// Drains `references` into the counts, as part of commit number `seq`. The changes for each
+/// segment or spilled payload are summed first, so that no count drops to zero within a batch.
 ///
 /// # Errors
-/// More was released than there was; a payload is neither in a segment nor outside; a row cannot be
+/// A count would become negative, a payload is neither in a segment nor spilled, or a row cannot be
 /// read.
 pub(crate) fn settle(
     store: &StoreInner,
@@ -30,52 +28,53 @@ pub(crate) fn settle(
     if !store.options.counts_references {
         references.clear();
     }
-    let (mut inside, mut outside) = (BTreeMap::new(), BTreeMap::new());
-    let mut last: Option<(u64, Option<SegmentId>)> = None;
+    let (mut segment_changes, mut spilled_changes) = (BTreeMap::new(), BTreeMap::new());
+    // Consecutive references usually share an entry, so the last lookup is cached.
+    let (mut last_index, mut segment) = (None, None);
     for (payload, change) in references.drain(..) {
-        let known = last.filter(|(index, _)| *index == payload.index);
-        let (_, segment) = *last
-            .insert(known.unwrap_or_else(|| (payload.index, home(store, group, state, payload))));
+        if last_index.replace(payload.index) != Some(payload.index) {
+            segment = counted_segment(store, group, state, payload);
+        }
         match segment {
             Some(segment) => {
-                let sum: &mut Change = inside.entry(segment).or_default();
+                let sum: &mut Change = segment_changes.entry(segment).or_default();
                 sum.references += change;
                 sum.bytes += change * i64::from(payload.len);
-                note(state, segment, seq, payload, change);
+                track(state, segment, seq, payload, change);
             }
-            None => *outside.entry(payload).or_default() += change,
+            None => *spilled_changes.entry(payload).or_default() += change,
         }
     }
-    for (segment, change) in inside {
+    for (segment, change) in segment_changes {
         state.counts.change(segment, change, seq)?;
     }
-    for (payload, change) in outside {
-        change_outside(state, payload, change)?;
+    for (payload, change) in spilled_changes {
+        change_spilled_count(state, payload, change)?;
     }
     Ok(())
 }
 
-/// The segment that a reference to `payload` counts for; `None` when it counts outside the log.
-fn home(
+/// Returns the segment whose count includes `payload`, or `None` if the payload is spilled.
+fn counted_segment(
     store: &StoreInner,
     group: GroupId,
     state: &State,
     payload: PayloadRef,
 ) -> Option<SegmentId> {
     let segment = store.options.segments.segment_of(group, payload.index);
-    segment.filter(|_| !state.spilled.holds(payload.index, segment))
+    segment.filter(|_| !state.spilled.is_spilled(payload.index, segment))
 }
 
-fn note(state: &mut State, segment: SegmentId, seq: u64, payload: PayloadRef, change: i64) {
-    if let Some(watch) = &mut state.watch
-        && watch.segments.contains(&segment)
+fn track(state: &mut State, segment: SegmentId, seq: u64, payload: PayloadRef, change: i64) {
+    if let Some(move_tracker) = &mut state.move_tracker
+        && move_tracker.segments.contains(&segment)
     {
-        watch.note(seq, payload, change);
+        move_tracker.record(seq, payload, change);
     }
 }
 
-/// Changes the count of a payload outside the log; its row goes with the last reference.
-pub(crate) fn change_outside(
+/// Changes the count of a spilled payload. The last release removes the count's row.
+pub(crate) fn change_spilled_count(
     state: &mut State,
     payload: PayloadRef,
     change: i64,
@@ -88,7 +87,7 @@ pub(crate) fn change_outside(
     let count = match state.in_memory(&key) {
         Some(value) => value.cloned(),
         None => {
-            let value = state.home.rows.get(&row);
+            let value = state.keyspaces.rows.get(&row);
             value
                 .map_err(fault("count references"))?
                 .map(|value| value.to_vec())

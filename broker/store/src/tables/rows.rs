@@ -1,50 +1,48 @@
-//! The keys that tables keep for themselves, and how keyspaces are named.
+//! The reserved keys that the tables use for their own rows, and the names of keyspaces.
 
 use millrace_model::{GroupId, PayloadRef};
 
 use crate::log::SegmentId;
 
-/// First byte of every reserved key; no key of a machine starts with it.
+/// The first byte of every reserved key. No key of the state machine starts with it.
 pub(crate) const RESERVED: u8 = 0;
 
 /// The first key that is not reserved.
 pub(crate) const FIRST: &[u8] = &[RESERVED + 1];
 
-/// The index of the last commit, 8 bytes, big-endian. Its presence says that the keyspace is
-/// complete.
+/// The key of the last commit's index (8 bytes, big-endian). This row marks a keyspace as complete.
 pub(crate) const APPLIED: &[u8] = &[RESERVED, b'a'];
 
-/// The format of the tables: how reserved rows, pages, keyspaces and payloads outside the log look,
-/// 8 bytes, big-endian. Every complete keyspace has it. Rows of a machine have their own.
+/// The key of the tables' format version (8 bytes, big-endian), which every complete keyspace has.
+/// The version covers reserved rows, pages, keyspaces and spilled payloads. The state machine
+/// versions its own rows.
 pub(crate) const FORMAT: &[u8] = &[RESERVED, b'f'];
 
 /// The [`FORMAT`] that this broker writes, and the newest that it reads.
 pub(crate) const FORMAT_MAX: u64 = 1;
 
-/// What was moved out of the log, as a whole: see [`Spilled`](crate::tables::spilled::Spilled).
+/// The key of the group's [`SpillState`](crate::tables::spilled::SpillState).
 pub(crate) const SPILLED: &[u8] = &[RESERVED, b'z'];
 
-/// Where the counts of payloads outside the log start, one row a payload.
+/// The prefix of the reference counts of spilled payloads, one row per payload.
 pub(crate) const PAYLOADS: &[u8] = &[RESERVED, b'p'];
 
-/// Bytes of [`payload_key`].
 pub(crate) const PAYLOAD_KEY_BYTES: usize = 16;
 
-/// Where reference counts start, one row a segment: its number, and references and bytes, 8 bytes
-/// each, big-endian.
+/// The prefix of the reference counts of segments. The key ends with the segment's number, and the
+/// value holds references and bytes. Each is 8 bytes, big-endian.
 pub(crate) const COUNTS: &[u8] = &[RESERVED, b'r'];
 
-/// Where system rows start; their names follow.
+/// The prefix of system rows. The row's name follows.
 pub(crate) const SYSTEM: &[u8] = &[RESERVED, b's'];
 
-/// The key of the count of one segment.
+/// Returns the key of a segment's reference count.
 pub(crate) fn count_key(segment: SegmentId) -> Vec<u8> {
     [COUNTS, &segment.0.to_be_bytes()].concat()
 }
 
-/// The key of a payload outside the log, in the keyspace that holds the bytes: index, offset and
-/// length, big-endian. The length is part of it because an empty payload shares its offset with the
-/// next one.
+/// Returns the key of a spilled payload's bytes: index, offset and length, big-endian. The length
+/// is included because an empty payload shares its offset with the next one.
 pub(crate) fn payload_key(payload: PayloadRef) -> [u8; PAYLOAD_KEY_BYTES] {
     let mut key = [0; PAYLOAD_KEY_BYTES];
     key[..8].copy_from_slice(&payload.index.to_be_bytes());
@@ -64,22 +62,21 @@ pub(crate) fn read_payload_key(key: &[u8]) -> Option<PayloadRef> {
     })
 }
 
-/// The key of the count of one payload outside the log.
+/// Returns the key of a spilled payload's reference count.
 pub(crate) fn payload_count_key(payload: PayloadRef) -> Vec<u8> {
     [PAYLOADS, &payload_key(payload)].concat()
 }
 
-/// The key of a system row.
 pub(crate) fn system_key(name: &str) -> Vec<u8> {
     [SYSTEM, name.as_bytes()].concat()
 }
 
-/// A number as a value.
+/// Encodes a number as the value of a row.
 pub(crate) fn number(value: u64) -> Vec<u8> {
     value.to_be_bytes().to_vec()
 }
 
-/// The number in a value.
+/// Inverse of [`number`].
 pub(crate) fn read_number(value: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(value.try_into().ok()?))
 }
@@ -89,7 +86,7 @@ pub(crate) fn read_number(value: &[u8]) -> Option<u64> {
 pub(crate) enum Part {
     /// Rows, counts and positions.
     Rows,
-    /// The bytes of payloads outside the log.
+    /// The bytes of spilled payloads.
     Payloads,
 }
 
@@ -102,12 +99,12 @@ impl Part {
     }
 }
 
-/// The name of a group's keyspace. Each snapshot that is received makes a new generation.
+/// Returns the name of a group's keyspace. Each received snapshot starts a new generation.
 pub(crate) fn keyspace_name(part: Part, group: GroupId, generation: u64) -> String {
     format!("{}{group}-{generation}", part.letter())
 }
 
-/// The generation in the name of a keyspace of `group`.
+/// Parses the generation from a keyspace name. Returns `None` for another group or part.
 pub(crate) fn generation_of(part: Part, group: GroupId, name: &str) -> Option<u64> {
     name.strip_prefix(&format!("{}{group}-", part.letter()))?
         .parse()

@@ -1,4 +1,4 @@
-//! One group's shared state, and waiting for it.
+//! The lock and the condition variable around one group's [`State`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,58 +10,59 @@ use millrace_model::{Fault, GroupId};
 use crate::clock::Instant;
 use crate::log::SegmentId;
 use crate::refs::Segments;
-use crate::tables::home::Home;
-use crate::tables::signal::Changed;
+use crate::tables::keyspaces::Keyspaces;
+use crate::tables::signal::ChangeSignal;
 use crate::tables::state::{Position, State, View};
 
-/// One group's shared state. The mutex is nearly never contended: the flusher takes it a few times
-/// a second.
-pub(crate) struct Cell {
-    /// Which group this is.
+/// The state that a group's owner shares with the flusher. The mutex is rarely contended, because
+/// the flusher takes it only a few times per second.
+pub(crate) struct SharedState {
     pub(crate) id: GroupId,
     state: Mutex<State>,
-    changed: Changed,
-    /// [`Spilled::floor`](crate::tables::spilled::Spilled), for readers without the lock.
+    changed: ChangeSignal,
+    /// A copy of [`SpillState::floor`](crate::tables::spilled::SpillState) that is read without the
+    /// lock.
     floor: Arc<AtomicU64>,
 }
 
-/// How long an owner waits for the flusher before it takes fjall for stuck: its workers may die
-/// while a writer sleeps until they have caught up.
-const STUCK: Duration = Duration::from_secs(60);
+/// How long an owner waits for the flusher before it treats fjall as stuck. fjall's workers can die
+/// while a writer is waiting for them to catch up.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Cell {
+impl SharedState {
     pub(crate) fn new(id: GroupId, state: State) -> Self {
         Self {
             id,
             floor: Arc::new(AtomicU64::new(state.spilled.floor)),
             state: Mutex::new(state),
-            changed: Changed::default(),
+            changed: ChangeSignal::default(),
         }
     }
 
-    /// The entry up to which no payload is to be read from the log.
+    /// Returns the index up to which payloads must not be read from the log.
     pub(crate) fn floor(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.floor)
     }
 
-    /// Sets what [`Cell::floor`] says; under the lock that changes the state.
+    /// Updates the floor. The caller must hold the lock, so that it changes together with the
+    /// state.
     pub(crate) fn set_floor(&self, floor: u64) {
         self.floor.store(floor, Ordering::Release);
     }
 
-    /// The state. A panic of the other thread leaves a fault in it, so a poisoned lock says nothing
-    /// new.
+    /// Locks the state. Poisoning is ignored, because a panic of the other thread also leaves a
+    /// fault in the state.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes whoever waits for a change of the state.
-    pub(crate) fn tell(&self) {
-        self.changed.tell();
+    /// Wakes all threads that wait for a change of the state.
+    pub(crate) fn notify_all(&self) {
+        self.changed.notify_all();
     }
 
-    /// Waits while `busy`, but not when something has failed; a flusher that makes no progress is a
-    /// fault, unless the disk is full.
+    /// Waits while `busy` returns true, or until a fault occurs. A flusher that makes no progress
+    /// becomes a fault, unless the disk is full.
     pub(crate) fn wait<'a>(
         &'a self,
         state: MutexGuard<'a, State>,
@@ -70,33 +71,35 @@ impl Cell {
         let waiting = |state: &mut State| state.fault.is_none() && busy(state);
         let mut state = state;
         loop {
-            let (now, came) = self.changed.wait_while(&self.state, state, STUCK, waiting);
+            let (now, is_done) =
+                self.changed
+                    .wait_while(&self.state, state, STALL_TIMEOUT, waiting);
             state = now;
-            if came {
+            if is_done {
                 return state;
             }
-            if !state.held {
+            if !state.awaits_space {
                 state.fail(Fault::new("write tables", "no progress for a minute"));
             }
         }
     }
 
-    /// Waits until fjall holds everything that is committed now, synced if asked for, and takes a
-    /// view of it. Neither the owner nor the flusher is held up.
+    /// Waits until all current commits are in fjall and, if `synced` is set, durable. Returns a
+    /// view of them. Blocks neither the owner nor the flusher.
     ///
     /// # Errors
-    /// A fault; the disk is full; the tables were closed, or replaced meanwhile.
+    /// The tables have failed, were closed or were replaced, or the disk is full.
     pub(crate) fn view(
         &self,
         synced: bool,
         wake_flusher: impl FnOnce(),
-    ) -> Result<(View, Home), Fault> {
+    ) -> Result<(View, Keyspaces), Fault> {
         let mut state = self.lock();
-        let wanted = state.commit_aside(Instant::now());
+        let wanted = state.commit_without_entry(Instant::now());
         if synced {
             state.sync_urgent = wanted;
         }
-        let generation = state.home.generation;
+        let generation = state.keyspaces.generation;
         state.views_wanted += 1;
         wake_flusher();
         let mut state = self.wait_for_view(state, wanted, generation, synced);
@@ -106,7 +109,7 @@ impl Cell {
             state.view = None;
         }
         state.check()?;
-        let same = state.home.generation == generation && !state.closed;
+        let same = state.keyspaces.generation == generation && !state.closed;
         let done = !synced || state.synced.seq >= wanted;
         let view = found.filter(|_| same && done);
         let none = || {
@@ -115,7 +118,8 @@ impl Cell {
                 "the tables cannot be flushed now, or were replaced",
             )
         };
-        view.map(|view| (view, state.home.clone())).ok_or_else(none)
+        view.map(|view| (view, state.keyspaces.clone()))
+            .ok_or_else(none)
     }
 
     fn wait_for_view<'a>(
@@ -126,41 +130,41 @@ impl Cell {
         synced: bool,
     ) -> MutexGuard<'a, State> {
         let waiting = |state: &mut State| {
-            let there = state
+            let has_view = state
                 .view
                 .as_ref()
-                .is_some_and(|view| view.at.seq >= wanted)
-                && (!synced || state.synced.seq >= wanted);
-            let hopeless = state.fault.is_some()
+                .is_some_and(|view| view.at.seq >= wanted);
+            let is_ready = has_view && (!synced || state.synced.seq >= wanted);
+            let is_aborted = state.fault.is_some()
                 || state.closed
-                || state.held
-                || state.home.generation != generation;
-            !there && !hopeless
+                || state.awaits_space
+                || state.keyspaces.generation != generation;
+            !is_ready && !is_aborted
         };
         self.changed
-            .wait_while(&self.state, state, STUCK, waiting)
+            .wait_while(&self.state, state, STALL_TIMEOUT, waiting)
             .0
     }
 
-    /// The signal for everybody who waits for the flusher.
-    pub(crate) fn changes(&self) -> &Changed {
+    /// Returns the signal on which callers wait for the flusher.
+    pub(crate) fn changes(&self) -> &ChangeSignal {
         &self.changed
     }
 
-    /// Takes note of a sync and tells the log. The log is told under the lock, so that it hears in
-    /// order.
+    /// Records a sync, and reports it to the log. The lock is held during the report, so that
+    /// reports arrive in order.
     pub(crate) fn synced(&self, at: Position, segments: &dyn Segments) {
         let mut state = self.lock();
-        state.was_synced(at);
+        state.mark_synced(at);
         let live: BTreeSet<SegmentId> = state.counts.needed();
         segments.flushed(self.id, state.synced.applied, &live);
         drop(state);
-        self.tell();
+        self.notify_all();
     }
 
-    /// Lets every later call fail.
+    /// Records `fault`, which all later calls return.
     pub(crate) fn fail(&self, fault: Fault) {
         self.lock().fail(fault);
-        self.tell();
+        self.notify_all();
     }
 }

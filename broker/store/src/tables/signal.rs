@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use crate::tables::state::State;
 
-/// What an owner waits on.
+/// Signals a change of a group's state to the threads that wait for the flusher.
 #[derive(Default)]
-pub(crate) struct Changed(Condvar);
+pub(crate) struct ChangeSignal(Condvar);
 
-impl Changed {
-    /// Wakes whoever waits.
-    pub(crate) fn tell(&self) {
+impl ChangeSignal {
+    pub(crate) fn notify_all(&self) {
         self.0.notify_all();
     }
 
-    /// Waits while `busy`, for `max` at most. The flag is false after a timeout.
+    /// Waits while `busy` returns true, for at most `max`. The returned flag is false after a
+    /// timeout.
     pub(crate) fn wait_while<'a>(
         &self,
         _: &'a Mutex<State>,
@@ -30,7 +30,7 @@ impl Changed {
     }
 }
 
-/// What the flusher waits on.
+/// Wakes the flusher.
 #[derive(Default)]
 pub(crate) struct Engine(pub(crate) Condvar);
 
@@ -40,6 +40,6 @@ impl Engine {
     }
 
     /// Registers the signal of a group that the flusher now serves.
-    #[allow(clippy::unused_self, reason = "a simulated one has to know")]
-    pub(crate) fn serve(&self, _: &Changed) {}
+    #[allow(clippy::unused_self, reason = "the simulated version needs `self`")]
+    pub(crate) fn serve(&self, _: &ChangeSignal) {}
 }

@@ -9,16 +9,17 @@ use tokio::sync::Notify;
 use crate::clock::Instant;
 use crate::tables::state::State;
 
-/// The flusher, which everybody who waits has to drive.
+/// A reference to the flusher, which a waiting caller runs itself.
 #[derive(Default)]
-pub(crate) struct Changed(OnceLock<Weak<Rest>>);
+pub(crate) struct ChangeSignal(OnceLock<Weak<IdleFlusher>>);
 
-impl Changed {
-    /// Nobody ever waits.
+impl ChangeSignal {
+    /// Does nothing, because no thread waits in a simulation.
     #[allow(clippy::unused_self, reason = "as with threads")]
-    pub(crate) fn tell(&self) {}
+    pub(crate) fn notify_all(&self) {}
 
-    /// Lets the flusher work while `busy`; false when that leads nowhere.
+    /// Runs the flusher while `busy` returns true. The returned flag is false if it still does
+    /// after several turns.
     pub(crate) fn wait_while<'a>(
         &self,
         mutex: &'a Mutex<State>,
@@ -26,20 +27,20 @@ impl Changed {
         _: Duration,
         mut busy: impl FnMut(&mut State) -> bool,
     ) -> (MutexGuard<'a, State>, bool) {
-        /// A turn may freeze, the next one write, and one more sync.
+        /// One turn may freeze, the next write, and a third sync.
         const TURNS_MAX: usize = 8;
         for _ in 0..TURNS_MAX {
             if !busy(&mut state) {
                 return (state, true);
             }
             drop(state);
-            if let Some(rest) = self.0.get().and_then(Weak::upgrade) {
-                rest.turn();
+            if let Some(idle) = self.0.get().and_then(Weak::upgrade) {
+                idle.turn();
             }
             state = mutex.lock().unwrap_or_else(PoisonError::into_inner);
         }
-        let came = !busy(&mut state);
-        (state, came)
+        let is_done = !busy(&mut state);
+        (state, is_done)
     }
 }
 
@@ -49,12 +50,12 @@ pub(crate) trait Worker: Send {
     fn step(&mut self) -> ControlFlow<(), Option<Instant>>;
 }
 
-/// The flusher, while it is not at work.
+/// Holds the flusher between its turns, and wakes its task.
 #[derive(Default)]
-pub(crate) struct Engine(pub(crate) Arc<Rest>);
+pub(crate) struct Engine(pub(crate) Arc<IdleFlusher>);
 
 #[derive(Default)]
-pub(crate) struct Rest {
+pub(crate) struct IdleFlusher {
     pub(crate) wake: Notify,
     flusher: Mutex<Option<Box<dyn Worker>>>,
 }
@@ -65,17 +66,17 @@ impl Engine {
     }
 
     /// Registers the signal of a group that the flusher now serves.
-    pub(crate) fn serve(&self, changed: &Changed) {
+    pub(crate) fn serve(&self, changed: &ChangeSignal) {
         let _ = changed.0.set(Arc::downgrade(&self.0));
     }
 }
 
-impl Rest {
+impl IdleFlusher {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Box<dyn Worker>>> {
         self.flusher.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes and syncs what is due; when to look again.
+    /// Writes and syncs whatever is due. Returns the deadline for the next turn.
     pub(crate) fn turn(&self) -> Option<Instant> {
         let mut flusher = self.lock().take()?;
         let deadline = flusher.step().continue_value()?;

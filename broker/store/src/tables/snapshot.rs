@@ -1,4 +1,4 @@
-//! All rows of a group at one moment.
+//! A consistent, read-only view of a group's tables.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,61 +10,62 @@ use millrace_model::tables::Row;
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::log::SegmentId;
-use crate::tables::cell::Cell;
-use crate::tables::counts::Live;
+use crate::tables::counts::SegmentRefs;
 use crate::tables::fjall_fault::fault;
-use crate::tables::home::Home;
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::rows::{self, SYSTEM};
-use crate::tables::spilled::Spilled;
+use crate::tables::shared::SharedState;
+use crate::tables::spilled::SpillState;
 use crate::tables::state::View;
 use crate::tables::store::{StoreInner, read_count};
 use crate::tables::{orphans, payload};
 
-/// All rows of a group as of one commit, and the payloads that lay outside the log then. While it
-/// is there fjall keeps what is overwritten: do not hold it for long, and drop it before the tables
-/// are opened again.
+/// A group's rows and spilled payloads at one commit. While it exists, fjall retains overwritten
+/// data, so do not hold it for long. It must be dropped before the tables are reopened.
 pub struct TableSnapshot {
     group: GroupId,
     view: View,
-    home: Home,
-    /// The database must outlive what looks at it.
+    keyspaces: Keyspaces,
+    /// Keeps the database open for as long as the view exists.
     _store: Arc<StoreInner>,
 }
 
 impl TableSnapshot {
-    /// Waits until what is committed now is in fjall, synced if asked for. Holds up neither owner
-    /// nor flusher.
-    pub(crate) fn take(store: &Arc<StoreInner>, cell: &Cell, synced: bool) -> Result<Self, Fault> {
-        let (view, home) = cell.view(synced, || store.desk.wake())?;
+    /// Implements [`TableHandle::snapshot`](super::TableHandle::snapshot).
+    pub(crate) fn take(
+        store: &Arc<StoreInner>,
+        shared: &SharedState,
+        synced: bool,
+    ) -> Result<Self, Fault> {
+        let (view, keyspaces) = shared.view(synced, || store.control.wake())?;
         Ok(Self {
-            group: cell.id,
+            group: shared.id,
             view,
-            home,
+            keyspaces,
             _store: Arc::clone(store),
         })
     }
 
-    /// Which group's rows these are.
+    /// Returns the id of the group.
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// The index of the last entry that the rows know of.
+    /// Returns the index of the last entry that the view includes.
     pub fn applied(&self) -> u64 {
         self.view.at.applied
     }
 
-    /// The commit, counted since the tables were opened.
+    /// Returns the number of the commit, counted since the tables were opened.
     pub(crate) fn seq(&self) -> u64 {
         self.view.at.seq
     }
 
-    /// The keyspaces that this is a view of.
-    pub(crate) fn home(&self) -> &Home {
-        &self.home
+    pub(crate) fn keyspaces(&self) -> &Keyspaces {
+        &self.keyspaces
     }
 
-    /// The system row `name`.
+    /// Reads the system row `name`.
     ///
     /// # Errors
     /// A [`Fault`] when the row cannot be read.
@@ -72,44 +73,49 @@ impl TableSnapshot {
         self.get(&rows::system_key(name))
     }
 
-    /// The rows in order of their keys: system rows first, under their reserved prefix, and without
-    /// what belongs to this node alone (reference counts).
+    /// Returns the rows in key order, starting with the system rows under their reserved prefix.
+    /// Omits node-local rows, such as reference counts.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, Fault>> + Send + use<> {
-        let system = self.view.snapshot.prefix(&self.home.rows, SYSTEM);
+        let system = self.view.snapshot.prefix(&self.keyspaces.rows, SYSTEM);
         let system = system.map(|guard| {
             let (key, value) = guard.into_inner().map_err(fault("read a snapshot"))?;
             Ok((key.to_vec(), value.to_vec()))
         });
-        system.chain(self.home.rows_at(&self.view.snapshot))
+        system.chain(self.keyspaces.rows_at(&self.view.snapshot))
     }
 
-    /// The segments of the log that rows refer to.
-    pub(crate) fn live(&self) -> Result<BTreeMap<SegmentId, Live>, Fault> {
-        let counts = self.view.snapshot.prefix(&self.home.rows, rows::COUNTS);
+    /// Returns the references to each segment of the log.
+    pub(crate) fn live(&self) -> Result<BTreeMap<SegmentId, SegmentRefs>, Fault> {
+        let counts = self
+            .view
+            .snapshot
+            .prefix(&self.keyspaces.rows, rows::COUNTS);
         counts.map(read_count).collect()
     }
 
-    /// What lies outside the log.
-    pub(crate) fn spilled(&self) -> Result<Spilled, Fault> {
+    pub(crate) fn spilled(&self) -> Result<SpillState, Fault> {
         let row = self.get(rows::SPILLED)?;
-        row.map_or(Ok(Spilled::default()), |row| Spilled::decode(&row))
+        row.map_or(Ok(SpillState::default()), |row| SpillState::decode(&row))
     }
 
-    /// The bytes of a payload that lay outside the log; `None` when it did not.
-    pub(crate) fn payload(&self, place: PayloadRef) -> Result<Option<Bytes>, Fault> {
-        let key = rows::payload_key(place);
-        let value = self.view.snapshot.get(&self.home.payloads, key);
+    /// Reads a spilled payload, or returns `None` if it was not spilled at this commit.
+    pub(crate) fn payload(&self, location: PayloadRef) -> Result<Option<Bytes>, Fault> {
+        let key = rows::payload_key(location);
+        let value = self.view.snapshot.get(&self.keyspaces.payloads, key);
         let value = value.map_err(fault("read a payload"))?;
         value
-            .map(|value| payload::decode(place, &value))
+            .map(|value| payload::decode(location, &value))
             .transpose()
     }
 
-    /// The payloads that have counts outside the log, and those counts, in order.
+    /// Returns the spilled payloads that have a reference count, with that count, in order.
     pub(crate) fn counted(
         &self,
     ) -> impl Iterator<Item = Result<(PayloadRef, u64), Fault>> + Send + use<> {
-        let counts = self.view.snapshot.prefix(&self.home.rows, rows::PAYLOADS);
+        let counts = self
+            .view
+            .snapshot
+            .prefix(&self.keyspaces.rows, rows::PAYLOADS);
         counts.map(|guard| {
             let (key, value) = guard
                 .into_inner()
@@ -122,14 +128,14 @@ impl TableSnapshot {
         })
     }
 
-    /// The payloads whose bytes lie outside the log, in order.
+    /// Returns the spilled payloads whose bytes are stored, in order.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Result<PayloadRef, Fault>> + Send + use<> {
-        let stored = self.view.snapshot.iter(&self.home.payloads);
+        let stored = self.view.snapshot.iter(&self.keyspaces.payloads);
         stored.map(orphans::payload_key)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        let value = self.view.snapshot.get(&self.home.rows, key);
+        let value = self.view.snapshot.get(&self.keyspaces.rows, key);
         let value = value.map_err(fault("read a snapshot"))?;
         Ok(value.map(|value| value.to_vec()))
     }

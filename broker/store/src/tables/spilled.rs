@@ -1,5 +1,4 @@
-//! What was moved out of the log: which references count outside of it, and what changes while a
-//! move is under way.
+//! The tables' record of spilled payloads, and the tracking of reference changes during a move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,32 +6,31 @@ use millrace_model::{Fault, PayloadRef};
 
 use crate::log::SegmentId;
 
-/// What of a group's payloads lies outside the log.
+/// Determines which of a group's payloads are spilled.
 ///
-/// A reference counts outside the log when its entry lies at or below `floor`, in a segment of
-/// `segments`, or in no segment that is left. Each payload outside has a row with its count, which
-/// changes in the same unit as the rows that refer; when the count is gone the flusher removes row
-/// and bytes in one batch.
+/// A payload is spilled if its entry is at or below `floor`, is in one of `segments`, or is no
+/// longer in any segment. Each spilled payload has a row with its reference count, which changes
+/// atomically with the referring rows. When the count reaches zero, the flusher removes the row and
+/// the bytes in one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Spilled {
-    /// Everything up to this entry came with a snapshot: what the log may still hold of it means
-    /// nothing.
+pub(crate) struct SpillState {
+    /// The last index that an installed snapshot covers. The log's entries up to it are stale.
     pub(crate) floor: u64,
-    /// Segments whose payloads were moved, until the log has given them back.
+    /// The segments whose payloads were spilled, until the log has recycled them.
     pub(crate) segments: BTreeSet<SegmentId>,
-    /// Payloads outside the log.
+    /// The number of spilled payloads.
     pub(crate) payloads: u64,
-    /// Their bytes.
+    /// Their total size.
     pub(crate) bytes: u64,
-    /// A move has begun and not ended: there may be bytes outside that nothing refers to.
+    /// Whether a move has begun and not finished, so that orphaned payloads may exist.
     pub(crate) copying: bool,
 }
 
-/// The version of the row's form.
+/// The format version of the row.
 const VERSION: u8 = 1;
 
-impl Spilled {
-    /// The row.
+impl SpillState {
+    /// Encodes the state as the value of a row.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut row = vec![VERSION, u8::from(self.copying)];
         for number in [self.floor, self.payloads, self.bytes] {
@@ -44,10 +42,10 @@ impl Spilled {
         row
     }
 
-    /// Inverse of [`Spilled::encode`].
+    /// Inverse of [`SpillState::encode`].
     ///
     /// # Errors
-    /// Damage, or a newer form.
+    /// The row is damaged, or has a newer format.
     pub(crate) fn decode(row: &[u8]) -> Result<Self, Fault> {
         let bad = |reason: String| Fault::new("read the state of payloads outside the log", reason);
         let (version, rest) = row
@@ -77,28 +75,37 @@ impl Spilled {
         })
     }
 
-    /// Whether references to entry `index`, which the log has in `segment`, count outside the log.
-    pub(crate) fn holds(&self, index: u64, segment: Option<SegmentId>) -> bool {
+    /// Returns whether the payloads of entry `index` are spilled. `segment` is the log segment that
+    /// holds the entry, if any.
+    pub(crate) fn is_spilled(&self, index: u64, segment: Option<SegmentId>) -> bool {
         index <= self.floor || segment.is_none_or(|segment| self.segments.contains(&segment))
     }
 }
 
-/// Changes of references to the segments that are being moved, since the move began.
+/// Records the changes of references to the segments that a move is emptying.
 #[derive(Debug)]
-pub(crate) struct Watch {
-    /// What is being moved.
+pub(crate) struct MoveTracker {
+    /// The segments that are being emptied.
     pub(crate) segments: BTreeSet<SegmentId>,
     /// Whether an earlier move had not ended when this one began.
     pub(crate) copying: bool,
-    changes: Vec<(u64, PayloadRef, i64)>,
-    /// There were more changes than are kept: the move has to begin again.
+    changes: Vec<ReferenceChange>,
+    /// Whether more than [`CHANGES_MAX`] changes occurred, in which case the move must restart.
     pub(crate) overrun: bool,
 }
 
-/// Most changes that are kept, 32 bytes each.
+#[derive(Debug)]
+struct ReferenceChange {
+    /// The number of the commit that made the change.
+    seq: u64,
+    payload: PayloadRef,
+    delta: i64,
+}
+
+/// The most changes that are tracked, at 32 bytes each.
 const CHANGES_MAX: usize = 64 << 10;
 
-impl Watch {
+impl MoveTracker {
     pub(crate) fn new(segments: BTreeSet<SegmentId>, copying: bool) -> Self {
         Self {
             segments,
@@ -108,22 +115,24 @@ impl Watch {
         }
     }
 
-    /// Takes note of a change made in commit number `seq`.
-    pub(crate) fn note(&mut self, seq: u64, payload: PayloadRef, change: i64) {
+    /// Records a change made in commit number `seq`.
+    pub(crate) fn record(&mut self, seq: u64, payload: PayloadRef, delta: i64) {
         if self.changes.len() < CHANGES_MAX {
-            self.changes.push((seq, payload, change));
+            self.changes.push(ReferenceChange {
+                seq,
+                payload,
+                delta,
+            });
         } else {
             self.overrun = true;
         }
     }
 
-    /// What changed after commit number `seq`, by payload.
+    /// Returns the net change for each payload after commit number `seq`.
     pub(crate) fn since(&self, seq: u64) -> BTreeMap<PayloadRef, i64> {
         let mut sums = BTreeMap::new();
-        for (at, payload, change) in &self.changes {
-            if *at > seq {
-                *sums.entry(*payload).or_default() += change;
-            }
+        for change in self.changes.iter().filter(|change| change.seq > seq) {
+            *sums.entry(change.payload).or_default() += change.delta;
         }
         sums
     }
@@ -135,8 +144,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_row_comes_back_and_damage_is_a_fault() {
-        let spilled = Spilled {
+    fn the_row_round_trips_and_damage_is_a_fault() {
+        let spilled = SpillState {
             floor: 9,
             segments: [SegmentId(3), SegmentId(5)].into(),
             payloads: 2,
@@ -144,25 +153,25 @@ mod tests {
             copying: true,
         };
         let row = spilled.encode();
-        assert_eq!(Spilled::decode(&row).unwrap(), spilled);
+        assert_eq!(SpillState::decode(&row).unwrap(), spilled);
         for cut in (0..row.len()).filter(|cut| *cut < 26 || cut % 8 != 2) {
-            assert!(Spilled::decode(&row[..cut]).is_err(), "{cut}");
+            assert!(SpillState::decode(&row[..cut]).is_err(), "{cut}");
         }
         let mut newer = row;
         newer[0] += 1;
-        assert!(Spilled::decode(&newer).is_err());
+        assert!(SpillState::decode(&newer).is_err());
     }
 
     #[test]
-    fn an_entry_is_outside_by_floor_by_segment_or_for_want_of_one() {
-        let spilled = Spilled {
+    fn an_entry_is_spilled_below_the_floor_or_if_its_segment_is_spilled_or_missing() {
+        let spilled = SpillState {
             floor: 9,
             segments: [SegmentId(3)].into(),
-            ..Spilled::default()
+            ..SpillState::default()
         };
-        assert!(spilled.holds(9, Some(SegmentId(8))));
-        assert!(spilled.holds(10, Some(SegmentId(3))));
-        assert!(spilled.holds(10, None));
-        assert!(!spilled.holds(10, Some(SegmentId(8))));
+        assert!(spilled.is_spilled(9, Some(SegmentId(8))));
+        assert!(spilled.is_spilled(10, Some(SegmentId(3))));
+        assert!(spilled.is_spilled(10, None));
+        assert!(!spilled.is_spilled(10, Some(SegmentId(8))));
     }
 }

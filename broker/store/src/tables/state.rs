@@ -9,26 +9,26 @@ use crate::kv::Snapshot;
 use millrace_model::Fault;
 
 use crate::log::SegmentId;
-use crate::tables::counts::{Counts, Live};
-use crate::tables::home::Home;
+use crate::tables::counts::{Counts, SegmentRefs};
 use crate::tables::key::Key;
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::overlay::Overlay;
-use crate::tables::spilled::{Spilled, Watch};
+use crate::tables::spilled::{MoveTracker, SpillState};
 use crate::tables::{TableOptions, rows};
 
-/// What fjall held at one commit.
+/// A snapshot of fjall at one commit.
 #[derive(Clone)]
 pub(crate) struct View {
     pub(crate) snapshot: Snapshot,
     pub(crate) at: Position,
 }
 
-/// Rows on their way to fjall, with the last commit that they include.
-pub(crate) struct Frozen {
+/// An overlay that is being flushed, with the last commit that it includes.
+pub(crate) struct FrozenOverlay {
     /// The rows, including those for the reference counts and for the applied index.
     pub(crate) rows: Overlay,
-    /// Where they are to be written.
-    pub(crate) home: Home,
+    /// The keyspaces to write them to.
+    pub(crate) keyspaces: Keyspaces,
     /// The position once they are written.
     pub(crate) at: Position,
 }
@@ -44,26 +44,25 @@ pub(crate) struct Position {
 }
 
 /// How long the flusher waits before it tries again to freeze, if the owner is in a batch.
-const OPEN_PAUSE: Duration = Duration::from_millis(10);
+const FREEZE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The time between two checks whether a full disk has room again.
-pub(crate) const HOLD_PAUSE: Duration = Duration::from_millis(500);
+/// The interval between checks whether a full disk has space again.
+pub(crate) const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that the owner of a group's tables and the flusher share, behind one mutex.
 ///
 /// # Invariants
-/// 1. `synced <= written <= frozen <= committed`, in the numbers of commits; `frozen` is `written`
+/// 1. `synced <= written <= frozen <= committed`, by commit number. `frozen` equals `written`
 ///    exactly if nothing is in flight.
-/// 2. Rows are frozen only between commits: never while `open`.
-/// 3. A row is looked for in `active`, then in `in_flight`, then in fjall; the first that knows it
-///    is right.
+/// 2. Rows are frozen only between commits, never while `in_batch`.
+/// 3. A read checks `active`, then `in_flight`, then fjall. The first layer with the key wins.
 pub(crate) struct State {
     /// Rows written since the last freeze.
     pub(crate) active: Overlay,
     /// Whether something was written since the last commit.
-    pub(crate) open: bool,
+    pub(crate) in_batch: bool,
     /// Rows that the flusher writes; dropped when fjall has them.
-    pub(crate) in_flight: Option<Arc<Frozen>>,
+    pub(crate) in_flight: Option<Arc<FrozenOverlay>>,
     /// How many references the rows have to payloads in each segment of the log.
     pub(crate) counts: Counts,
     /// The last commit.
@@ -76,31 +75,31 @@ pub(crate) struct State {
     pub(crate) synced: Position,
     /// The time of the first commit after `frozen`.
     pub(crate) dirty_since: Option<Instant>,
-    /// When the first commit after `synced` came to fjall.
+    /// The time at which the first commit after `synced` was written to fjall.
     pub(crate) unsynced_since: Option<Instant>,
     /// Freeze at once, up to this commit.
     pub(crate) freeze_wanted: u64,
     /// Sync up to this commit, as soon as `TableOptions::sync_pause` allows.
     pub(crate) sync_wanted: u64,
-    /// Sync at once, up to this commit: somebody waits.
+    /// Sync immediately, up to this commit, because a caller is waiting.
     pub(crate) sync_urgent: u64,
-    /// Whether the rows in flight wait for room on the disk. The flusher is not writing them then.
-    pub(crate) held: bool,
-    /// How often the disk was found to have no room.
-    pub(crate) holds: u64,
+    /// Whether the rows in flight are waiting for disk space. The flusher is not writing them then.
+    pub(crate) awaits_space: bool,
+    /// How often a flush has found the disk full.
+    pub(crate) space_waits: u64,
     /// The first fault. Once it is set, `check` fails and no more rows are frozen.
     pub(crate) fault: Option<Fault>,
     /// The keyspaces of fjall that the rows are written to.
-    pub(crate) home: Home,
-    /// The record of the payloads that lie outside the log.
-    pub(crate) spilled: Spilled,
+    pub(crate) keyspaces: Keyspaces,
+    /// Which payloads are spilled.
+    pub(crate) spilled: SpillState,
     /// Whether `spilled` has changed since the last freeze, so that its row must be written again.
     pub(crate) spilled_changed: bool,
     /// While payloads are moved out of the log: the changes of references to their segments.
-    pub(crate) watch: Option<Watch>,
+    pub(crate) move_tracker: Option<MoveTracker>,
     /// How many callers wait for a view.
     pub(crate) views_wanted: usize,
-    /// The newest view, while anybody waits for one.
+    /// The newest view, while a caller is waiting for one.
     pub(crate) view: Option<View>,
     /// Rows removed from fjall since the rows were last compacted.
     pub(crate) removed: u64,
@@ -109,20 +108,25 @@ pub(crate) struct State {
     /// The newest generation of keyspaces that was begun. Each received snapshot takes the next
     /// number, so no number is used twice.
     pub(crate) generations: u64,
-    /// The owner is gone: nothing new is begun.
+    /// Whether the owner has dropped the tables. No new work starts then.
     pub(crate) closed: bool,
     /// This group's share of the gauge `overlay_bytes`, in bytes, as last reported.
     pub(crate) reported: u64,
 }
 
 impl State {
-    /// Tables whose state in `home` is synced, at `applied`.
-    pub(crate) fn new(home: Home, applied: u64, counts: Counts, spilled: Spilled) -> Self {
+    /// Creates the state of tables whose `keyspaces` are synced up to index `applied`.
+    pub(crate) fn new(
+        keyspaces: Keyspaces,
+        applied: u64,
+        counts: Counts,
+        spilled: SpillState,
+    ) -> Self {
         let at = Position { seq: 0, applied };
-        let generations = home.generation;
+        let generations = keyspaces.generation;
         Self {
             active: Overlay::default(),
-            open: false,
+            in_batch: false,
             in_flight: None,
             counts,
             committed: at,
@@ -134,13 +138,13 @@ impl State {
             freeze_wanted: 0,
             sync_wanted: 0,
             sync_urgent: 0,
-            held: false,
-            holds: 0,
+            awaits_space: false,
+            space_waits: 0,
             fault: None,
-            home,
+            keyspaces,
             spilled,
             spilled_changed: false,
-            watch: None,
+            move_tracker: None,
             views_wanted: 0,
             view: None,
             removed: 0,
@@ -166,7 +170,7 @@ impl State {
         }
     }
 
-    /// Fails once anything has failed.
+    /// Returns the first fault, if there was one.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         self.fault.clone().map_or(Ok(()), Err)
     }
@@ -181,29 +185,35 @@ impl State {
     pub(crate) fn freeze_if_due(&mut self, now: Instant, options: &TableOptions) -> bool {
         let due = self.active.bytes() >= options.flush_bytes
             || self.freeze_at(now, options).is_some_and(|at| at <= now);
-        let freeze = due && !self.open && self.in_flight.is_none() && self.fault.is_none();
+        let freeze = due && !self.in_batch && self.in_flight.is_none() && self.fault.is_none();
         if freeze {
             self.freeze();
         }
         freeze
     }
 
-    /// When the flusher should look again at this group by itself.
-    pub(crate) fn look_again_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
+    /// Returns when the flusher must check this group again without being woken.
+    pub(crate) fn next_check_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         if self.in_flight.is_some() {
-            // If the rows are not held, the owner has just frozen them and woken the flusher.
-            return self.held.then(|| now + HOLD_PAUSE);
+            // Unless the rows are waiting for space, the owner has just frozen them and woken the
+            // flusher.
+            return self.awaits_space.then(|| now + SPACE_CHECK_INTERVAL);
         }
         // After a fault nothing is frozen, so a freeze that is due would stay due for ever.
         self.check().ok()?;
         let freeze = self.freeze_at(now, options)?;
-        // In the middle of a batch nothing can be frozen. The owner freezes at its commit, but only
-        // if the freeze is due by then, so the flusher has to look again.
-        let soonest = if self.open { now + OPEN_PAUSE } else { now };
+        // Nothing can be frozen during a batch. The owner freezes at its commit only if the freeze
+        // is due by then, so the flusher must check again.
+        let soonest = if self.in_batch {
+            now + FREEZE_RETRY_INTERVAL
+        } else {
+            now
+        };
         Some(freeze.max(soonest))
     }
 
-    /// When a freeze is due, by `flush_age` or by `freeze_wanted`; `None` while nothing is dirty.
+    /// Returns when a freeze is due, by `flush_age` or `freeze_wanted`, or `None` if nothing is
+    /// dirty.
     fn freeze_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.dirty_since?;
         let wanted = self.freeze_wanted > self.frozen.seq;
@@ -215,7 +225,7 @@ impl State {
     }
 
     fn freeze(&mut self) {
-        assert!(!self.open, "rows are frozen only between commits");
+        assert!(!self.in_batch, "rows are frozen only between commits");
         let mut rows = std::mem::take(&mut self.active);
         for (segment, count) in self.counts.take_changed() {
             rows.set_count(segment, count);
@@ -226,14 +236,18 @@ impl State {
         rows.set_applied(self.committed.applied);
         self.frozen = self.committed;
         self.dirty_since = None;
-        let home = self.home.clone();
+        let keyspaces = self.keyspaces.clone();
         let at = self.committed;
-        self.in_flight = Some(Arc::new(Frozen { rows, home, at }));
+        self.in_flight = Some(Arc::new(FrozenOverlay {
+            rows,
+            keyspaces,
+            at,
+        }));
     }
 
     /// Adds a commit that belongs to no log entry, and asks for it to be written at once. Returns
     /// the number of the commit.
-    pub(crate) fn commit_aside(&mut self, now: Instant) -> u64 {
+    pub(crate) fn commit_without_entry(&mut self, now: Instant) -> u64 {
         self.committed.seq += 1;
         self.dirty_since.get_or_insert(now);
         self.freeze_wanted = self.committed.seq;
@@ -248,27 +262,28 @@ impl State {
         Some(slot.value())
     }
 
-    /// Notes that the disk has no room for the rows in flight. They stay in memory.
-    pub(crate) fn hold(&mut self) {
-        self.held = true;
-        self.holds += 1;
+    /// Records that the disk has no space for the rows in flight. They stay in memory.
+    pub(crate) fn await_space(&mut self) {
+        self.awaits_space = true;
+        self.space_waits += 1;
     }
 
-    /// Notes that the rows in flight are now in fjall, and that this write removed `removals` rows.
-    pub(crate) fn wrote(&mut self, now: Instant, removals: u64) {
+    /// Records that the rows in flight are now in fjall, and that this write removed `removals`
+    /// rows.
+    pub(crate) fn mark_written(&mut self, now: Instant, removals: u64) {
         let Some(frozen) = self.in_flight.take() else {
             return;
         };
         assert_eq!(frozen.at, self.frozen, "only what is in flight is written");
-        self.held = false;
+        self.awaits_space = false;
         self.written = frozen.at;
         self.removed += removals;
         self.unsynced_since.get_or_insert(now);
     }
 
-    /// Everything up to `at` is synced.
-    pub(crate) fn was_synced(&mut self, at: Position) {
-        // A snapshot that was installed may have gone further meanwhile.
+    /// Records that all commits up to `at` are synced.
+    pub(crate) fn mark_synced(&mut self, at: Position) {
+        // An installed snapshot may have advanced the position in the meantime.
         if at.seq < self.synced.seq {
             return;
         }
@@ -280,7 +295,7 @@ impl State {
         }
     }
 
-    /// When a sync is due, ignoring `sync_pause`; `None` while there is nothing to sync.
+    /// Returns when a sync is due, ignoring `sync_pause`, or `None` if there is nothing to sync.
     pub(crate) fn sync_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.unsynced_since?;
         let wanted = self.sync_wanted > self.synced.seq && self.written.seq >= self.sync_wanted;
@@ -291,12 +306,12 @@ impl State {
         })
     }
 
-    /// Whether somebody waits for a sync that can be made now.
+    /// Returns whether a caller is waiting for a sync that can be made now.
     pub(crate) fn sync_is_urgent(&self) -> bool {
         self.sync_urgent > self.synced.seq && self.written.seq >= self.sync_urgent
     }
 
-    /// Bytes in memory.
+    /// Returns the memory use of both overlays.
     pub(crate) fn bytes(&self) -> usize {
         let in_flight = self
             .in_flight
@@ -307,7 +322,7 @@ impl State {
 }
 
 impl Overlay {
-    fn set_count(&mut self, segment: SegmentId, count: Option<Live>) {
+    fn set_count(&mut self, segment: SegmentId, count: Option<SegmentRefs>) {
         let key = Key::new(&rows::count_key(segment));
         match count {
             None => self.remove(key),

@@ -1,4 +1,4 @@
-//! The tables of a node.
+//! [`TableStore`]: opens the node's fjall database, and loads each group's keyspaces from it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,14 +14,14 @@ use millrace_model::{Fault, GroupId, base::version};
 
 use crate::disk::{self, File};
 use crate::log::SegmentId;
-use crate::tables::counts::Live;
+use crate::tables::counts::SegmentRefs;
+use crate::tables::disk_reserve::DiskReserve;
 use crate::tables::fjall_fault::fault;
-use crate::tables::flusher::{Desk, Flusher};
-use crate::tables::home::Home;
-use crate::tables::room::Room;
+use crate::tables::flusher::{Flusher, FlusherControl};
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::rows::Part;
-use crate::tables::spilled::Spilled;
-use crate::tables::threads::{FlusherThread, behind_others};
+use crate::tables::spilled::SpillState;
+use crate::tables::threads::{FlusherThread, with_low_priority};
 use crate::tables::{GroupTables, TableMetrics, TableOptions, journal, rows};
 
 /// The tables of a node: one fjall database and one thread that writes to it. They close when this
@@ -31,22 +31,23 @@ pub struct TableStore {
     new: bool,
 }
 
-/// What the tables of all groups share.
+/// The resources that the tables of all groups share.
 pub(crate) struct StoreInner {
     pub(crate) db: Database,
     pub(crate) dir: PathBuf,
     pub(crate) options: TableOptions,
     pub(crate) metrics: Arc<TableMetrics>,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) control: Arc<FlusherControl>,
     flusher: Option<FlusherThread>,
 }
 
-/// The least that fjall takes: two journals of the size at which it starts a new one.
+/// The smallest journal limit that fjall accepts.
 const JOURNALS_BYTES: u64 = 64 << 20;
 
-/// One for flushes alone and two that also compact. With one, a compaction would hold up flushes
-/// and so the flusher; with two, the flush worker busy-loops while the other one compacts, because
-/// fjall 3.1 makes it requeue compaction tasks until another worker takes them.
+/// fjall's worker threads: one only flushes, and two also compact. With a single worker, a
+/// compaction would delay flushes, and so the flusher. With two, the flush worker busy-loops while
+/// the other compacts, because fjall 3.1 makes it requeue compaction tasks until another worker
+/// takes them.
 const WORKERS: usize = 3;
 
 impl TableStore {
@@ -54,27 +55,27 @@ impl TableStore {
     /// journal.
     ///
     /// # Errors
-    /// The disk refused, what is on it is damaged, or another process has it open.
+    /// A system call failed, the data is damaged, or another process has the tables open.
     pub fn open(dir: impl AsRef<Path>, options: TableOptions) -> Result<Self, Fault> {
         let dir = dir.as_ref();
         options.check()?;
         disk::create_dir_all(dir).map_err(|error| Fault::new("create tables", error))?;
-        let db = behind_others(|| open_database(dir, &options))
+        let db = with_low_priority(|| open_database(dir, &options))
             .map_err(|error| Fault::new("start a thread that opens tables", error))??;
         sync_parent(dir)?;
         let new = db.keyspace_count() == 0;
-        // The rows that were found may be in the system's cache alone. From here on they count as
-        // flushed.
+        // The recovered rows may be only in the page cache. Sync them, because they count as
+        // durable from now on.
         db.persist(PersistMode::SyncAll)
             .map_err(fault("sync tables"))?;
-        let room = Room::open(dir, options.reserve_bytes)?;
-        let inner = Arc::new(StoreInner::start(db, dir, room, options)?);
+        let reserve = DiskReserve::open(dir, options.reserve_bytes)?;
+        let inner = Arc::new(StoreInner::start(db, dir, reserve, options)?);
         Ok(Self { inner, new })
     }
 
-    /// Makes new tables in `dir`. What is there is removed: a creation that a crash cut off leaves
-    /// what cannot be opened. To be called only when nothing was ever written to them, by who holds
-    /// the lock of the log beside.
+    /// Creates empty tables in `dir`. Existing files are deleted, because an interrupted creation
+    /// leaves a database that cannot be opened. The caller must hold the log's lock, and know that
+    /// the tables were never written to.
     ///
     /// # Errors
     /// As [`TableStore::open`].
@@ -88,30 +89,30 @@ impl TableStore {
         Self::open(dir, options)
     }
 
-    /// Whether [`TableStore::open`] found nothing and made new tables. If the log is not new, that
-    /// is a loss.
+    /// Returns whether [`TableStore::open`] created new tables. If the log is not new too, data was
+    /// lost.
     pub fn is_new(&self) -> bool {
         self.new
     }
 
-    /// The tables of one group, created empty when there are none. They have one owner: a second
-    /// call is refused until the first one's tables are dropped. Tells the log what is flushed.
+    /// Opens or creates the tables of `group`, and reports their synced state to the log. They have
+    /// one owner, so a second call fails until they are dropped.
     ///
     /// # Errors
-    /// Already open; the disk refused; an unreadable row; rows of a snapshot that was never
-    /// complete and nothing else.
+    /// The group is already open, a system call failed, a row is unreadable, or the group has only
+    /// an incomplete snapshot.
     pub fn group(&self, group: GroupId) -> Result<GroupTables, Fault> {
         GroupTables::open(Arc::clone(&self.inner), group)
     }
 
-    /// Whether the disk is so full that tables live on their reserve: refuse what adds payload (507
-    /// `storage_full`), so that receives and acks can go on. As of the last flush; ends by itself
-    /// at a flush that finds room.
-    pub fn is_short(&self) -> bool {
+    /// Returns whether the tables are using their disk reserve, as of the last flush. Requests that
+    /// add payloads must then be refused (507 `storage_full`), so that receives and acks can
+    /// continue. Clears when space is freed.
+    pub fn is_low_on_space(&self) -> bool {
         self.inner.metrics.short.load(Relaxed) != 0
     }
 
-    /// The counters of the tables.
+    /// Returns the tables' counters and gauges.
     pub fn metrics(&self) -> Arc<TableMetrics> {
         Arc::clone(&self.inner.metrics)
     }
@@ -125,7 +126,7 @@ impl fmt::Debug for TableStore {
     }
 }
 
-/// Opens fjall's database, if need be after a second look at its journal.
+/// Opens fjall's database. If its journal is torn, repairs it and tries again.
 fn open_database(dir: &Path, options: &TableOptions) -> Result<Database, Fault> {
     match try_open(dir, options) {
         Err(error @ crate::kv::Error::JournalRecovery(_)) => {
@@ -155,15 +156,20 @@ fn sync_parent(dir: &Path) -> Result<(), Fault> {
 }
 
 impl StoreInner {
-    fn start(db: Database, dir: &Path, room: Room, options: TableOptions) -> Result<Self, Fault> {
-        let desk = Arc::new(Desk::new());
+    fn start(
+        db: Database,
+        dir: &Path,
+        reserve: DiskReserve,
+        options: TableOptions,
+    ) -> Result<Self, Fault> {
+        let control = Arc::new(FlusherControl::new());
         let metrics = Arc::new(TableMetrics::default());
         let flusher = Flusher {
             db: db.clone(),
-            desk: Arc::clone(&desk),
+            control: Arc::clone(&control),
             options: options.clone(),
             metrics: Arc::clone(&metrics),
-            room,
+            reserve,
             synced_at: Instant::now(),
             journals: 0,
         };
@@ -173,14 +179,14 @@ impl StoreInner {
             dir: dir.to_path_buf(),
             options,
             metrics,
-            desk,
+            control,
             flusher: Some(flusher),
         })
     }
 
-    /// The tables of `group` as they are found. Other generations are left-overs of snapshots and
-    /// are deleted.
-    pub(crate) fn load(&self, group: GroupId) -> Result<Loaded, Fault> {
+    /// Loads the newest complete generation of `group`. Other generations are leftovers of
+    /// snapshots, and are deleted.
+    pub(crate) fn load(&self, group: GroupId) -> Result<LoadedTables, Fault> {
         let mut found = Vec::new();
         for generation in self.generations(Part::Rows, group) {
             let keyspace = self.keyspace(Part::Rows, group, generation)?;
@@ -188,6 +194,7 @@ impl StoreInner {
             let applied = read_applied(&keyspace)?;
             found.push((generation, keyspace, applied));
         }
+        // Only a complete generation has an applied index.
         found.sort_by_key(|(generation, _, applied)| (applied.is_some(), *generation));
         let Some((generation, rows, applied)) = found.pop() else {
             return self.create(group);
@@ -204,7 +211,7 @@ impl StoreInner {
         for (_, keyspace, _) in found {
             self.delete(keyspace)?;
         }
-        self.delete_payloads_but(group, generation)?;
+        self.delete_other_payloads(group, generation)?;
         if leftovers > 0 {
             tracing::info!(
                 %group, leftovers,
@@ -213,8 +220,8 @@ impl StoreInner {
         }
         let payloads = self.keyspace(Part::Payloads, group, generation)?;
         let (counts, spilled) = (read_counts(&rows)?, read_spilled(&rows)?);
-        Ok(Loaded {
-            home: Home {
+        Ok(LoadedTables {
+            keyspaces: Keyspaces {
                 generation,
                 rows,
                 payloads,
@@ -226,9 +233,9 @@ impl StoreInner {
         })
     }
 
-    fn delete_payloads_but(&self, group: GroupId, kept: u64) -> Result<(), Fault> {
+    fn delete_other_payloads(&self, group: GroupId, current: u64) -> Result<(), Fault> {
         let generations = self.generations(Part::Payloads, group);
-        for generation in generations.into_iter().filter(|other| *other != kept) {
+        for generation in generations.into_iter().filter(|other| *other != current) {
             self.delete(self.keyspace(Part::Payloads, group, generation)?)?;
         }
         Ok(())
@@ -240,12 +247,16 @@ impl StoreInner {
         names.iter().filter_map(|name| generation(name)).collect()
     }
 
-    /// Makes both keyspaces of a generation. The caller writes the format row when the generation
+    /// Creates both keyspaces of a generation. The caller writes the format row when the generation
     /// is complete.
     ///
     /// # Errors
-    /// There are rows or payloads in them, which belong to somebody else; the disk refused.
-    pub(crate) fn home(&self, group: GroupId, generation: u64) -> Result<Home, Fault> {
+    /// The keyspaces already contain data, or a system call failed.
+    pub(crate) fn create_keyspaces(
+        &self,
+        group: GroupId,
+        generation: u64,
+    ) -> Result<Keyspaces, Fault> {
         let rows = self.keyspace(Part::Rows, group, generation)?;
         let payloads = self.keyspace(Part::Payloads, group, generation)?;
         for keyspace in [&rows, &payloads] {
@@ -254,14 +265,14 @@ impl StoreInner {
                 return Err(Fault::new("create a keyspace", reason));
             }
         }
-        Ok(Home {
+        Ok(Keyspaces {
             generation,
             rows,
             payloads,
         })
     }
 
-    /// Opens or makes one keyspace of a generation.
+    /// Opens or creates one keyspace of a generation.
     pub(crate) fn keyspace(
         &self,
         part: Part,
@@ -282,7 +293,7 @@ impl StoreInner {
             .map_err(fault("open a keyspace"))
     }
 
-    /// Deletes a keyspace; its files go with its last handle.
+    /// Deletes a keyspace. Its files are removed when its last handle is dropped.
     pub(crate) fn delete(&self, keyspace: Keyspace) -> Result<(), Fault> {
         self.db
             .delete_keyspace(keyspace)
@@ -290,30 +301,35 @@ impl StoreInner {
     }
 
     /// Deletes both keyspaces of a generation.
-    pub(crate) fn delete_home(&self, home: Home) -> Result<(), Fault> {
-        let rows = self.delete(home.rows);
-        self.delete(home.payloads).and(rows)
+    pub(crate) fn delete_keyspaces(&self, keyspaces: Keyspaces) -> Result<(), Fault> {
+        let rows = self.delete(keyspaces.rows);
+        self.delete(keyspaces.payloads).and(rows)
     }
 
-    fn create(&self, group: GroupId) -> Result<Loaded, Fault> {
+    fn create(&self, group: GroupId) -> Result<LoadedTables, Fault> {
         tracing::info!(%group, "new tables");
-        let home = self.home(group, 0)?;
+        let keyspaces = self.create_keyspaces(group, 0)?;
         let mut batch = self.db.batch().durability(Some(PersistMode::SyncAll));
-        batch.insert(&home.rows, rows::FORMAT, rows::number(rows::FORMAT_MAX));
-        batch.insert(&home.rows, rows::APPLIED, rows::number(0));
+        batch.insert(
+            &keyspaces.rows,
+            rows::FORMAT,
+            rows::number(rows::FORMAT_MAX),
+        );
+        batch.insert(&keyspaces.rows, rows::APPLIED, rows::number(0));
         batch.commit().map_err(fault("create rows"))?;
-        Ok(Loaded {
-            home,
+        Ok(LoadedTables {
+            keyspaces,
             applied: 0,
             counts: BTreeMap::new(),
-            spilled: Spilled::default(),
+            spilled: SpillState::default(),
             leftovers: 0,
         })
     }
 }
 
-/// Payloads are written once, read rarely and dropped one by one: values lie in files of their own,
-/// and compactions move keys alone, until a third of such a file is dead.
+/// Returns the options for the payloads keyspace. Payloads are written once, read rarely and
+/// deleted one by one. So values are stored in separate files, and compactions move only keys until
+/// a third of such a file is dead.
 fn separation() -> KvSeparationOptions {
     KvSeparationOptions::default()
         .compression(CompressionType::None)
@@ -330,17 +346,17 @@ const SEPARATED_BYTES_MIN: u32 = 128;
 const BLOB_FILE_BYTES: u64 = 16 << 20;
 
 /// The tables of a group, as loaded from disk.
-pub(crate) struct Loaded {
-    pub(crate) home: Home,
+pub(crate) struct LoadedTables {
+    pub(crate) keyspaces: Keyspaces,
     pub(crate) applied: u64,
-    pub(crate) counts: BTreeMap<SegmentId, Live>,
-    pub(crate) spilled: Spilled,
+    pub(crate) counts: BTreeMap<SegmentId, SegmentRefs>,
+    pub(crate) spilled: SpillState,
     /// Other generations that were found and removed.
     pub(crate) leftovers: usize,
 }
 
-/// Refuses a keyspace of a newer format, before anything else is read or removed. One that is not
-/// complete has no format yet.
+/// Refuses a keyspace of a newer format, before anything else is read or removed. An incomplete
+/// keyspace has no format row yet.
 fn check_format(keyspace: &Keyspace) -> Result<(), Fault> {
     let row = keyspace.get(rows::FORMAT);
     let Some(row) = row.map_err(fault("read the format of tables"))? else {
@@ -365,15 +381,15 @@ fn read_applied(keyspace: &Keyspace) -> Result<Option<u64>, Fault> {
     rows::read_number(&value).ok_or_else(bad).map(Some)
 }
 
-fn read_counts(keyspace: &Keyspace) -> Result<BTreeMap<SegmentId, Live>, Fault> {
+fn read_counts(keyspace: &Keyspace) -> Result<BTreeMap<SegmentId, SegmentRefs>, Fault> {
     keyspace.prefix(rows::COUNTS).map(read_count).collect()
 }
 
-/// One row of references to a segment.
-pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, Live), Fault> {
+/// Decodes the row with a segment's reference count.
+pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, SegmentRefs), Fault> {
     let (key, value) = guard.into_inner().map_err(fault("read reference counts"))?;
     let segment = key.get(rows::COUNTS.len()..).and_then(rows::read_number);
-    let count = segment.zip(Live::decode(&value));
+    let count = segment.zip(SegmentRefs::decode(&value));
     let bad = || {
         Fault::new(
             "read reference counts",
@@ -385,17 +401,19 @@ pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, Live), F
         .ok_or_else(bad)
 }
 
-fn read_spilled(keyspace: &Keyspace) -> Result<Spilled, Fault> {
+fn read_spilled(keyspace: &Keyspace) -> Result<SpillState, Fault> {
     let row = keyspace.get(rows::SPILLED);
     let row = row.map_err(fault("read the state of payloads outside the log"))?;
-    row.map_or(Ok(Spilled::default()), |row| Spilled::decode(&row))
+    row.map_or(Ok(SpillState::default()), |row| SpillState::decode(&row))
 }
 
 impl Drop for StoreInner {
     fn drop(&mut self) {
-        self.desk.stop();
+        self.control.stop();
         // A flusher that hangs in fjall must not keep the process from ending.
-        if let (Some(flusher), false) = (self.flusher.take(), self.desk.has_failed()) {
+        if let Some(flusher) = self.flusher.take()
+            && !self.control.has_failed()
+        {
             flusher.join();
         }
     }

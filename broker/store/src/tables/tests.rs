@@ -1,4 +1,4 @@
-//! Behaviour of tables on a real disk.
+//! Tests the tables on a real disk.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -21,35 +21,34 @@ use crate::tables::{GroupTables, TableOptions, TableStore};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 
-/// A log of which only the arithmetic is there: a hundred entries a segment. It keeps what it was
-/// told last.
+/// A fake log with a hundred entries per segment. It records each group's last report.
 #[derive(Default)]
-pub(super) struct Hundreds {
-    told: Mutex<BTreeMap<GroupId, (u64, BTreeSet<SegmentId>)>>,
+pub(super) struct FakeLog {
+    reported: Mutex<BTreeMap<GroupId, (u64, BTreeSet<SegmentId>)>>,
 }
 
-impl Hundreds {
-    pub(super) fn told(&self, group: GroupId) -> (u64, Vec<u64>) {
-        let told = self.told.lock().unwrap();
-        let (applied, live) = told.get(&group).cloned().unwrap_or_default();
+impl FakeLog {
+    pub(super) fn reported(&self, group: GroupId) -> (u64, Vec<u64>) {
+        let reported = self.reported.lock().unwrap();
+        let (applied, live) = reported.get(&group).cloned().unwrap_or_default();
         (applied, live.iter().map(|segment| segment.0).collect())
     }
 }
 
-impl Segments for Hundreds {
+impl Segments for FakeLog {
     fn segment_of(&self, _: GroupId, index: u64) -> Option<SegmentId> {
         (index < 1_000_000).then_some(SegmentId(index / 100))
     }
 
     fn flushed(&self, group: GroupId, applied: u64, live: &BTreeSet<SegmentId>) {
-        self.told
+        self.reported
             .lock()
             .unwrap()
             .insert(group, (applied, live.clone()));
     }
 }
 
-/// Options under which nothing is flushed but when asked.
+/// Returns options under which the tables flush only on request.
 pub(super) fn lazy() -> TableOptions {
     let hour = Duration::from_secs(3_600);
     TableOptions {
@@ -57,7 +56,7 @@ pub(super) fn lazy() -> TableOptions {
         sync_age: hour,
         sync_pause: Duration::ZERO,
         reserve_bytes: 0,
-        ..TableOptions::new(Arc::new(Hundreds::default()))
+        ..TableOptions::new(Arc::new(FakeLog::default()))
     }
 }
 
@@ -67,8 +66,7 @@ pub(super) fn open(dir: &Path, options: TableOptions) -> (TableStore, GroupTable
     (store, group)
 }
 
-/// A payload of entry `index`.
-pub(super) fn place(index: u64) -> PayloadRef {
+pub(super) fn location(index: u64) -> PayloadRef {
     PayloadRef {
         index,
         offset: 0,
@@ -76,7 +74,7 @@ pub(super) fn place(index: u64) -> PayloadRef {
     }
 }
 
-/// All rows of a machine.
+/// Returns all rows of the state machine.
 pub(super) fn all(tables: &GroupTables) -> Vec<(Vec<u8>, Vec<u8>)> {
     tables.scan(&[], &[0xff; 8], usize::MAX).unwrap()
 }

@@ -1,5 +1,5 @@
-//! What the thread of the flusher does, done by a task of the simulated node, or at once by whoever
-//! would wait for it.
+//! Replaces the flusher's thread in a simulation. Its work is done by a task of the simulated node,
+//! or directly by a caller that would block.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -7,65 +7,65 @@ use std::sync::{Arc, Weak};
 use millrace_model::Fault;
 
 use crate::clock::Instant;
-use crate::tables::flusher::{Desk, Flusher};
-use crate::tables::signal::{Rest, Worker};
+use crate::tables::flusher::{Flusher, FlusherControl};
+use crate::tables::signal::{IdleFlusher, Worker};
 
-/// There are no threads.
+/// Runs `work` directly, because a simulation has only one thread.
 #[allow(clippy::unnecessary_wraps, reason = "as with threads")]
-pub(crate) fn behind_others<T>(work: impl FnOnce() -> T) -> std::io::Result<T> {
+pub(crate) fn with_low_priority<T>(work: impl FnOnce() -> T) -> std::io::Result<T> {
     Ok(work())
 }
 
 impl Worker for Flusher {
     fn step(&mut self) -> ControlFlow<(), Option<Instant>> {
-        let mut signal = self.desk.lock();
-        if signal.stopped {
+        let mut inner = self.control.lock();
+        if inner.stopped {
             return ControlFlow::Break(());
         }
-        signal.woken = false;
-        let cells = signal.cells.clone();
-        drop(signal);
-        match self.turn(&cells) {
+        inner.woken = false;
+        let groups = inner.groups.clone();
+        drop(inner);
+        match self.turn(&groups) {
             Ok(deadline) => ControlFlow::Continue(deadline),
             Err(fault) => {
-                self.desk.fail(&fault);
+                self.control.fail(&fault);
                 ControlFlow::Break(())
             }
         }
     }
 }
 
-async fn run(desk: Weak<Desk>, rest: Arc<Rest>) {
+async fn run(control: Weak<FlusherControl>, idle: Arc<IdleFlusher>) {
     let mut deadline = None;
     loop {
-        let woken = rest.wake.notified();
+        let woken = idle.wake.notified();
         match deadline {
             None => woken.await,
             Some(deadline) => {
                 let _ = tokio::time::timeout_at(deadline, woken).await;
             }
         }
-        if desk.upgrade().is_none() {
+        if control.upgrade().is_none() {
             return;
         }
-        deadline = rest.turn();
+        deadline = idle.turn();
     }
 }
 
-/// Ends the flusher.
-pub(crate) struct FlusherThread(Arc<Rest>);
+/// The handle of the flusher's task.
+pub(crate) struct FlusherThread(Arc<IdleFlusher>);
 
 impl FlusherThread {
     #[allow(clippy::unnecessary_wraps, reason = "as with threads")]
     pub(crate) fn start(flusher: Flusher) -> Result<Self, Fault> {
-        let rest = Arc::clone(&flusher.desk.engine.0);
-        let desk = Arc::downgrade(&flusher.desk);
-        *rest.lock() = Some(Box::new(flusher));
-        tokio::spawn(run(desk, Arc::clone(&rest)));
-        Ok(Self(rest))
+        let idle = Arc::clone(&flusher.control.engine.0);
+        let control = Arc::downgrade(&flusher.control);
+        *idle.lock() = Some(Box::new(flusher));
+        tokio::spawn(run(control, Arc::clone(&idle)));
+        Ok(Self(idle))
     }
 
-    /// Ends a circle of references, which would keep both sides in memory.
+    /// Drops the flusher, which breaks its reference cycle with [`FlusherControl`].
     pub(crate) fn join(self) {
         self.0.lock().take();
     }

@@ -1,29 +1,30 @@
-//! Frozen rows as one batch of fjall.
+//! Writes a frozen overlay to fjall as one atomic batch.
 
 use millrace_model::Fault;
 
 use crate::kv::{Database, OwnedWriteBatch, PersistMode};
 use crate::tables::fjall_fault::fault;
-use crate::tables::home::Home;
+use crate::tables::keyspaces::Keyspaces;
 use crate::tables::overlay::Overlay;
 use crate::tables::page::{self, PageKey};
 use crate::tables::rows;
 
-/// A batch of fjall that rows are put into, neighbours of a sequence after each other.
+/// A fjall batch that merges adjacent rows of a sequence into pages. Rows must arrive in key order.
 struct Batch<'a> {
-    home: &'a Home,
+    keyspaces: &'a Keyspaces,
     batch: OwnedWriteBatch,
     /// The page whose changes are being collected.
     page: Option<PageKey>,
+    /// The position and new value of each changed row in `page`.
     changes: Vec<(u8, Option<&'a [u8]>)>,
     removals: u64,
 }
 
 /// Writes `overlay` atomically. Returns the number of tombstones written to fjall.
-pub(crate) fn write(db: &Database, home: &Home, overlay: &Overlay) -> Result<u64, Fault> {
+pub(crate) fn write(db: &Database, keyspaces: &Keyspaces, overlay: &Overlay) -> Result<u64, Fault> {
     let batch = OwnedWriteBatch::with_capacity(db.clone(), overlay.len());
     let mut batch = Batch {
-        home,
+        keyspaces,
         batch: batch.durability(Some(PersistMode::Buffer)),
         page: None,
         changes: Vec::with_capacity(page::ROWS),
@@ -38,32 +39,32 @@ pub(crate) fn write(db: &Database, home: &Home, overlay: &Overlay) -> Result<u64
 
 impl<'a> Batch<'a> {
     fn put(&mut self, key: &[u8], value: Option<&'a [u8]>) -> Result<(), Fault> {
-        let Some((page, place)) = PageKey::of(key) else {
-            self.put_alone(key, value);
+        let Some((page, position)) = PageKey::of(key) else {
+            self.put_unpaged(key, value);
             return Ok(());
         };
         if self.page != Some(page) {
             self.end_page()?;
             self.page = Some(page);
         }
-        self.changes.push((place, value));
+        self.changes.push((position, value));
         Ok(())
     }
 
-    fn put_alone(&mut self, key: &[u8], value: Option<&[u8]>) {
+    fn put_unpaged(&mut self, key: &[u8], value: Option<&[u8]>) {
         let Some(value) = value else {
             self.remove(key);
-            // The bytes of a payload outside the log go with its count.
+            // A spilled payload is deleted together with its count.
             if let Some(payload) = key.strip_prefix(rows::PAYLOADS) {
-                self.batch.remove(&self.home.payloads, payload);
+                self.batch.remove(&self.keyspaces.payloads, payload);
             }
             return;
         };
-        self.batch.insert(&self.home.rows, key, value);
+        self.batch.insert(&self.keyspaces.rows, key, value);
     }
 
     fn remove(&mut self, key: impl AsRef<[u8]>) {
-        self.batch.remove(&self.home.rows, key.as_ref());
+        self.batch.remove(&self.keyspaces.rows, key.as_ref());
         self.removals += 1;
     }
 
@@ -74,13 +75,13 @@ impl<'a> Batch<'a> {
         };
         // If every row of the page has changed, the old page need not be read.
         let old = if self.changes.len() < page::ROWS {
-            let old = self.home.rows.get(page);
+            let old = self.keyspaces.rows.get(page);
             old.map_err(fault("read a page of rows"))?
         } else {
             None
         };
         match page::rewrite(old.as_deref(), &self.changes)? {
-            Some(new) => self.batch.insert(&self.home.rows, page.as_ref(), new),
+            Some(new) => self.batch.insert(&self.keyspaces.rows, page.as_ref(), new),
             None if old.is_some() || self.changes.len() == page::ROWS => self.remove(page),
             None => {}
         }

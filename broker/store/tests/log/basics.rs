@@ -1,4 +1,4 @@
-//! What a caller sees.
+//! Tests appends, reads, truncations, purges and votes through the public API.
 
 use bytes::Bytes;
 use millrace_model::{GroupId, PayloadRef};
@@ -32,10 +32,10 @@ fn entries_are_readable_at_once_and_come_back_after_a_restart() {
     {
         let log = open(dir.path());
         let group = log.group(G);
-        let (done, told) = waiter();
+        let (done, receiver) = waiter();
         group.append(entries.clone(), done).unwrap();
         assert_eq!(all(&group), entries);
-        told.recv().unwrap().unwrap();
+        receiver.recv().unwrap().unwrap();
         assert_eq!(group.durable_index(), Some(20));
         log.close().unwrap();
     }
@@ -91,7 +91,7 @@ fn truncation_drops_the_end_and_the_log_goes_on_from_there() {
     assert_eq!(all(&group)[6].body, &b"other"[..]);
     truncate(&group, None);
     assert_eq!((group.last(), all(&group)), (None, vec![]));
-    // An empty log begins anywhere.
+    // An empty log may start at any index.
     append(&group, vec![entry(3, 40, *b"x")]);
     assert_eq!(indexes(&group), [40]);
 }
@@ -119,10 +119,8 @@ fn a_purge_hides_entries_from_reads_but_not_from_payloads() {
         assert_eq!(indexes(&group), [7, 8, 9, 10]);
         assert_eq!(group.log_id(6), None);
         assert_eq!(group.payload(3, 10, 20).unwrap(), body(3, 50)[10..30]);
-        assert!(matches!(
-            group.payload(11, 0, 1),
-            Err(LogError::Missing { index: 11, .. })
-        ));
+        let result = group.payload(11, 0, 1);
+        assert!(matches!(result, Err(LogError::Missing { index: 11, .. })));
         assert!(matches!(
             group.payload(3, 40, 11),
             Err(LogError::OutOfBody {
@@ -197,10 +195,8 @@ fn entries_out_of_order_or_too_large_are_refused_and_leave_nothing() {
         vec![entry(1, 6, *b"")],
         vec![entry(1, 7, *b""), entry(1, 9, *b"")],
     ] {
-        assert!(matches!(
-            *group.append(entries, ignore()).unwrap_err(),
-            LogError::OutOfOrder { .. }
-        ));
+        let error = group.append(entries, ignore()).unwrap_err();
+        assert!(matches!(*error, LogError::OutOfOrder { .. }));
     }
     let max = options().body_bytes_max();
     let large = group
@@ -210,20 +206,14 @@ fn entries_out_of_order_or_too_large_are_refused_and_leave_nothing() {
     assert_eq!(indexes(&group), [5, 6]);
     append(&group, vec![entry(1, 7, vec![7; max])]);
     assert_eq!(all(&group)[2].body.len(), max);
-    assert!(matches!(
-        *group.truncate_after(Some(20), ignore()).unwrap_err(),
-        LogError::Missing { .. }
-    ));
+    let error = group.truncate_after(Some(20), ignore()).unwrap_err();
+    assert!(matches!(*error, LogError::Missing { .. }));
 }
 
 #[test]
 fn a_body_of_every_size_comes_back_from_disk() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let options = LogOptions {
-        cache_bytes: 0,
-        ..options()
-    };
-    let log = Log::open(dir.path(), options).unwrap();
+    let log = open_with(dir.path(), |it| it.cache_bytes = 0);
     let group = log.group(G);
     let sizes = [
         0, 1, 7, 8, 9, 100, 16383, 16384, 16385, 32768, 32769, 40000, 49152,
@@ -258,37 +248,29 @@ fn a_body_of_every_size_comes_back_from_disk() {
 fn payloads_come_in_the_order_asked_from_memory_and_from_disk() {
     for cache_bytes in [0, 1 << 20] {
         let dir = millrace_tests::fast_temp_dir().unwrap();
-        let log = Log::open(
-            dir.path(),
-            LogOptions {
-                cache_bytes,
-                ..options()
-            },
-        )
-        .unwrap();
+        let log = open_with(dir.path(), |it| it.cache_bytes = cache_bytes);
         let group = log.group(G);
         fill(&group, 1, 4, 45000);
-        let place = |index, offset, len| PayloadRef { index, offset, len };
-        let places = [
-            place(3, 44000, 1000),
-            place(1, 0, 10),
-            place(3, 5, 20000),
-            place(1, 10, 10),
-            place(4, 16384, 1),
+        let location = |index, offset, len| PayloadRef { index, offset, len };
+        let locations = [
+            location(3, 44000, 1000),
+            location(1, 0, 10),
+            location(3, 5, 20000),
+            location(1, 10, 10),
+            location(4, 16384, 1),
         ];
-        let found = group.payloads(&places).unwrap();
-        for (place, bytes) in places.iter().zip(found) {
-            let (from, to) = (place.offset as usize, (place.offset + place.len) as usize);
-            assert_eq!(bytes, body(place.index, 45000)[from..to]);
+        let found = group.payloads(&locations).unwrap();
+        for (location, bytes) in locations.iter().zip(found) {
+            let (from, to) = (
+                location.offset as usize,
+                (location.offset + location.len) as usize,
+            );
+            assert_eq!(bytes, body(location.index, 45000)[from..to]);
         }
-        assert!(matches!(
-            group.payloads(&[place(1, 0, 1), place(9, 0, 1)]),
-            Err(LogError::Missing { index: 9, .. })
-        ));
-        assert!(matches!(
-            group.payloads(&[place(1, 45000, 1)]),
-            Err(LogError::OutOfBody { .. })
-        ));
+        let result = group.payloads(&[location(1, 0, 1), location(9, 0, 1)]);
+        assert!(matches!(result, Err(LogError::Missing { index: 9, .. })));
+        let result = group.payloads(&[location(1, 45000, 1)]);
+        assert!(matches!(result, Err(LogError::OutOfBody { .. })));
         assert_eq!(group.payloads(&[]).unwrap(), Vec::<Bytes>::new());
     }
 }
@@ -296,14 +278,7 @@ fn payloads_come_in_the_order_asked_from_memory_and_from_disk() {
 #[test]
 fn the_cache_keeps_to_its_budget_and_to_the_newest() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Log::open(
-        dir.path(),
-        LogOptions {
-            cache_bytes: 10_000,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(dir.path(), |it| it.cache_bytes = 10_000);
     fill(&log.group(G), 1, 50, 1000);
     assert!(log.metrics().read().cache_bytes <= 10_000);
     log.group(G).payload(50, 0, 1000).unwrap();
@@ -313,25 +288,23 @@ fn the_cache_keeps_to_its_budget_and_to_the_newest() {
 }
 
 #[test]
-fn waiting_for_durability_ends_when_it_is_there() {
+fn waiters_are_called_once_their_index_is_durable() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     group.when_durable(3, done);
     fill(&group, 1, 2, 10);
-    assert!(told.try_recv().is_err());
+    assert!(receiver.try_recv().is_err());
     group.append(vec![entry(1, 3, *b"x")], ignore()).unwrap();
     group.wait_durable(3).unwrap();
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
     group.wait_durable(1).unwrap();
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     group.when_durable(99, done);
     log.close().unwrap();
-    assert!(matches!(
-        *told.recv().unwrap().unwrap_err(),
-        LogError::Closed
-    ));
+    let error = receiver.recv().unwrap().unwrap_err();
+    assert!(matches!(*error, LogError::Closed));
 }
 
 #[test]
@@ -348,10 +321,8 @@ fn after_close_writes_are_refused_and_reads_go_on() {
             .unwrap_err(),
         LogError::Closed
     ));
-    assert!(matches!(
-        *group.wait_durable(3).unwrap_err(),
-        LogError::Closed
-    ));
+    let error = group.wait_durable(3).unwrap_err();
+    assert!(matches!(*error, LogError::Closed));
     assert_eq!(indexes(&group), [1, 2]);
 }
 
@@ -359,10 +330,8 @@ fn after_close_writes_are_refused_and_reads_go_on() {
 fn one_process_at_a_time() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
-    assert!(matches!(
-        Log::open(dir.path(), options()),
-        Err(LogError::InUse(_))
-    ));
+    let result = Log::open(dir.path(), options());
+    assert!(matches!(result, Err(LogError::InUse(_))));
     assert!(Log::is_in_use(dir.path()));
     drop(log);
     assert!(!Log::is_in_use(dir.path()));
@@ -397,7 +366,7 @@ fn groups_do_not_see_each_other() {
 }
 
 #[test]
-fn options_that_make_no_sense_are_refused() {
+fn invalid_options_are_refused() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let bad = [
         LogOptions {
@@ -418,10 +387,8 @@ fn options_that_make_no_sense_are_refused() {
         },
     ];
     for options in bad {
-        assert!(matches!(
-            Log::open(dir.path(), options),
-            Err(LogError::Options(_))
-        ));
+        let result = Log::open(dir.path(), options);
+        assert!(matches!(result, Err(LogError::Options(_))));
     }
 }
 

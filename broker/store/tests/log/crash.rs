@@ -1,10 +1,10 @@
-//! What survives a crash, and what is refused.
+//! Tests recovery: which data survives a crash, and which damage is refused.
 
 use std::path::Path;
 
 use bytes::Bytes;
 use millrace_model::GroupId;
-use millrace_store::log::{Log, LogError, LogId, LogOptions};
+use millrace_store::log::{Log, LogError, LogId};
 
 use crate::support::*;
 
@@ -24,7 +24,7 @@ fn assert_refused(dir: &Path, what: &str) {
 }
 
 #[test]
-fn what_was_acknowledged_survives_the_end_of_the_process() {
+fn acknowledged_writes_survive_a_process_crash() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
@@ -37,14 +37,13 @@ fn what_was_acknowledged_survives_the_end_of_the_process() {
         again.group(G).read_vote(),
         Some(Bytes::from_static(b"vote"))
     );
-    // Life goes on, and a second crash finds it all.
+    // Entries appended after the recovery survive a second crash.
     fill(&again.group(G), 201, 300, 1000);
     let crashed = copy(crashed.path());
     assert_eq!(all(&open(crashed.path()).group(G)), all(&again.group(G)));
 }
 
-/// Records beyond the watermark, written but never synced: cut at every byte, the log opens with a
-/// prefix.
+/// Wherever the records beyond the watermark are torn, the log opens with a prefix of them.
 #[test]
 fn a_torn_tail_is_cut_at_every_byte() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
@@ -52,15 +51,15 @@ fn a_torn_tail_is_cut_at_every_byte() {
     let group = log.group(G);
     append(&group, vec![entry(1, 1, body(1, 64))]);
     let before = after_the_seal(&log, dir.path());
-    // Followers learn of a commit before their own disk has it: it must not come back without the
-    // entries.
+    // A follower can learn of a commit before it has synced the entries. The committed position
+    // must not survive without them.
     group.save_committed(Some(LogId::new(1, 4)));
     let entries = (2..=4)
         .map(|index| entry(1, index, body(index, 64)))
         .collect();
     append(&group, entries);
     let end = log.segments()[0].bytes as usize;
-    // As a loss of power would leave it: without the seal, which is never synced.
+    // Wait for the seal, and then erase it as a power loss would, because it is never synced.
     eventually("the seal", || word_at(dir.path(), end) != 0);
     let crashed = copy(dir.path());
     let file = &segment_files(crashed.path())[0];
@@ -78,8 +77,8 @@ fn a_torn_tail_is_cut_at_every_byte() {
         }
         let committed = log.group(G).read_committed().map_or(0, |id| id.index);
         assert!(committed <= got.len() as u64, "cut at {cut}: {committed}");
-        // What is appended after the cut is there after another crash, and nothing of the torn tail
-        // is.
+        // An entry appended after the cut survives another crash, and the torn tail does not
+        // reappear.
         let next = got.len() as u64 + 1;
         append(&log.group(G), vec![entry(2, next, *b"new")]);
         let second = copy(crashed.path());
@@ -95,7 +94,7 @@ fn a_torn_tail_is_cut_at_every_byte() {
     }
 }
 
-/// Waits until the writer is idle; returns where the next record goes.
+/// Waits until the writer is idle. Returns the offset of the next record.
 fn after_the_seal(log: &Log, dir: &Path) -> usize {
     let end = log.segments()[0].bytes as usize;
     eventually("the seal", || word_at(dir, end) != 0);
@@ -107,10 +106,9 @@ fn word_at(dir: &Path, offset: usize) -> u32 {
     u32::from_le_bytes(bytes[offset..offset + 4].try_into().unwrap())
 }
 
-/// Records of the last batch that reached the disk behind one that did not: cut, and never seen
-/// again.
+/// If an earlier record of the last batch is lost, the later ones are discarded permanently.
 #[test]
-fn later_records_of_a_torn_batch_do_not_come_back_to_life() {
+fn later_records_of_a_torn_batch_never_reappear() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
@@ -131,7 +129,7 @@ fn later_records_of_a_torn_batch_do_not_come_back_to_life() {
     std::fs::write(file, &bytes).unwrap();
     let log = open(crashed.path());
     assert_eq!(indexes(&log.group(G)), [1]);
-    // Exactly as long as the lost one: what was behind it would now follow.
+    // This record is as long as the lost one, so the stale records would directly follow it.
     append(&log.group(G), vec![entry(2, 2, body(9, 64))]);
     let second = copy(crashed.path());
     assert_eq!(open(second.path()).group(G).last(), Some(id(2, 2)));
@@ -157,9 +155,8 @@ fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
     });
     let crashed = copy(dir.path());
     for (file, segment) in segment_files(crashed.path()).iter().zip(&segments) {
-        // Every byte of the head and of the first records, then a sample of every class of byte.
-        // Records are padded with zeros, which no checksum covers: those are told apart by having
-        // no effect at all.
+        // Flip every byte of the header and of the first records, and a sample of the rest. No
+        // checksum covers the padding of records, so a flip there must have no effect.
         let end = segment.bytes as usize;
         let offsets = (0..40)
             .chain(64..400.min(end))
@@ -184,7 +181,7 @@ fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
 }
 
 #[test]
-fn damage_in_the_last_batch_is_told_from_a_torn_tail_once_the_writer_was_idle() {
+fn a_seal_distinguishes_damage_in_the_last_batch_from_a_torn_tail() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     append(&log.group(G), vec![entry(1, 1, body(1, 64))]);
@@ -205,7 +202,7 @@ fn damage_in_the_last_batch_is_told_from_a_torn_tail_once_the_writer_was_idle() 
 }
 
 #[test]
-fn any_segment_that_is_lost_is_missed() {
+fn the_loss_of_any_segment_is_detected() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 200, 1000);
@@ -249,7 +246,7 @@ fn a_log_shorter_than_the_watermark_is_refused_and_says_what_is_missing() {
     }
     let file = &segment_files(dir.path())[0];
     let mut bytes = std::fs::read(file).unwrap();
-    // The file system lost the last writes: no seal is there to tell.
+    // Simulate a file system that lost the last writes, including the seal.
     let third = bytes
         .windows(100)
         .position(|window| window == body(3, 100))
@@ -327,9 +324,9 @@ fn a_segment_of_another_log_is_refused() {
     assert_refused(one.path(), "swapped segment");
 }
 
-/// A crash between taking a file into use and completing its head.
+/// Simulates a crash between renaming a spare file and writing its header.
 #[test]
-fn a_segment_that_was_only_begun_is_no_loss() {
+fn an_incompletely_created_segment_is_discarded() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
@@ -347,9 +344,9 @@ fn a_segment_that_was_only_begun_is_no_loss() {
     assert_eq!(open(dir.path()).group(G).last(), Some(id(1, 200)));
 }
 
-/// A crash between the end record of a full segment and the next one.
+/// Simulates a crash between the end record of a full segment and the start of the next.
 #[test]
-fn a_full_segment_without_a_successor_goes_on() {
+fn the_log_continues_after_a_full_segment_without_a_successor() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 30, 1000);
@@ -382,10 +379,10 @@ fn a_full_segment_without_a_successor_goes_on() {
     );
 }
 
-/// A crash between a segment's beginning and the watermark that names it: what is acknowledged in
-/// it afterwards cannot be taken for what was only begun.
+/// Simulates a crash between starting a segment and updating the watermark. Once records in that
+/// segment are acknowledged, its damage must not be mistaken for an incomplete creation.
 #[test]
-fn damage_in_a_segment_that_a_crash_left_unnamed_is_no_segment_that_was_only_begun() {
+fn damage_in_a_segment_that_missed_its_watermark_update_is_detected() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 1, 1000);
@@ -411,7 +408,7 @@ fn bodies_that_imitate_records_are_only_bodies() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 3, 200);
-    // A client publishes what it saw on somebody's disk.
+    // A client publishes bytes that it copied from a segment file.
     let stolen = std::fs::read(&segment_files(dir.path())[0]).unwrap();
     append(&log.group(G), vec![entry(1, 4, &stolen[..4096])]);
     append(&log.group(GroupId(2)), vec![entry(1, 1, &stolen[64..2000])]);
@@ -423,14 +420,7 @@ fn bodies_that_imitate_records_are_only_bodies() {
 #[test]
 fn damage_is_found_when_read_at_run_time() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Log::open(
-        dir.path(),
-        LogOptions {
-            cache_bytes: 0,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(dir.path(), |it| it.cache_bytes = 0);
     let group = log.group(G);
     append(&group, vec![entry(1, 1, body(1, 40_000))]);
     let whole = std::fs::read(&segment_files(dir.path())[0]).unwrap();
@@ -440,12 +430,8 @@ fn damage_is_found_when_read_at_run_time() {
         .unwrap();
     flip(&segment_files(dir.path())[0], start + 20_000);
     assert_eq!(group.payload(1, 0, 100).unwrap(), body(1, 40_000)[..100]);
-    assert!(matches!(
-        group.payload(1, 17_000, 100),
-        Err(LogError::Damage(_))
-    ));
-    assert!(matches!(
-        group.read(1..2, usize::MAX),
-        Err(LogError::Damage(_))
-    ));
+    let result = group.payload(1, 17_000, 100);
+    assert!(matches!(result, Err(LogError::Damage(_))));
+    let result = group.read(1..2, usize::MAX);
+    assert!(matches!(result, Err(LogError::Damage(_))));
 }

@@ -1,4 +1,4 @@
-//! A disk that fails: nothing is promised after it, and everybody is told.
+//! Tests that after a failed write, nothing is acknowledged and every waiter gets the error.
 
 use millrace_store::log::LogError;
 use rustix::process::{Resource, Rlimit, setrlimit};
@@ -7,10 +7,10 @@ use crate::support::*;
 
 const IN_CHILD: &str = "MILLRACE_TEST_FAILING_DISK";
 
-/// Runs [`in_a_process_whose_writes_fail`] in a process of its own: the limit that makes writes
-/// fail is the process's.
+/// Runs [`in_a_process_whose_writes_fail`] in a child process, because the file size limit that
+/// makes writes fail applies to a whole process.
 #[test]
-fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
+fn a_failed_write_poisons_the_log_and_fails_all_waiters() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let ignoring_the_signal =
         "trap '' XFSZ; exec \"$0\" --ignored faults::in_a_process_whose_writes_fail --nocapture";
@@ -23,13 +23,13 @@ fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
         .env(IN_CHILD, dir.path())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(
-        output.status.success() && said.contains("1 passed"),
-        "{said}\n{}",
+        output.status.success() && stdout.contains("1 passed"),
+        "{stdout}\n{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    // What was acknowledged is there for the next process.
+    // The acknowledged entries survive a restart.
     let log = open(dir.path());
     let entries = all(&log.group(G));
     assert!(entries.len() >= 5);
@@ -61,17 +61,17 @@ fn in_a_process_whose_writes_fail() {
     group.when_durable(7, waits);
     let outcomes: Vec<_> = (6..=20)
         .map(|index| {
-            let (done, told) = waiter();
+            let (done, receiver) = waiter();
             group
                 .append(vec![entry(1, index, body(index, 3000))], done)
-                .map(|()| told)
+                .map(|()| receiver)
         })
         .collect();
     let mut refused = 0;
     for outcome in outcomes {
         match outcome {
-            Ok(told) => assert!(matches!(
-                *told.recv().unwrap().unwrap_err(),
+            Ok(receiver) => assert!(matches!(
+                *receiver.recv().unwrap().unwrap_err(),
                 LogError::Io(_)
             )),
             Err(error) => {
@@ -82,10 +82,8 @@ fn in_a_process_whose_writes_fail() {
     }
     assert!(waited.recv().unwrap().is_err());
     let (done, _told) = waiter();
-    assert!(matches!(
-        *group.save_vote(vec![1].into(), done).unwrap_err(),
-        LogError::Poisoned(_)
-    ));
+    let error = group.save_vote(vec![1].into(), done).unwrap_err();
+    assert!(matches!(*error, LogError::Poisoned(_)));
     assert!(group.wait_durable(7).is_err() && refused < 15);
     assert_eq!(group.durable_index(), Some(5));
     assert_eq!(group.payload(3, 0, 100).unwrap(), body(3, 100));

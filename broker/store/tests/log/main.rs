@@ -1,4 +1,4 @@
-//! The log at its boundary: what a caller sees, what survives a crash, and what is refused.
+//! Tests the log through its public API.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
 mod basics;

@@ -1,10 +1,9 @@
-//! Any sequence of calls, with restarts and crashes in between, against the plainest model of a
-//! log.
+//! Compares the log with a simple model, over random calls, restarts and crashes.
 
 use std::collections::BTreeMap;
 
 use millrace_model::GroupId;
-use millrace_store::log::{Log, LogId, LogOptions};
+use millrace_store::log::{Log, LogId};
 use proptest::prelude::*;
 
 use crate::support::*;
@@ -22,8 +21,9 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let group = 1..=3_u32;
+    let len = prop_oneof![0..200_usize, 3000..9000_usize, 20_000..40_000_usize];
     prop_oneof![
-        6 => (group.clone(), 1..20_u64, prop_oneof![0..200_usize, 3000..9000_usize, 20_000..40_000_usize])
+        6 => (group.clone(), 1..20_u64, len)
             .prop_map(|(group, count, len)| Step::Append { group, count, len }),
         2 => (group.clone(), 0..12_u64).prop_map(|(group, back)| Step::Truncate { group, back }),
         2 => (group.clone(), 0..20_u64).prop_map(|(group, ahead)| Step::Purge { group, ahead }),
@@ -70,14 +70,7 @@ impl World {
     }
 
     fn open(dir: &tempfile::TempDir) -> Log {
-        Log::open(
-            dir.path(),
-            LogOptions {
-                cache_bytes: 30_000,
-                ..options()
-            },
-        )
-        .unwrap()
+        open_with(dir.path(), |it| it.cache_bytes = 30_000)
     }
 
     fn run(&mut self, step: Step) {
@@ -125,11 +118,11 @@ impl World {
             }
             Step::Vote { group, vote } => {
                 self.models.get_mut(&group).unwrap().vote = Some(vote);
-                let (done, told) = waiter();
+                let (done, receiver) = waiter();
                 log.group(GroupId(group))
                     .save_vote(vec![vote].into(), done)
                     .unwrap();
-                told.recv().unwrap().unwrap();
+                receiver.recv().unwrap().unwrap();
             }
             Step::Flush { group } => {
                 let applied = log.group(GroupId(group)).durable_index().unwrap_or(0);
@@ -140,7 +133,7 @@ impl World {
                 self.log = Some(Self::open(&self.dir));
             }
             Step::Crash => {
-                // A purge is not waited for; a vote behind it is.
+                // A purge does not wait for the disk. Waiting for a later vote makes it durable.
                 let model = self.models.get_mut(&1).unwrap();
                 model.vote = Some(1);
                 vote(&log.group(GroupId(1)), &[1]);

@@ -1,4 +1,4 @@
-//! An opening that takes old segments from their outlines.
+//! Tests loading old segments from their outlines at startup.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::support::{
 
 const OTHER: GroupId = GroupId(7);
 
-/// Reads the active segment and one more.
+/// Opens the log, reading only the active segment and one more.
 fn open(dir: &Path) -> Result<Log, LogError> {
     let opening_read_bytes = Some(128 << 10);
     Log::open(
@@ -23,7 +23,7 @@ fn open(dir: &Path) -> Result<Log, LogError> {
     )
 }
 
-/// Two groups with all kinds of records, over more than ten segments.
+/// Writes all kinds of records for two groups, over more than ten segments.
 fn write(log: &Log) {
     let (group, other) = (log.group(G), log.group(OTHER));
     for term in 1..=4 {
@@ -50,7 +50,7 @@ fn verify(log: &Log) -> Result<u64, LogError> {
     steps.map(|it| it.map(u64::from)).sum()
 }
 
-/// All that a caller can see, with the payload of a purged entry.
+/// Returns all observable state, including the payload of a purged entry.
 fn contents(log: &Log) -> impl PartialEq + std::fmt::Debug + use<> {
     let groups = [G, OTHER].map(|id| {
         let group = log.group(id);
@@ -115,15 +115,13 @@ fn a_segment_that_was_resumed_gets_a_whole_outline() {
 }
 
 #[test]
-fn damage_in_an_old_segment_is_found_later_and_then_refuses_the_opening() {
+fn damage_in_a_skipped_segment_is_found_later_and_fails_the_next_open() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).unwrap().group(G), 1, 30, 15_000);
     flip(&segment_files(dir.path())[0], 20_000);
     let log = open(dir.path()).unwrap();
-    assert!(matches!(
-        log.group(G).payload(2, 0, 10),
-        Err(LogError::Damage(_))
-    ));
+    let result = log.group(G).payload(2, 0, 10);
+    assert!(matches!(result, Err(LogError::Damage(_))));
     let found = verify(&log).unwrap_err();
     assert!(matches!(found, LogError::Damage(_)), "{found}");
     drop(log);
@@ -131,7 +129,7 @@ fn damage_in_an_old_segment_is_found_later_and_then_refuses_the_opening() {
 }
 
 #[test]
-fn an_outline_goes_with_its_segment() {
+fn an_outline_is_deleted_with_its_segment() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path()).unwrap();
     let group = log.group(G);

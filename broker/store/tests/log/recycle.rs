@@ -1,11 +1,11 @@
-//! When segments are reused, and what must never be lost or come back by it.
+//! Tests when segments are recycled, and that recycling neither loses nor resurrects data.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use millrace_model::GroupId;
-use millrace_store::log::{Log, LogError, LogOptions, SegmentId};
+use millrace_store::log::{Log, LogError, SegmentId};
 
 use crate::support::*;
 
@@ -13,7 +13,7 @@ fn segments(log: &Log) -> Vec<SegmentId> {
     log.segments().iter().map(|segment| segment.id).collect()
 }
 
-/// Fills three segments and more; returns the index of the last entry.
+/// Fills more than three segments. Returns the last index.
 fn filled(log: &Log) -> u64 {
     fill(&log.group(G), 1, 200, 1000);
     assert!(segments(log).len() >= 4);
@@ -27,20 +27,20 @@ fn purge(log: &Log, upto: u64) {
 }
 
 fn recycled(log: &Log, count: u64) {
-    eventually("segments are given back", || {
+    eventually("segments are recycled", || {
         log.metrics().read().segments_recycled >= count
     });
     assert_eq!(log.metrics().read().segments_recycled, count);
 }
 
 fn settled(log: &Log) {
-    // Another operation went all the way: had anything been given back, it would have been by now.
+    // After two further syncs, any pending recycling has finished.
     vote(&log.group(G), b"settled");
     vote(&log.group(G), b"settled again");
 }
 
 #[test]
-fn a_segment_is_given_back_when_purged_flushed_and_not_referred_to() {
+fn a_segment_is_recycled_when_purged_flushed_and_unreferenced() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let last = filled(&log);
@@ -69,14 +69,7 @@ fn a_segment_is_given_back_when_purged_flushed_and_not_referred_to() {
 #[test]
 fn entries_that_are_not_purged_hold_their_segment() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Log::open(
-        dir.path(),
-        LogOptions {
-            cache_bytes: 0,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(dir.path(), |it| it.cache_bytes = 0);
     let last = filled(&log);
     let before = segments(&log);
     let boundary = (1..)
@@ -86,10 +79,8 @@ fn entries_that_are_not_purged_hold_their_segment() {
     log.group(G).flushed(last, &live(&[]));
     recycled(&log, 1);
     assert_eq!(segments(&log), before[1..]);
-    assert!(matches!(
-        log.group(G).payload(boundary - 1, 0, 1),
-        Err(LogError::Missing { .. })
-    ));
+    let result = log.group(G).payload(boundary - 1, 0, 1);
+    assert!(matches!(result, Err(LogError::Missing { .. })));
     assert_eq!(
         log.group(G).payload(boundary, 0, 1000).unwrap(),
         body(boundary, 1000)
@@ -97,7 +88,7 @@ fn entries_that_are_not_purged_hold_their_segment() {
 }
 
 #[test]
-fn every_group_with_entries_in_a_segment_has_a_say() {
+fn any_group_with_entries_in_a_segment_retains_it() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     append(&log.group(GroupId(2)), vec![entry(1, 1, *b"here")]);
@@ -106,11 +97,11 @@ fn every_group_with_entries_in_a_segment_has_a_say() {
     log.group(G).flushed(last, &live(&[]));
     settled(&log);
     let first = log.group(GroupId(2)).segment_of(1).unwrap();
-    eventually("the others are given back", || segments(&log).len() == 2);
+    eventually("the others are recycled", || segments(&log).len() == 2);
     assert_eq!(segments(&log)[0], first);
     log.group(GroupId(2)).purge(id(1, 1)).unwrap();
     log.group(GroupId(2)).flushed(1, &live(&[]));
-    eventually("all are given back", || segments(&log).len() == 1);
+    eventually("all are recycled", || segments(&log).len() == 1);
 }
 
 #[test]
@@ -128,7 +119,7 @@ fn votes_and_purges_outlive_their_segments() {
         let last = filled(&log);
         purge(&log, last);
         log.group(G).flushed(last, &live(&[]));
-        eventually("all are given back", || segments(&log).len() == 1);
+        eventually("all are recycled", || segments(&log).len() == 1);
     }
     let log = open(dir.path());
     assert_eq!(
@@ -141,7 +132,7 @@ fn votes_and_purges_outlive_their_segments() {
     append(&log.group(GroupId(8)), vec![entry(3, 3, *b"c")]);
 }
 
-/// The truncation's own record is in a segment that is given back, the truncated entries are not.
+/// The segment with the truncation's record is recycled, but the one with the entries is not.
 #[test]
 fn a_truncation_outlives_its_segment() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
@@ -173,7 +164,7 @@ fn a_truncation_outlives_its_segment() {
 }
 
 #[test]
-fn what_was_in_a_reused_file_never_comes_back() {
+fn old_records_of_a_reused_file_never_reappear() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
@@ -183,7 +174,7 @@ fn what_was_in_a_reused_file_never_comes_back() {
         last += 100;
         purge(&log, last);
         group.flushed(last, &live(&[]));
-        eventually("segments are given back", || segments(&log).len() == 1);
+        eventually("segments are recycled", || segments(&log).len() == 1);
         let crashed = copy(dir.path());
         let again = open(crashed.path());
         assert_eq!(
@@ -200,17 +191,10 @@ fn what_was_in_a_reused_file_never_comes_back() {
 
 #[test]
 fn a_reader_keeps_the_segment_that_it_reads() {
-    // Readers race with the reuse of the segments they read: they get the bytes or a clean "gone",
+    // Readers race with the recycling of their segments. They must get the bytes or `Missing`,
     // never damage.
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Log::open(
-        dir.path(),
-        LogOptions {
-            cache_bytes: 0,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(dir.path(), |it| it.cache_bytes = 0);
     let newest = Arc::new(AtomicU64::new(0));
     std::thread::scope(|scope| {
         for _ in 0..2 {
@@ -241,10 +225,10 @@ fn a_reader_keeps_the_segment_that_it_reads() {
     assert!(log.metrics().read().segments_recycled > 10);
 }
 
-/// Tables that are synced now and then, and a crash after every step: whatever state comes back,
-/// the log has every entry behind it and every payload it refers to.
+/// Simulates tables that are synced periodically. For every state that a crash could restore, the
+/// log must have all later entries and all referenced payloads.
 #[test]
-fn whatever_state_of_the_tables_comes_back_finds_its_entries_and_payloads() {
+fn every_recoverable_table_state_finds_its_entries_and_payloads() {
     #[derive(Clone, Default)]
     struct Tables {
         applied: u64,
@@ -254,13 +238,13 @@ fn whatever_state_of_the_tables_comes_back_finds_its_entries_and_payloads() {
     let log = open(dir.path());
     let group = log.group(G);
     let (mut tables, mut synced) = (Tables::default(), Tables::default());
-    // States that a crash may bring back: the synced one and all after it.
+    // A crash may restore the synced state, or any later one.
     let mut possible = vec![synced.clone()];
     for step in 1..=400_u64 {
         fill(&group, step, step, 900);
         tables.applied = step;
         tables.refs.insert(step);
-        // Most are consumed soon, every 50th stays for long.
+        // Most payloads are consumed soon, but every 50th lives long.
         tables
             .refs
             .retain(|index| *index + 5 > step || (index % 50 == 0 && index + 170 > step));
@@ -299,7 +283,7 @@ fn whatever_state_of_the_tables_comes_back_finds_its_entries_and_payloads() {
 }
 
 #[test]
-fn what_lies_before_the_last_bytes_may_go() {
+fn entries_before_the_retained_bytes_may_be_purged() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let last = filled(&log);
@@ -327,7 +311,7 @@ fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
         settled(&log);
         assert_eq!(segments(&log), all);
         pin.narrow(&live(&all[..2]));
-        eventually("the others are given back", || segments(&log).len() == 3);
+        eventually("the others are recycled", || segments(&log).len() == 3);
         assert_eq!(segments(&log)[..2], all[..2]);
         log.expire_pins(std::time::Duration::from_secs(60));
         settled(&log);
@@ -337,7 +321,7 @@ fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
         } else {
             drop(pin);
         }
-        eventually("all are given back", || segments(&log).len() == 1);
+        eventually("all are recycled", || segments(&log).len() == 1);
     }
 }
 
@@ -353,12 +337,10 @@ fn a_pin_keeps_segments_that_begin_after_it_until_it_is_narrowed() {
     settled(&log);
     assert_eq!(segments(&log), all);
     pin.narrow(&live(&all[1..2]));
-    eventually("the others are given back", || segments(&log).len() == 2);
+    eventually("the others are recycled", || segments(&log).len() == 2);
     fill(&log.group(G), last + 1, last + 200, 1000);
     purge(&log, last + 200);
     log.group(G).flushed(last + 200, &live(&[]));
-    eventually("what began since is given back", || {
-        segments(&log).len() == 2
-    });
+    eventually("what began since is recycled", || segments(&log).len() == 2);
     assert_eq!(segments(&log)[0], all[1]);
 }

@@ -1,4 +1,4 @@
-//! A full disk: nothing breaks, small things go on, and it ends by itself.
+//! Tests the log on a full disk: small writes continue, and it recovers when space is freed.
 
 use std::sync::mpsc::TryRecvError;
 
@@ -17,7 +17,7 @@ fn fill_until_full(log: &Log) -> u64 {
     let group = log.group(G);
     for index in 1.. {
         fill(&group, index, index, 1000);
-        // The spare maker works beside us.
+        // Give the spare allocator time to run.
         std::thread::sleep(std::time::Duration::from_millis(1));
         if log.space().full {
             return index;
@@ -28,7 +28,7 @@ fn fill_until_full(log: &Log) -> u64 {
 }
 
 #[test]
-fn a_full_disk_is_told_before_it_hurts_and_small_writes_go_on() {
+fn a_full_disk_is_reported_early_and_small_writes_continue() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(4)).unwrap();
     eventually("spares", || log.metrics().read().segments_free == 2);
@@ -47,35 +47,38 @@ fn a_full_disk_is_told_before_it_hurts_and_small_writes_go_on() {
 }
 
 #[test]
-fn writes_wait_on_a_disk_without_room_and_go_on_when_segments_are_given_back() {
+fn writes_wait_on_a_full_disk_and_fail_when_the_log_closes() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(3)).unwrap();
     let group = log.group(G);
-    let mut told = Vec::new();
+    let mut outcomes = Vec::new();
     for index in 1..=300 {
         let (done, outcome) = waiter();
         group
             .append(vec![entry(1, index, body(index, 1000))], done)
             .unwrap();
-        told.push(outcome);
+        outcomes.push(outcome);
     }
     eventually("the disk is full", || {
         log.space().full && log.metrics().read().segments_free == 0
     });
     std::thread::sleep(std::time::Duration::from_millis(50));
     assert!(
-        matches!(told[299].try_recv(), Err(TryRecvError::Empty)),
+        matches!(outcomes[299].try_recv(), Err(TryRecvError::Empty)),
         "nothing failed and nothing is promised"
     );
     let durable = group.durable_index().unwrap();
     assert!(durable < 300);
-    // What is waiting is readable, as ever.
+    // Entries that wait for space are still readable.
     assert_eq!(group.payload(300, 0, 1000).unwrap(), body(300, 1000));
-    // The purge itself waits behind 300; consumers that were ahead of it help.
+    // A purge would be queued after entry 300, so only report the tables' progress.
     group.flushed(durable, &live(&[]));
     log.close().expect("what waits for room is no failure");
     drop(log);
-    assert!(told[299].recv().unwrap().is_err(), "closed while it waited");
+    assert!(
+        outcomes[299].recv().unwrap().is_err(),
+        "closed while it waited"
+    );
     let log = Log::open(dir.path(), limited(8)).unwrap();
     assert!(log.group(G).last().unwrap().index >= durable);
 }
@@ -96,43 +99,39 @@ fn a_full_log_recovers_when_consumers_free_segments() {
     }
 }
 
-/// All segments are full to the brim: the checkpoint that frees one still finds its place.
+/// Even when all segments are full, the checkpoint that frees one still fits.
 #[test]
-fn segments_are_given_back_even_when_the_last_byte_is_taken() {
+fn segments_are_recycled_even_when_all_are_full() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(3)).unwrap();
     let group = log.group(G);
     let mut index = 0;
-    // Spares are made behind our back: none may stand ready yet only because none was made yet.
+    // Count live segments, because a lack of spares may only mean that the allocator is behind.
     while log.metrics().read().segments_live < 3 {
         index += 1;
         fill(&group, index, index, 1000);
     }
     group.purge(id(1, index)).unwrap();
     vote(&group, b"sync");
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     let large = vec![
         entry(1, index + 1, body(1, 40_000)),
         entry(1, index + 2, body(2, 40_000)),
     ];
     group.append(large, done).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(30));
-    assert!(told.try_recv().is_err());
+    assert!(receiver.try_recv().is_err());
     group.flushed(index, &live(&[]));
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
     drop(log);
     let log = Log::open(dir.path(), limited(3)).unwrap();
     assert_eq!(indexes(&log.group(G)), [index + 1, index + 2]);
 }
 
 #[test]
-fn room_on_the_disk_is_left_to_others() {
+fn the_log_leaves_the_disk_reserve_free() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let selfless = LogOptions {
-        disk_reserve_bytes: u64::MAX / 2,
-        ..options()
-    };
-    let log = Log::open(dir.path(), selfless).unwrap();
+    let log = open_with(dir.path(), |it| it.disk_reserve_bytes = u64::MAX / 2);
     eventually("no further segment", || log.space().full);
     fill(&log.group(G), 1, 10, 1000);
     drop(log);
@@ -143,20 +142,18 @@ fn room_on_the_disk_is_left_to_others() {
 }
 
 #[test]
-fn segments_kept_for_a_burst_go_when_nothing_happens() {
+fn surplus_spares_are_deleted_when_the_log_is_idle() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let brisk = LogOptions {
-        idle_after: std::time::Duration::from_millis(50),
-        ..options()
-    };
-    let log = Log::open(dir.path(), brisk).unwrap();
+    let log = open_with(dir.path(), |it| {
+        it.idle_after = std::time::Duration::from_millis(50);
+    });
     let group = log.group(G);
     fill(&group, 1, 400, 1000);
     assert!(segment_files(dir.path()).len() > 5);
     group.purge(id(1, 400)).unwrap();
     vote(&group, b"sync");
     group.flushed(400, &live(&[]));
-    eventually("given back", || log.metrics().read().segments_live == 1);
+    eventually("recycled", || log.metrics().read().segments_live == 1);
     eventually("removed", || log.metrics().read().segments_free == 2);
     let files = std::fs::read_dir(dir.path()).unwrap();
     let free = files.filter(|file| {
@@ -167,7 +164,7 @@ fn segments_kept_for_a_burst_go_when_nothing_happens() {
     fill(&group, 401, 500, 1000);
 }
 
-/// Segments that grow, as they do by default.
+/// Returns options with a small first segment, as in production.
 fn growing() -> LogOptions {
     LogOptions {
         first_segment_bytes: 64 << 10,
@@ -177,14 +174,14 @@ fn growing() -> LogOptions {
     }
 }
 
-/// The sizes of segments and spares, in KiB.
+/// Returns the sizes of the segments and spares, in KiB.
 fn sizes(dir: &std::path::Path) -> Vec<u64> {
     let files = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
     let files = files.filter(|file| {
         let name = file.file_name().to_string_lossy().into_owned();
         name.ends_with(".seg") || name.ends_with(".free")
     });
-    // A file may be removed or renamed just now.
+    // A file may have been removed or renamed since the listing.
     let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len() >> 10));
     let mut sizes: Vec<_> = sizes.collect();
     sizes.sort_unstable();
@@ -192,7 +189,7 @@ fn sizes(dir: &std::path::Path) -> Vec<u64> {
 }
 
 #[test]
-fn a_log_that_is_hardly_used_takes_little_room_and_one_that_is_used_has_all_its_spares() {
+fn segments_start_small_and_grow_with_use() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     for index in 1..=2 {
         let log = Log::open(dir.path(), growing()).unwrap();
@@ -222,7 +219,7 @@ fn a_log_that_is_hardly_used_takes_little_room_and_one_that_is_used_has_all_its_
 }
 
 #[test]
-fn a_large_entry_finds_room_in_a_log_that_is_hardly_used_on_a_disk_that_is_nearly_full() {
+fn a_large_entry_gets_a_full_size_segment_even_on_a_nearly_full_disk() {
     for disk_reserve_bytes in [0, u64::MAX / 2] {
         let dir = millrace_tests::fast_temp_dir().unwrap();
         let options = LogOptions {
@@ -241,22 +238,15 @@ fn a_large_entry_finds_room_in_a_log_that_is_hardly_used_on_a_disk_that_is_nearl
 
 #[test]
 #[ignore = "needs root; run by tests/run disks"]
-fn a_real_disk_that_is_full_ends_by_itself() {
+fn writes_resume_when_a_real_full_disk_has_space_again() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let _mounted = Tmpfs::mount(dir.path(), "1m");
     let ballast = dir.path().join("ballast");
-    let log = Log::open(
-        dir.path().join("log"),
-        LogOptions {
-            free_segments_max: 2,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(&dir.path().join("log"), |it| it.free_segments_max = 2);
     eventually("spares", || log.metrics().read().segments_free == 2);
     std::fs::write(&ballast, vec![1; 640 << 10]).unwrap();
     let last = fill_until_full(&log);
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     let group = log.group(G);
     group
         .append(
@@ -267,9 +257,9 @@ fn a_real_disk_that_is_full_ends_by_itself() {
         )
         .unwrap();
     std::thread::sleep(std::time::Duration::from_millis(100));
-    assert!(told.try_recv().is_err(), "it waits");
+    assert!(receiver.try_recv().is_err(), "it waits");
     std::fs::remove_file(&ballast).unwrap();
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
     eventually("room again", || !log.space().full);
     assert_eq!(indexes(&group), (1..=last + 300).collect::<Vec<_>>());
 }

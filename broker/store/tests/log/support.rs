@@ -1,4 +1,4 @@
-//! Shared by the tests of the log.
+//! Helpers for the tests of the log.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::GroupId;
-use millrace_store::log::{Done, GroupLog, Log, LogEntry, LogError, LogId, LogOptions, SegmentId};
+use millrace_store::log::{
+    Callback, GroupLog, Log, LogEntry, LogError, LogId, LogOptions, SegmentId,
+};
 
 pub(crate) type Outcome = Result<(), Arc<LogError>>;
 
 pub(crate) const G: GroupId = GroupId(1);
 
-/// Small segments, and nothing left to time.
+/// Returns options with small segments, quick retries and no disk reserve.
 pub(crate) fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 64 << 10,
@@ -27,6 +29,13 @@ pub(crate) fn open(dir: &Path) -> Log {
     Log::open(dir, options()).unwrap()
 }
 
+/// Opens the log with the test options, after `change` has adjusted them.
+pub(crate) fn open_with(dir: &Path, change: impl FnOnce(&mut LogOptions)) -> Log {
+    let mut options = options();
+    change(&mut options);
+    Log::open(dir, options).unwrap()
+}
+
 pub(crate) fn entry(term: u64, index: u64, body: impl Into<Vec<u8>>) -> LogEntry {
     LogEntry {
         term,
@@ -36,28 +45,31 @@ pub(crate) fn entry(term: u64, index: u64, body: impl Into<Vec<u8>>) -> LogEntry
     }
 }
 
-/// A body that differs from index to index and is not constant.
+/// Returns a non-constant body that is different for each index.
 pub(crate) fn body(index: u64, len: usize) -> Vec<u8> {
     (0..len as u64)
         .map(|at| (at.wrapping_mul(31) ^ index.wrapping_mul(97)) as u8)
         .collect()
 }
 
-/// A callback and where its outcome arrives.
-pub(crate) fn waiter() -> (Done, mpsc::Receiver<Outcome>) {
-    let (tell, told) = mpsc::channel();
-    (Box::new(move |outcome| drop(tell.send(outcome))), told)
+/// Returns a callback, and the receiver of its outcome.
+pub(crate) fn waiter() -> (Callback, mpsc::Receiver<Outcome>) {
+    let (sender, receiver) = mpsc::channel();
+    (
+        Box::new(move |outcome| drop(sender.send(outcome))),
+        receiver,
+    )
 }
 
-pub(crate) fn ignore() -> Done {
+pub(crate) fn ignore() -> Callback {
     Box::new(|_| {})
 }
 
-/// Appends and waits until it is durable.
+/// Appends entries, and waits until they are durable.
 pub(crate) fn append(group: &GroupLog, entries: Vec<LogEntry>) {
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     group.append(entries, done).unwrap();
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
 }
 
 /// Appends entries `from..=to` of `len` bytes each, one at a time.
@@ -68,15 +80,15 @@ pub(crate) fn fill(group: &GroupLog, from: u64, to: u64, len: usize) {
 }
 
 pub(crate) fn vote(group: &GroupLog, vote: &'static [u8]) {
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     group.save_vote(Bytes::from_static(vote), done).unwrap();
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
 }
 
 pub(crate) fn truncate(group: &GroupLog, index: Option<u64>) {
-    let (done, told) = waiter();
+    let (done, receiver) = waiter();
     group.truncate_after(index, done).unwrap();
-    told.recv().unwrap().unwrap();
+    receiver.recv().unwrap().unwrap();
 }
 
 pub(crate) fn all(group: &GroupLog) -> Vec<LogEntry> {
@@ -95,18 +107,18 @@ pub(crate) fn live(segments: &[SegmentId]) -> BTreeSet<SegmentId> {
     segments.iter().copied().collect()
 }
 
-/// The folder as a killed process would leave it: everything written, nothing closed.
+/// Copies the directory as a killed process would leave it: written, but not closed.
 pub(crate) fn copy(from: &Path) -> tempfile::TempDir {
     let to = millrace_tests::fast_temp_dir().unwrap();
     for file in std::fs::read_dir(from).unwrap() {
         let file = file.unwrap();
-        // The spare maker renames and removes files meanwhile; those are of no account.
+        // The spare allocator may rename or remove files meanwhile, which do not matter here.
         let _ = std::fs::copy(file.path(), to.path().join(file.file_name()));
     }
     to
 }
 
-/// The segment files in order.
+/// Returns the segment files in order.
 pub(crate) fn segment_files(dir: &Path) -> Vec<std::path::PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
@@ -117,7 +129,7 @@ pub(crate) fn segment_files(dir: &Path) -> Vec<std::path::PathBuf> {
     files
 }
 
-/// Changes the byte at `offset`.
+/// Flips one bit of the byte at `offset`.
 pub(crate) fn flip(file: &Path, offset: usize) {
     use std::os::unix::fs::FileExt;
     let file = std::fs::OpenOptions::new()
@@ -130,7 +142,7 @@ pub(crate) fn flip(file: &Path, offset: usize) {
     file.write_all_at(&[byte[0] ^ 0x10], offset as u64).unwrap();
 }
 
-/// Waits for something that another thread does soon.
+/// Polls until another thread has made `holds` true.
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {

@@ -1,30 +1,27 @@
-//! Many at once.
+//! Tests the log with concurrent writers and readers.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use millrace_model::GroupId;
-use millrace_store::log::{Log, LogOptions};
 
 use crate::support::*;
 
 #[test]
 fn many_appends_share_a_sync() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    // The time of each sync. The writer waits while the test holds the lock, as for a slow disk.
+    // Records the duration of each sync. Holding this lock blocks the writer, like a slow disk.
     let seen = Arc::new(Mutex::new(Vec::new()));
     let observed = Arc::clone(&seen);
     let on_sync: millrace_store::log::SyncObserver =
         Arc::new(move |took| observed.lock().unwrap().push(took));
-    let options = LogOptions {
-        segment_bytes: 8 << 20,
-        on_sync: Some(on_sync),
-        ..options()
-    };
-    let log = Log::open(dir.path(), options).unwrap();
+    let log = open_with(dir.path(), |options| {
+        options.segment_bytes = 8 << 20;
+        options.on_sync = Some(on_sync);
+    });
     let (before, synced) = (log.metrics().read(), log.metrics().syncs().spent());
-    let mut told = Vec::new();
+    let mut outcomes = Vec::new();
     let slow_disk = seen.lock().unwrap();
     for index in 1..=500 {
         for group in 1..=4 {
@@ -32,11 +29,11 @@ fn many_appends_share_a_sync() {
             log.group(GroupId(group))
                 .append(vec![entry(1, index, body(index, 100))], done)
                 .unwrap();
-            told.push(outcome);
+            outcomes.push(outcome);
         }
     }
     drop(slow_disk);
-    for outcome in told {
+    for outcome in outcomes {
         outcome.recv().unwrap().unwrap();
     }
     let (after, syncs) = (log.metrics().read(), log.metrics().syncs().spent());
@@ -73,12 +70,10 @@ fn callbacks_come_in_order_over_all_groups() {
 #[test]
 fn readers_see_whole_entries_while_they_are_written_truncated_and_evicted() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let options = LogOptions {
-        cache_bytes: 20_000,
-        segment_bytes: 256 << 10,
-        ..options()
-    };
-    let log = Log::open(dir.path(), options).unwrap();
+    let log = open_with(dir.path(), |options| {
+        options.cache_bytes = 20_000;
+        options.segment_bytes = 256 << 10;
+    });
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for _ in 0..3 {
@@ -110,15 +105,10 @@ fn readers_see_whole_entries_while_they_are_written_truncated_and_evicted() {
 #[test]
 fn a_full_queue_holds_up_the_caller_and_loses_nothing() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Log::open(
-        dir.path(),
-        LogOptions {
-            queue_bytes: 5000,
-            segment_bytes: 1 << 20,
-            ..options()
-        },
-    )
-    .unwrap();
+    let log = open_with(dir.path(), |options| {
+        options.queue_bytes = 5000;
+        options.segment_bytes = 1 << 20;
+    });
     let group = log.group(G);
     for index in 1..=1000 {
         group
@@ -135,7 +125,7 @@ fn an_idle_log_does_nothing() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 10, 100);
-    // Spare segments are made in the background at first.
+    // At first, spare segments are still being allocated in the background.
     eventually("the log is idle", || {
         let before = log.metrics().read();
         for index in 0..10 {

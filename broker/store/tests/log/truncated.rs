@@ -3,25 +3,20 @@
 use std::collections::BTreeSet;
 
 use millrace_model::GroupId;
-use millrace_store::log::{GroupLog, Log, LogOptions, SegmentId};
+use millrace_store::log::{GroupLog, Log, SegmentId};
 use proptest::prelude::*;
 
 use crate::support::*;
 
 const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
 
-/// A body that no other term has at this index.
-fn termed(term: u64, index: u64, len: usize) -> Vec<u8> {
+/// Returns a body that is unique to this term and index.
+fn unique_body(term: u64, index: u64, len: usize) -> Vec<u8> {
     body(index + term * 1_000, len)
 }
 
 fn reopen(dir: &std::path::Path) -> Log {
-    let cache_bytes = 0;
-    let options = LogOptions {
-        cache_bytes,
-        ..options()
-    };
-    Log::open(dir, options).unwrap()
+    open_with(dir, |it| it.cache_bytes = 0)
 }
 
 fn last(group: &GroupLog) -> u64 {
@@ -32,11 +27,11 @@ fn last(group: &GroupLog) -> u64 {
 fn extend(group: &GroupLog, term: u64, count: u64, len: usize) {
     let first = last(group) + 1;
     let entries = first..first + count;
-    let entries = entries.map(|index| entry(term, index, termed(term, index, len)));
+    let entries = entries.map(|index| entry(term, index, unique_body(term, index, len)));
     append(group, entries.collect());
 }
 
-/// Begins a segment, with entries of `group`.
+/// Appends entries of `group` until a new segment starts.
 fn rotate(log: &Log, group: GroupId) {
     let before = log.segments().len();
     while log.segments().len() == before {
@@ -44,8 +39,8 @@ fn rotate(log: &Log, group: GroupId) {
     }
 }
 
-/// Purges all of `group` but its last entry, and says that its tables refer to `kept`.
-fn forget(log: &Log, group: GroupId, kept: &BTreeSet<SegmentId>) {
+/// Purges all entries of `group` but the last, and reports that its tables refer to `kept`.
+fn purge_and_flush(log: &Log, group: GroupId, kept: &BTreeSet<SegmentId>) {
     let group = log.group(group);
     let Some(upto) = group.log_id(last(&group).saturating_sub(1)) else {
         return;
@@ -56,33 +51,33 @@ fn forget(log: &Log, group: GroupId, kept: &BTreeSet<SegmentId>) {
     group.flushed(upto.index, kept);
 }
 
-/// Waits until all is given back that can be.
+/// Waits until all recyclable segments are recycled.
 fn settle(log: &Log) {
     for _ in 0..2 {
         vote(&log.group(GROUPS[0]), b"settled");
     }
 }
 
-/// What the log says of one entry: its segment, and its first bytes.
-type Told = (Option<SegmentId>, Result<Vec<u8>, String>);
+/// The segment and the first bytes of an entry.
+type Lookup = (Option<SegmentId>, Result<Vec<u8>, String>);
 
-/// What the log says of every entry that it ever had.
-fn told(log: &Log) -> Vec<Told> {
+/// Looks up every index that the groups have used.
+fn lookups(log: &Log) -> Vec<Lookup> {
     let groups = GROUPS.map(|group| log.group(group));
     let entries = groups
         .iter()
         .flat_map(|group| (0..=last(group)).map(move |index| (group, index)));
-    let told = entries.map(|(group, index)| {
+    let lookups = entries.map(|(group, index)| {
         let bytes = group.payload(index, 0, 8).map(|bytes| bytes.to_vec());
         (group.segment_of(index), bytes.map_err(|e| e.to_string()))
     });
-    told.collect()
+    lookups.collect()
 }
 
-/// The truncation and what came in place of the entries are given back, and the entries' own
-/// segment is not.
+/// The segment with the truncation and the replacement entries is recycled, but the one with the
+/// truncated entries is not.
 #[test]
-fn a_truncated_entry_is_not_served_in_place_of_one_that_was_given_back() {
+fn a_truncated_entry_is_not_served_after_its_replacement_is_recycled() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = reopen(dir.path());
     let group = log.group(GROUPS[0]);
@@ -96,16 +91,19 @@ fn a_truncated_entry_is_not_served_in_place_of_one_that_was_given_back() {
     rotate(&log, GROUPS[1]);
     extend(&group, 2, 1, 100);
     for group in GROUPS {
-        forget(&log, group, &live(&[first]));
+        purge_and_flush(&log, group, &live(&[first]));
     }
-    eventually("the second segment is given back", || {
+    eventually("the second segment is recycled", || {
         log.segments().iter().all(|segment| segment.id != second)
     });
     let again = copy(dir.path());
     let again = reopen(again.path()).group(GROUPS[0]);
     for index in 1..=6 {
         assert_eq!(again.segment_of(index), Some(first));
-        assert_eq!(again.payload(index, 0, 100).unwrap(), termed(1, index, 100));
+        assert_eq!(
+            again.payload(index, 0, 100).unwrap(),
+            unique_body(1, index, 100)
+        );
     }
     for index in 7..=9 {
         assert_eq!(again.segment_of(index), None, "entry {index}");
@@ -124,8 +122,7 @@ enum Step {
         group: usize,
         back: u64,
     },
-    /// Gives back the segments that are not in `kept`, a bit each, and hold nothing that is not
-    /// purged.
+    /// Recycles all purged segments, except those in the bit mask `kept`.
     Recycle {
         kept: u16,
     },
@@ -160,7 +157,7 @@ fn run(log: &Log, term: u64, step: Step) {
             let kept = segments.filter(|(nth, _)| kept & (1 << (nth % 16)) != 0);
             let kept: BTreeSet<_> = kept.map(|(_, segment)| segment.id).collect();
             for group in GROUPS {
-                forget(log, group, &kept);
+                purge_and_flush(log, group, &kept);
             }
             settle(log);
         }
@@ -173,7 +170,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 16))]
 
     #[test]
-    fn the_log_says_the_same_of_every_entry_after_a_restart(
+    fn every_lookup_has_the_same_result_after_a_restart(
         steps in prop::collection::vec(step(), 1..60)
     ) {
         let mut dir = millrace_tests::fast_temp_dir().unwrap();
@@ -184,7 +181,7 @@ proptest! {
                 settle(&log);
                 let crashed = copy(dir.path());
                 let again = reopen(crashed.path());
-                prop_assert_eq!(told(&again), told(&log));
+                prop_assert_eq!(lookups(&again), lookups(&log));
                 if matches!(step, Step::Restart) {
                     (log, dir) = (again, crashed);
                 }
@@ -213,7 +210,7 @@ fn a_reset_group_stays_empty_and_pins_nothing() {
         assert_eq!(log.segments()[0].needed_by, 1);
         if recycles_record {
             rotate(&log, other.id());
-            forget(&log, other.id(), &live(&[shared]));
+            purge_and_flush(&log, other.id(), &live(&[shared]));
             settle(&log);
             assert!(log.segments().iter().all(|it| it.id != record));
         }

@@ -1,4 +1,4 @@
-//! The maintenance of fjall's files. A simulated keyspace has no such files, and so no work.
+//! fjall's maintenance operations. They do nothing, because a simulated keyspace has no files.
 
 use super::{Keyspace, Result};
 

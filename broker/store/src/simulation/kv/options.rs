@@ -1,12 +1,10 @@
-//! What fjall can be told and a simulation does not look at.
+//! fjall's tuning options, which the simulation accepts and ignores.
 
-/// What is not simulated.
 #[derive(Clone, Copy)]
 pub(crate) enum CompressionType {
     None,
 }
 
-/// What is not simulated.
 #[derive(Default)]
 pub(crate) struct KeyspaceCreateOptions;
 
@@ -20,7 +18,6 @@ impl KeyspaceCreateOptions {
     }
 }
 
-/// What is not simulated.
 #[derive(Default)]
 pub(crate) struct KvSeparationOptions;
 

@@ -1,7 +1,8 @@
+//! Tests that spilling keeps disk use within its bound.
+
 use super::*;
 
-/// Bytes that the folder takes on disk: files of the log in use, and everything of the payloads'
-/// keyspace.
+/// Returns the size of the live segments and of the tables' keyspaces.
 fn disk_bytes(node: &Node, dir: &Path) -> u64 {
     let segments: u64 = node.log.segments().iter().map(|_| 64 << 10).sum();
     segments + folder_bytes(&dir.join("tables/keyspaces"))
@@ -20,32 +21,33 @@ fn folder_bytes(dir: &Path) -> u64 {
     bytes
 }
 
-/// The promise is one and a half times what lives and 256 MiB, which are four segments: here they
-/// are 64 KiB each. Lifetimes are mixed: most payloads go at once, a tenth stays for a while, and
-/// one of each segment is forgotten.
+/// The promised bound is 1.5 times the live bytes plus four segments, which are 64 KiB each here.
+/// Lifetimes are mixed: most payloads are released at once, a tenth a while later, and one per
+/// segment never.
 #[test]
-fn disk_use_follows_what_lives() {
+fn disk_use_follows_the_live_bytes() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = Node::open(dir.path());
     let mut spiller = node.spiller();
-    let forgotten = |place: PayloadRef| place.index.is_multiple_of(12) && place.offset == 0;
-    let slow = |place: PayloadRef| {
-        (place.index + u64::from(place.offset / PAYLOAD_BYTES)).is_multiple_of(9)
+    let forgotten =
+        |location: PayloadRef| location.index.is_multiple_of(12) && location.offset == 0;
+    let slow = |location: PayloadRef| {
+        (location.index + u64::from(location.offset / PAYLOAD_BYTES)).is_multiple_of(9)
     };
     for round in 0..30_u64 {
         node.fill(60);
         let newest = node.next;
-        node.thin(|place| {
-            let age = newest - place.index;
-            forgotten(place) || age < 20 || (slow(place) && age < 400)
+        node.thin(|location| {
+            let age = newest - location.index;
+            forgotten(location) || age < 20 || (slow(location) && age < 400)
         });
         while spiller.round().unwrap() > 0 {}
         node.tables.flush().unwrap();
         if round > 8 {
-            node.tables.handle().tidy(0).unwrap();
+            node.tables.handle().compact(0).unwrap();
             let live = node.live().len() as u64 * u64::from(PAYLOAD_BYTES);
             let bound = live + live / 2 + 4 * (64 << 10);
-            // Segments are given back by the log's own thread, a sync later.
+            // The log's writer recycles segments one sync later.
             eventually("disk use is within its bound", || {
                 node.tables.flush().unwrap();
                 disk_bytes(&node, dir.path()) <= bound
@@ -53,11 +55,11 @@ fn disk_use_follows_what_lives() {
         }
     }
     node.check();
-    // Everything goes: so does the disk use.
+    // Releasing everything frees the disk.
     node.thin(|_| false);
-    node.tables.handle().tidy(0).unwrap();
-    eventually("the disk is given back", || {
-        node.tables.handle().tidy(0).unwrap();
+    node.tables.handle().compact(0).unwrap();
+    eventually("the disk space is freed", || {
+        node.tables.handle().compact(0).unwrap();
         disk_bytes(&node, dir.path()) < 2 << 20
     });
     node.check();

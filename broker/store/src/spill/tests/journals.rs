@@ -17,10 +17,10 @@ fn old_journals_are_removed_after_the_last_spilled_payload_is_acked() {
     slow.insert("key", "value").unwrap();
     slow.remove_weak("key").unwrap();
     node.fill(120);
-    node.thin(|place| place.offset == 0);
+    node.thin(|location| location.offset == 0);
     let mut spiller = node.spiller();
     while spiller.round().unwrap() > 0 {}
-    assert!(node.tables.handle().outside().payloads > 0);
+    assert!(node.tables.handle().spilled_totals().payloads > 0);
     node.thin(|_| false);
 
     let metrics = node.store.metrics();
@@ -36,7 +36,7 @@ fn old_journals_are_removed_after_the_last_spilled_payload_is_acked() {
     for _ in 0..8 {
         traffic(&mut node);
     }
-    node.tables.handle().tidy(0).unwrap();
+    node.tables.handle().compact(0).unwrap();
     db.delete_keyspace(slow).unwrap();
     // Enough for at least four journals in all, if none were removed.
     for _ in 0..3 * JOURNAL_MEBIBYTES + JOURNAL_MEBIBYTES / 2 {

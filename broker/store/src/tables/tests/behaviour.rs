@@ -1,21 +1,12 @@
-//! What tables do, one behaviour a test.
+//! Tests reads, commits, flushes and snapshots of the tables.
 
 use std::time::Duration;
 
 use super::*;
-
-fn wait_until(what: &str, done: impl Fn() -> bool) {
-    for _ in 0..6_000 {
-        if done() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("never happened: {what}");
-}
+use crate::spill::tests::eventually;
 
 #[test]
-fn a_flush_survives_and_what_follows_it_does_not() {
+fn flushed_commits_survive_a_restart_and_later_ones_do_not() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     assert!(store.is_new());
@@ -41,7 +32,7 @@ fn a_flush_survives_and_what_follows_it_does_not() {
 }
 
 #[test]
-fn what_is_not_committed_is_never_stored() {
+fn uncommitted_rows_are_never_stored() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     tables.put(b"a", b"1".to_vec());
@@ -55,7 +46,7 @@ fn what_is_not_committed_is_never_stored() {
 }
 
 #[test]
-fn rows_of_a_short_life_are_never_written() {
+fn short_lived_rows_are_never_written() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     for n in 0..1_000_u64 {
@@ -68,18 +59,15 @@ fn rows_of_a_short_life_are_never_written() {
         tables.commit(3 * n + 2);
     }
     tables.flush().unwrap();
-    let counted = store.metrics().read();
-    // The one row is the position.
-    assert_eq!((counted.rows_written, counted.rows_elided), (1, 1_000));
-    assert_eq!(
-        (counted.flushes, counted.syncs, counted.overlay_bytes),
-        (1, 1, 0)
-    );
+    let stats = store.metrics().read();
+    // The only written row is the applied index.
+    assert_eq!((stats.rows_written, stats.rows_elided), (1, 1_000));
+    assert_eq!((stats.flushes, stats.syncs, stats.overlay_bytes), (1, 1, 0));
     assert_eq!(all(&tables), []);
 }
 
 #[test]
-fn a_row_inserted_over_a_removal_stays_removed_when_it_goes() {
+fn removing_a_reinserted_row_does_not_restore_its_old_value() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.insert(b"a", b"old".to_vec());
@@ -96,7 +84,7 @@ fn a_row_inserted_over_a_removal_stays_removed_when_it_goes() {
 }
 
 #[test]
-fn scans_merge_memory_with_what_is_stored() {
+fn scans_merge_the_overlay_with_stored_rows() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     let key = |n: u8| vec![b'm', n];
@@ -112,7 +100,7 @@ fn scans_merge_memory_with_what_is_stored() {
         .filter(|n| n % 5 == 0 || *n >= 20 || n % 3 != 0)
         .map(|n| (key(n), vec![if n >= 20 { 2 } else { u8::from(n % 5 == 0) }]))
         .collect();
-    // 20 is a multiple of five and new: written once, as 2.
+    // Row 20 is a multiple of five, but was inserted afterwards, so its value is 2.
     assert_eq!(all(&tables), expected);
     for limit in 0..expected.len() {
         assert_eq!(tables.scan(b"m", b"n", limit).unwrap(), expected[..limit]);
@@ -126,7 +114,7 @@ fn system_rows_are_invisible_to_machines() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.set_system("vote", vec![1]);
-    tables.retain(place(150), 2);
+    tables.retain(location(150), 2);
     tables.commit(200);
     for flushed in [false, true] {
         if flushed {
@@ -148,7 +136,7 @@ fn machines_do_not_write_system_rows() {
 #[test]
 fn age_alone_flushes_and_syncs_and_then_nothing_runs() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Arc::new(Hundreds::default());
+    let log = Arc::new(FakeLog::default());
     let options = TableOptions {
         flush_age: Duration::from_millis(50),
         sync_age: Duration::from_millis(50),
@@ -156,16 +144,16 @@ fn age_alone_flushes_and_syncs_and_then_nothing_runs() {
         ..lazy()
     };
     let (store, mut tables) = open(dir.path(), options);
-    assert_eq!(log.told(GROUP), (0, vec![]));
+    assert_eq!(log.reported(GROUP), (0, vec![]));
     tables.put(b"a", vec![1]);
     tables.commit(5);
-    wait_until("a sync", || tables.flushed() == 5);
-    wait_until("the log is told", || log.told(GROUP).0 == 5);
-    wait_until("the sync is counted", || store.metrics().read().syncs > 0);
-    let counted = store.metrics().read();
+    eventually("a sync", || tables.flushed() == 5);
+    eventually("a report to the log", || log.reported(GROUP).0 == 5);
+    eventually("the sync is counted", || store.metrics().read().syncs > 0);
+    let stats = store.metrics().read();
     std::thread::sleep(Duration::from_millis(300));
-    assert_eq!(store.metrics().read(), counted);
-    assert_eq!((counted.flushes, counted.syncs), (1, 1));
+    assert_eq!(store.metrics().read(), stats);
+    assert_eq!((stats.flushes, stats.syncs), (1, 1));
 }
 
 #[test]
@@ -185,7 +173,7 @@ fn an_open_batch_delays_a_flush_by_age_and_does_not_prevent_it() {
     std::thread::sleep(Duration::from_millis(120));
     assert_eq!(store.metrics().read().flushes, 0);
     tables.commit(2);
-    wait_until("a flush", || store.metrics().read().flushes == 1);
+    eventually("a flush", || store.metrics().read().flushes == 1);
 }
 
 #[test]
@@ -202,34 +190,34 @@ fn full_memory_makes_the_owner_wait_for_the_flusher() {
         tables.commit(n);
         assert!(store.metrics().read().overlay_bytes < 82_000);
     }
-    let counted = store.metrics().read();
-    assert!(counted.flushes > 50, "{counted:?}");
+    let stats = store.metrics().read();
+    assert!(stats.flushes > 50, "{stats:?}");
     assert_eq!(all(&tables).len(), 20_000);
 }
 
 #[test]
 fn references_are_counted_by_segment_and_survive() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = Arc::new(Hundreds::default());
+    let log = Arc::new(FakeLog::default());
     let options = || TableOptions {
         segments: log.clone(),
         ..lazy()
     };
     let (store, mut tables) = open(dir.path(), options());
-    tables.retain(place(150), 3);
-    tables.retain(place(199), 1);
-    tables.retain(place(310), 1);
+    tables.retain(location(150), 3);
+    tables.retain(location(199), 1);
+    tables.retain(location(310), 1);
     tables.commit(310);
     assert_eq!(
         tables.references(),
         BTreeMap::from([(SegmentId(1), 4), (SegmentId(3), 1)])
     );
     tables.flush().unwrap();
-    assert_eq!(log.told(GROUP), (310, vec![1, 3]));
-    tables.release(place(150), 3);
-    tables.release(place(199), 1);
+    assert_eq!(log.reported(GROUP), (310, vec![1, 3]));
+    tables.release(location(150), 3);
+    tables.release(location(199), 1);
     tables.commit(320);
-    // The synced state still refers to segment 1, and after a crash the present one is gone.
+    // The synced state still refers to segment 1, and a crash would return to that state.
     assert_eq!(tables.references(), BTreeMap::from([(SegmentId(3), 1)]));
     assert_eq!(
         tables.live_segments_flushed(),
@@ -242,17 +230,17 @@ fn references_are_counted_by_segment_and_survive() {
         tables.references(),
         BTreeMap::from([(SegmentId(1), 4), (SegmentId(3), 1)])
     );
-    tables.release(place(150), 4);
+    tables.release(location(150), 4);
     tables.commit(320);
     tables.flush().unwrap();
-    assert_eq!(log.told(GROUP), (320, vec![3]));
+    assert_eq!(log.reported(GROUP), (320, vec![3]));
     drop((store, tables));
     let (_store, tables) = open(dir.path(), options());
     assert_eq!(tables.references(), BTreeMap::from([(SegmentId(3), 1)]));
 }
 
 #[test]
-fn a_request_syncs_soon_and_log_bytes_are_one() {
+fn a_request_or_enough_log_bytes_trigger_a_sync() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = TableOptions {
         sync_log_bytes: 1_000,
@@ -262,16 +250,16 @@ fn a_request_syncs_soon_and_log_bytes_are_one() {
     tables.put(b"a", vec![1]);
     tables.commit(1);
     tables.request_sync();
-    wait_until("a sync", || tables.flushed() == 1);
+    eventually("a sync", || tables.flushed() == 1);
     tables.put(b"a", vec![2]);
     tables.commit(2);
     tables.note_log_bytes(600);
     tables.note_log_bytes(600);
-    wait_until("another", || tables.flushed() == 2);
+    eventually("another", || tables.flushed() == 2);
 }
 
 #[test]
-fn groups_are_apart_and_have_one_owner() {
+fn groups_are_isolated_and_have_one_owner() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut one) = open(dir.path(), lazy());
     let mut two = store.group(GroupId(2)).unwrap();
@@ -298,7 +286,7 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
     let (store, mut tables) = open(dir.path(), lazy());
     (0..100_u8).for_each(|n| tables.insert(&[b'm', n], vec![n; 50]));
     tables.set_system("members", vec![9]);
-    tables.retain(place(150), 3);
+    tables.retain(location(150), 3);
     tables.commit(150);
     let snapshot = tables.handle().snapshot(false).unwrap();
     tables.remove(&[b'm', 3]);
@@ -311,11 +299,11 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
     let elsewhere = millrace_tests::fast_temp_dir().unwrap();
     let (other_store, mut other) = open(elsewhere.path(), lazy());
     other.put(b"junk", vec![1]);
-    other.retain(place(20), 1);
+    other.retain(location(20), 1);
     other.commit(1);
     let mut staged = other.handle().stage().unwrap();
     staged
-        .add_payloads(&[(place(150), 3, b"ten bytes.")])
+        .add_payloads(&[(location(150), 3, b"ten bytes.")])
         .unwrap();
     staged.add_rows(rows).unwrap();
     staged.finish(150).unwrap();
@@ -330,37 +318,35 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
         let handle = other.handle();
         assert_eq!(handle.floor(), 150);
         assert_eq!(
-            handle.payload(place(150)).unwrap().unwrap(),
+            handle.payload(location(150)).unwrap().unwrap(),
             &b"ten bytes."[..]
         );
-        assert_eq!((handle.outside().payloads, handle.outside().bytes), (1, 10));
+        let totals = handle.spilled_totals();
+        assert_eq!((totals.payloads, totals.bytes), (1, 10));
     };
     check(&other);
     drop((other_store, other));
     let (other_store, mut other) = open(elsewhere.path(), lazy());
     check(&other);
-    assert_eq!(
-        other_store.inner.db.keyspace_count(),
-        2,
-        "the old rows are gone"
-    );
+    let keyspaces = other_store.inner.db.keyspace_count();
+    assert_eq!(keyspaces, 2, "the old rows are gone");
     other.put(b"more", vec![1]);
-    other.release(place(150), 2);
+    other.release(location(150), 2);
     other.commit(151);
     other.flush().unwrap();
     let handle = other.handle();
-    assert!(handle.payload(place(150)).unwrap().is_some());
-    other.release(place(150), 1);
+    assert!(handle.payload(location(150)).unwrap().is_some());
+    other.release(location(150), 1);
     other.commit(152);
     other.flush().unwrap();
     assert_eq!(
-        handle.payload(place(150)).unwrap(),
+        handle.payload(location(150)).unwrap(),
         None,
         "gone with its last reference"
     );
-    assert_eq!(handle.outside().payloads, 0);
+    assert_eq!(handle.spilled_totals().payloads, 0);
     other.health().unwrap();
-    other.release(place(150), 1);
+    other.release(location(150), 1);
     other.commit(153);
     assert!(other.health().is_err(), "more is released than there was");
     drop((store, tables));
@@ -382,10 +368,10 @@ fn a_snapshot_that_is_not_in_order_is_refused_and_changes_nothing() {
         assert!(staged.add_rows(rows).is_err());
     }
     let mut staged = tables.handle().stage().unwrap();
-    staged.add_payloads(&[(place(7), 1, [1; 10])]).unwrap();
-    assert!(staged.add_payloads(&[(place(7), 1, [1; 10])]).is_err());
-    assert!(staged.add_payloads(&[(place(8), 1, [1; 9])]).is_err());
-    assert!(staged.add_payloads(&[(place(8), 0, [1; 10])]).is_err());
+    staged.add_payloads(&[(location(7), 1, [1; 10])]).unwrap();
+    assert!(staged.add_payloads(&[(location(7), 1, [1; 10])]).is_err());
+    assert!(staged.add_payloads(&[(location(8), 1, [1; 9])]).is_err());
+    assert!(staged.add_payloads(&[(location(8), 0, [1; 10])]).is_err());
     assert!(tables.install(staged).is_err(), "it is not complete");
     tables.health().unwrap();
     assert_eq!(all(&tables), [(b"a".to_vec(), vec![1])]);
@@ -406,8 +392,8 @@ fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
     tables.put(b"a", vec![1]);
     tables.commit(5);
     tables.flush().unwrap();
-    // What a snapshot leaves before its last batch.
-    let half = store.inner.home(GROUP, 1).unwrap();
+    // Leave the keyspaces of a snapshot that lacks its last batch.
+    let half = store.inner.create_keyspaces(GROUP, 1).unwrap();
     half.rows.insert("b", "2").unwrap();
     half.payloads.insert("b", "2").unwrap();
     drop(half);
@@ -419,7 +405,7 @@ fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
 }
 
 #[test]
-fn drained_tables_give_their_room_back() {
+fn compaction_frees_the_space_of_removed_rows() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     let key = |n: u32| [b"m", &n.to_be_bytes()[..]].concat();
@@ -427,36 +413,28 @@ fn drained_tables_give_their_room_back() {
     tables.commit(1);
     tables.flush().unwrap();
     let handle = tables.handle();
-    assert!(!handle.tidy(0).unwrap(), "nothing was removed");
+    assert!(!handle.compact(0).unwrap(), "nothing was removed");
     (0..119_000).for_each(|n| tables.remove(&key(n)));
     tables.commit(2);
     tables.flush().unwrap();
-    assert!(handle.tidy(0).unwrap());
-    let rows = tables
-        .handle()
-        .upgrade()
-        .unwrap()
-        .1
-        .lock()
-        .home
-        .rows
-        .clone();
+    assert!(handle.compact(0).unwrap());
+    let rows = tables.keyspace();
     assert!(rows.disk_space() < 1 << 20, "{} bytes", rows.disk_space());
     assert_eq!(all(&tables).len(), 1_000);
-    assert!(!handle.tidy(0).unwrap(), "once");
+    assert!(!handle.compact(0).unwrap(), "once");
 }
 
-/// Name and niceness of each thread of this process, from `/proc`.
+/// Returns the name and niceness of each thread of this process.
 #[cfg(target_os = "linux")]
 fn threads() -> Vec<(String, i64)> {
     let tasks = std::fs::read_dir("/proc/self/task").unwrap();
-    // One may have ended meanwhile.
+    // A thread may have ended since the listing.
     let stats =
         tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("stat")).ok());
     let of = |stat: String| {
         let (front, back) = stat.rsplit_once(')')?;
         let (_, name) = front.split_once('(')?;
-        // proc(5): the nineteenth field; the third is the first behind the name.
+        // In proc(5), niceness is field 19, and field 3 is the first after the name.
         let nice = back.split_whitespace().nth(16)?.parse().ok()?;
         Some((name.to_owned(), nice))
     };
@@ -465,19 +443,20 @@ fn threads() -> Vec<(String, i64)> {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn what_writes_tables_runs_behind_others() {
+fn table_writers_run_at_a_lower_priority() {
     let own = rustix::process::nice(0).unwrap();
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let _open = open(dir.path(), lazy());
     for name in ["tables", "fjall:worker"] {
-        // Those of other tests may just be starting.
-        wait_until("every such thread runs behind this one", || {
+        // The threads of other tests may still be starting.
+        eventually("every such thread runs behind this one", || {
             let threads = threads();
-            let mut such = threads
+            let mut matching = threads
                 .iter()
                 .filter(|(thread, _)| thread == name)
                 .peekable();
-            such.peek().is_some() && such.all(|(_, nice)| (i64::from(own) + 5).min(19) == *nice)
+            matching.peek().is_some()
+                && matching.all(|(_, nice)| (i64::from(own) + 5).min(19) == *nice)
         });
     }
     assert_eq!(rustix::process::nice(0).unwrap(), own, "and only those");

@@ -1,4 +1,4 @@
-//! What tables do when the disk does not.
+//! Tests the tables on a disk that is damaged, failing or full.
 
 use std::fs;
 use std::io::Write as _;
@@ -71,7 +71,7 @@ fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
     fill(&mut tables, 100, 0);
     tables.flush().unwrap();
     let flushed = tables.flushed();
-    // The folder of fjall's sorted files is replaced by a file: nothing can be written to it.
+    // Replace the directory of fjall's sorted files with a file, so that writes to it fail.
     let folder = dir.path().join("tables/keyspaces/1/tables");
     fs::rename(&folder, dir.path().join("gone")).unwrap();
     fs::write(&folder, "").unwrap();
@@ -93,30 +93,30 @@ fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
     assert!(tables.scan(b"m", b"n", 1).is_err());
     assert!(tables.handle().snapshot(false).is_err());
     assert!(tables.flushed() >= flushed);
-    // Commits go nowhere, and they do not hang.
+    // Commits are lost, but do not block.
     tables.put(b"m", vec![0; 64 << 20]);
     tables.commit(1_000_000);
     tables.put(b"m", vec![0; 64 << 20]);
     tables.commit(1_000_001);
 }
 
-/// Found by seed 2537 of the simulation: the flusher took a whole core, and never rested.
+/// After a fault, a freeze that stayed due would make the flusher busy-loop.
 #[test]
-fn the_flusher_rests_when_rows_of_a_failed_group_are_due() {
+fn the_flusher_sleeps_when_rows_of_a_failed_group_are_due() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 1, 0);
-    let cell = Arc::clone(&store.inner.desk.lock().cells[0]);
+    let shared = Arc::clone(&store.inner.control.lock().groups[0]);
     let options = lazy();
     let due = std::time::Instant::now() + options.flush_age;
-    assert_eq!(cell.lock().look_again_at(due, &options), Some(due));
+    assert_eq!(shared.lock().next_check_at(due, &options), Some(due));
 
-    cell.fail(millrace_model::Fault::new("read a row", "the disk is gone"));
-    assert!(!cell.lock().freeze_if_due(due, &options));
-    assert_eq!(cell.lock().look_again_at(due, &options), None);
+    shared.fail(millrace_model::Fault::new("read a row", "the disk is gone"));
+    assert!(!shared.lock().freeze_if_due(due, &options));
+    assert_eq!(shared.lock().next_check_at(due, &options), None);
 }
 
-/// Copies all but journals.
+/// Copies a directory, except for the journals.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -131,15 +131,15 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Power loss leaves a beginning of the journal, and after it nothing, or zeros, or zeros with
-/// later blocks behind them.
+/// A power loss leaves a prefix of the journal, followed by nothing, by zeros, or by zeros and
+/// later blocks.
 #[test]
 fn a_journal_cut_anywhere_comes_back_at_a_commit() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let mut states = BTreeMap::from([(0, Vec::new())]);
     for round in 1..8_u64 {
-        // Values within and beyond a block, and such as fjall would compress.
+        // Use values smaller and larger than a block, including some that fjall could compress.
         for n in 0..5 {
             let value = vec![u8::try_from(n).unwrap(); 10 + 1_500 * n];
             tables.put(
@@ -148,7 +148,7 @@ fn a_journal_cut_anywhere_comes_back_at_a_commit() {
             );
         }
         tables.remove(&[b'm', u8::try_from(round - 1).unwrap(), 1]);
-        tables.retain(place(100 * round), 1);
+        tables.retain(location(100 * round), 1);
         tables.commit(100 * round);
         tables.flush().unwrap();
         states.insert(tables.applied(), all(&tables));
@@ -195,12 +195,12 @@ fn damage_of_a_synced_journal_is_refused() {
         .unwrap()
         .write_all_at(&[7; 100], 5_000)
         .unwrap();
-    // Now it is not the newest any more.
+    // Add a newer journal, so that the damaged one counts as synced.
     fs::File::create(dir.path().join("tables/1.jnl")).unwrap();
     assert!(TableStore::open(dir.path().join("tables"), lazy()).is_err());
 }
 
-/// A small file system, unmounted when dropped. Needs root, as the tests of the whole broker do.
+/// A small file system that is unmounted on drop. Mounting needs root.
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
@@ -235,7 +235,7 @@ impl Drop for SmallDisk {
 
 #[test]
 #[ignore = "needs root; run by tests/run disks"]
-fn a_full_disk_holds_rows_in_memory_until_there_is_room() {
+fn rows_stay_in_memory_until_a_full_disk_has_space() {
     let disk = SmallDisk::mount("size=300m");
     let options = || TableOptions {
         reserve_bytes: 32 << 20,
@@ -244,15 +244,15 @@ fn a_full_disk_holds_rows_in_memory_until_there_is_room() {
     let (store, mut tables) = open(disk.0.path(), options());
     fill(&mut tables, 1_000, 0);
     tables.flush().unwrap();
-    assert!(!store.is_short());
+    assert!(!store.is_low_on_space());
     let ballast = disk.fill();
-    // The reserve carries small flushes on.
+    // Small flushes continue, using the reserve.
     fill(&mut tables, 1_000, 1_000);
     tables.flush().unwrap();
-    assert!(store.is_short());
+    assert!(store.is_low_on_space());
     let mut flushed = tables.flushed();
     assert_eq!(flushed, 2_000);
-    // When it is used up, rows stay in memory, readable, and nothing has failed.
+    // Once the reserve is used up, rows stay readable in memory, and nothing fails.
     let mut rounds = 2;
     while tables.flush().is_ok() {
         flushed = tables.flushed();
@@ -271,11 +271,11 @@ fn a_full_disk_holds_rows_in_memory_until_there_is_room() {
             .unwrap()
             .is_some()
     );
-    // It heals by itself, and the reserve fills up again.
+    // With free space, flushes resume and the reserve is refilled.
     fs::remove_file(ballast).unwrap();
     tables.flush().unwrap();
     assert_eq!(tables.flushed(), tables.applied());
-    assert!(!store.is_short());
+    assert!(!store.is_low_on_space());
     let rows = all(&tables).len();
     drop((store, tables));
     assert_eq!(all(&open(disk.0.path(), options()).1).len(), rows);
@@ -293,10 +293,10 @@ fn the_reserve_fills_up_again_though_nothing_is_written() {
     let ballast = disk.fill();
     fill(&mut tables, 1_000, 0);
     tables.flush().unwrap();
-    assert!(store.is_short());
+    assert!(store.is_low_on_space());
     fs::remove_file(ballast).unwrap();
     let began = std::time::Instant::now();
-    while store.is_short() {
+    while store.is_low_on_space() {
         assert!(began.elapsed() < Duration::from_secs(30), "still short");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -307,8 +307,8 @@ fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
     for (retained, released) in [(2_000_000, 0), (150, 2)] {
         let dir = millrace_tests::fast_temp_dir().unwrap();
         let (_store, mut tables) = open(dir.path(), lazy());
-        tables.retain(place(retained), 1);
-        tables.release(place(150), released);
+        tables.retain(location(retained), 1);
+        tables.release(location(150), released);
         tables.commit(150);
         assert!(tables.health().is_err());
         assert!(tables.flush().is_err());
@@ -319,8 +319,8 @@ fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
 fn references_within_one_batch_may_come_in_any_order() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
-    tables.release(place(150), 1);
-    tables.retain(place(150), 2);
+    tables.release(location(150), 1);
+    tables.retain(location(150), 2);
     tables.commit(150);
     tables.health().unwrap();
     assert_eq!(tables.references(), BTreeMap::from([(SegmentId(1), 1)]));

@@ -1,8 +1,8 @@
-//! Snapshots that begin and end around the installation of another one.
+//! Tests snapshots that are staged or dropped while another one is installed.
 
 use crate::clock::Instant;
-use crate::tables::cell::Cell;
 use crate::tables::rows::{self, Part};
+use crate::tables::shared::SharedState;
 use crate::tables::{Staging, TableHandle};
 
 use super::*;
@@ -13,18 +13,18 @@ fn row(key: &[u8]) -> Row {
     (key.to_vec(), vec![7])
 }
 
-/// A complete snapshot of one row and one payload, at entry `applied`.
+/// Stages a complete snapshot of one row and one payload, at index `applied`.
 fn staged(handle: &TableHandle, applied: u64) -> Staging {
     let mut staged = handle.stage().unwrap();
-    let place = place(applied);
-    staged.add_payloads(&[(place, 1, [1; 10])]).unwrap();
+    let location = location(applied);
+    staged.add_payloads(&[(location, 1, [1; 10])]).unwrap();
     staged.add_rows(vec![row(b"fresh")]).unwrap();
     staged.finish(applied).unwrap();
     staged
 }
 
-/// Tables, with those of another group before them: as long as the lock of the other one is held
-/// the flusher gets no further.
+/// Opens another group before the tested one. Holding the other group's lock then blocks the
+/// flusher.
 fn open_two(dir: &Path) -> (TableStore, GroupTables, GroupTables) {
     let store = TableStore::open(dir.join("tables"), lazy()).unwrap();
     let other = store.group(GroupId(9)).unwrap();
@@ -33,15 +33,15 @@ fn open_two(dir: &Path) -> (TableStore, GroupTables, GroupTables) {
 }
 
 /// Commits a row and hands it to the flusher.
-fn freeze(tables: &mut GroupTables, cell: &Cell, options: &TableOptions) {
+fn freeze(tables: &mut GroupTables, shared: &SharedState, options: &TableOptions) {
     tables.put(b"a", vec![1]);
     tables.commit(5);
-    let mut state = cell.lock();
+    let mut state = shared.lock();
     state.freeze_wanted = state.committed.seq;
     assert!(state.freeze_if_due(Instant::now(), options));
 }
 
-/// Waits until generation `generation` is one that a restart would take.
+/// Waits until `generation` is complete, so that a restart would load it.
 fn complete(store: &TableStore, generation: u64) {
     let keyspace = store.inner.keyspace(Part::Rows, GROUP, generation).unwrap();
     let began = std::time::Instant::now();
@@ -51,9 +51,9 @@ fn complete(store: &TableStore, generation: u64) {
     }
 }
 
-/// What was installed is there, now and after a restart, and nothing else is.
+/// Asserts that the tables hold exactly the installed snapshot, before and after a restart.
 fn assert_installed(dir: &Path, store: TableStore, tables: GroupTables, applied: u64) {
-    let payload = |tables: &GroupTables| tables.handle().payload(place(applied)).unwrap();
+    let payload = |tables: &GroupTables| tables.handle().payload(location(applied)).unwrap();
     assert_eq!(
         (tables.applied(), all(&tables)),
         (applied, vec![row(b"fresh")])
@@ -71,18 +71,17 @@ fn assert_installed(dir: &Path, store: TableStore, tables: GroupTables, applied:
     }
 }
 
-/// The rows of a snapshot that was installed were once those of the next one too, which deleted
-/// them when it was dropped.
+/// A second snapshot must not share the keyspaces of the first, or dropping it would delete them.
 #[test]
-fn none_begins_while_another_waits_for_the_flusher_to_be_installed() {
+fn staging_is_refused_while_an_installation_waits_for_the_flusher() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, other, mut tables) = open_two(dir.path());
     let handle = tables.handle();
-    let (_, cell) = handle.upgrade().unwrap();
+    let (_, shared) = handle.upgrade().unwrap();
     let (_, first) = other.handle().upgrade().unwrap();
     let one = staged(&handle, 9);
     let flusher_held = first.lock();
-    freeze(&mut tables, &cell, &store.inner.options);
+    freeze(&mut tables, &shared, &store.inner.options);
     assert!(handle.stage().is_err(), "before the installation");
     std::thread::scope(|scope| {
         let installed = scope.spawn(|| tables.install(one));
@@ -96,7 +95,7 @@ fn none_begins_while_another_waits_for_the_flusher_to_be_installed() {
         installed.join().unwrap().unwrap();
     });
     drop(staged(&handle, 12));
-    drop((cell, first, other));
+    drop((shared, first, other));
     assert_installed(dir.path(), store, tables, 9);
 }
 
@@ -110,20 +109,21 @@ fn begin_and_drop(handle: &TableHandle) {
 }
 
 #[test]
-fn those_that_begin_at_any_moment_of_an_installation_take_nothing_from_it() {
+fn concurrent_staging_does_not_damage_an_installation() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let handle = tables.handle();
     for applied in 1..=20 {
-        // A row that is not flushed, for the snapshot to replace.
+        // Leave an unflushed row for the snapshot to replace.
         tables.put(b"a", vec![1]);
         tables.commit(tables.applied());
         tables.request_sync();
-        // Before the rival starts: nothing makes the two take turns.
+        // Stage before the other thread starts, because it could otherwise win every time.
         let mut one = handle.stage().unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| begin_and_drop(&handle));
-            one.add_payloads(&[(place(applied), 1, [1; 10])]).unwrap();
+            one.add_payloads(&[(location(applied), 1, [1; 10])])
+                .unwrap();
             one.add_rows(vec![row(b"fresh")]).unwrap();
             one.finish(applied).unwrap();
             tables.install(one).unwrap();
@@ -134,27 +134,27 @@ fn those_that_begin_at_any_moment_of_an_installation_take_nothing_from_it() {
     assert_installed(dir.path(), store, tables, 20);
 }
 
-/// Rows that wait for room on the disk would be replaced anyway.
+/// The snapshot would replace those rows anyway.
 #[test]
-fn an_installation_does_not_wait_for_rows_that_the_disk_has_no_room_for() {
+fn an_installation_does_not_wait_for_rows_that_await_disk_space() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, other, mut tables) = open_two(dir.path());
     let handle = tables.handle();
-    let (_, cell) = handle.upgrade().unwrap();
+    let (_, shared) = handle.upgrade().unwrap();
     let (_, first) = other.handle().upgrade().unwrap();
     let one = staged(&handle, 9);
     let flusher_held = first.lock();
-    freeze(&mut tables, &cell, &store.inner.options);
-    cell.lock().hold();
+    freeze(&mut tables, &shared, &store.inner.options);
+    shared.lock().await_space();
     tables.install(one).unwrap();
     drop(flusher_held);
-    drop((cell, first, other));
+    drop((shared, first, other));
     assert_installed(dir.path(), store, tables, 9);
 }
 
-/// A snapshot that was given up and could not be deleted.
+/// Simulates an abandoned snapshot whose keyspace could not be deleted.
 #[test]
-fn rows_that_another_one_left_behind_are_never_mixed_in() {
+fn rows_of_an_abandoned_snapshot_are_never_mixed_in() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let handle = tables.handle();
@@ -162,14 +162,17 @@ fn rows_that_another_one_left_behind_are_never_mixed_in() {
     left.insert("left", "behind").unwrap();
     let refused = handle.stage().unwrap_err().to_string();
     assert!(refused.contains("generation 1 is not empty"), "{refused}");
-    assert!(!left.is_empty().unwrap(), "not deleted by who was refused");
+    assert!(
+        !left.is_empty().unwrap(),
+        "a refused staging deletes nothing"
+    );
     drop(left);
     drop(staged(&handle, 7));
     let one = staged(&handle, 9);
     let generations = [Part::Rows, Part::Payloads].map(|part| store.inner.generations(part, GROUP));
     assert!(
         generations[0].contains(&3),
-        "{generations:?}: none is given twice"
+        "{generations:?}: no generation is reused"
     );
     tables.install(one).unwrap();
     assert_installed(dir.path(), store, tables, 9);

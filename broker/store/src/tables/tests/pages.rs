@@ -1,4 +1,4 @@
-//! Rows of sequences, which are kept in pages.
+//! Tests the rows of sequences, which are stored in pages.
 
 use super::*;
 
@@ -12,21 +12,21 @@ fn fill(tables: &mut GroupTables, sequences: std::ops::Range<u64>) {
     }
 }
 
-/// How many rows fjall has, alone and in pages: of those one for each page.
+/// Returns the numbers of unpaged rows and of pages in fjall.
 fn stored(tables: &GroupTables) -> (usize, usize) {
     let count = |first| tables.keyspace().prefix([first]).count();
     (count(b'e'), count(b'e' | 0x80))
 }
 
 #[test]
-fn a_page_goes_with_its_last_row() {
+fn a_page_is_deleted_with_its_last_row() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 10..200);
     tables.commit(1);
     tables.flush().unwrap();
     assert_eq!(stored(&tables), (0, 4));
-    // A page known whole, the end of another, and one row of a third.
+    // Remove a whole page, and one row each of two others.
     (64..129).for_each(|sequence| tables.remove(&key(sequence)));
     tables.remove(&key(10));
     tables.commit(2);
@@ -39,8 +39,8 @@ fn a_page_goes_with_its_last_row() {
 }
 
 #[test]
-#[should_panic(expected = "neither of a sequence nor of something else")]
-fn a_key_of_a_sequence_has_its_length() {
+#[should_panic(expected = "is not a valid row key")]
+fn a_sequence_key_of_the_wrong_length_panics() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.put(b"e", vec![1]);

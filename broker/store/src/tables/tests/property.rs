@@ -1,4 +1,4 @@
-//! Tables against a plain map, through flushes, crashes and restarts.
+//! Compares the tables with a plain map, through flushes, crashes and restarts.
 
 use proptest::prelude::*;
 
@@ -12,11 +12,11 @@ enum Step {
     Release(u8),
     Commit,
     Flush,
-    /// Lets the flusher write what it likes.
+    /// Gives the flusher time to write.
     Pause,
     Scan(u8, u8, usize),
     Crash,
-    /// All rows leave as a snapshot and come back, so many at once.
+    /// Takes a snapshot and installs it, in runs of this many rows.
     Restore(usize),
 }
 
@@ -56,10 +56,10 @@ struct World {
 
 fn key(n: u8) -> Vec<u8> {
     match n {
-        // Short keys and such as do not fit a head of 24 bytes.
+        // Short keys, and keys that exceed the inline 24 bytes.
         0..20 if n.is_multiple_of(2) => vec![b'm', n],
         0..20 => [&[b'm'; 24][..], &[n]].concat(),
-        // Neighbours, and such as are far from each other.
+        // Sequence keys that are adjacent, and some that are far apart.
         20..110 => sequenced(b'e', 40 + u64::from(n)),
         _ => sequenced([b'o', b'p'][usize::from(n % 2)], 1 << (n - 110)),
     }
@@ -69,7 +69,7 @@ fn sequenced(kind: u8, sequence: u64) -> Vec<u8> {
     [&[kind, 0, 0, 0, 7][..], &sequence.to_be_bytes()].concat()
 }
 
-fn restless() -> TableOptions {
+fn eager() -> TableOptions {
     TableOptions {
         flush_bytes: 1_500,
         flush_bytes_max: 3_000,
@@ -82,7 +82,7 @@ fn restless() -> TableOptions {
 impl World {
     fn new() -> Self {
         let dir = millrace_tests::fast_temp_dir().unwrap();
-        let open = Some(open(dir.path(), restless()));
+        let open = Some(open(dir.path(), eager()));
         let (now, commits) = (Model::default(), vec![Model::default()]);
         Self {
             dir,
@@ -104,7 +104,7 @@ impl World {
                 self.now.rows.remove(&key(n));
                 self.tables().remove(&key(n));
             }
-            // Once a snapshot came there is nothing of these entries in the log.
+            // After a snapshot was installed, the log no longer has these entries.
             Step::Retain(_) if self.restored => {}
             Step::Retain(segment) => {
                 *self
@@ -112,7 +112,8 @@ impl World {
                     .references
                     .entry(SegmentId(segment.into()))
                     .or_default() += 1;
-                self.tables().retain(place(u64::from(segment) * 100 + 7), 1);
+                self.tables()
+                    .retain(location(u64::from(segment) * 100 + 7), 1);
             }
             Step::Release(segment) => self.release(SegmentId(segment.into())),
             Step::Commit => self.commit(),
@@ -146,7 +147,7 @@ impl World {
         if *count == 0 {
             self.now.references.remove(&segment);
         }
-        self.tables().release(place(segment.0 * 100 + 50), 1);
+        self.tables().release(location(segment.0 * 100 + 50), 1);
     }
 
     fn commit(&mut self) {
@@ -169,7 +170,7 @@ impl World {
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
         assert_eq!(self.tables().scan(from, until, limit).unwrap(), expected);
-        // As who goes on behind the last row that came.
+        // Continue after the last returned row, as a paginating caller does.
         if let Some(last) = expected.last() {
             let from = [&last.0[..], &[0]].concat();
             let rest = self
@@ -199,7 +200,7 @@ impl World {
         staged.finish(self.now.applied).unwrap();
         drop(snapshot);
         self.tables().install(staged).unwrap();
-        // What is referred to comes as payloads, of which there are none here.
+        // References would be restored with their payloads, but this snapshot has none.
         self.now.references.clear();
         self.restored = true;
         self.commits = vec![self.now.clone()];
@@ -208,14 +209,14 @@ impl World {
 
     fn crash(&mut self) {
         self.open = None;
-        self.open = Some(open(self.dir.path(), restless()));
+        self.open = Some(open(self.dir.path(), eager()));
         let tables = self.tables();
         let found = Model {
             rows: all(tables).into_iter().collect(),
             references: tables.references(),
             applied: tables.applied(),
         };
-        // The last flush, or any commit after it, in every part.
+        // The whole state must equal the last flushed commit, or a later one.
         let expected = self
             .commits
             .iter()
@@ -228,7 +229,7 @@ impl World {
 }
 
 proptest! {
-    // Each case opens many databases: a part of what PROPTEST_CASES asks for.
+    // Each case opens many databases, so run only a fraction of PROPTEST_CASES.
     #![proptest_config(ProptestConfig {
         cases: ProptestConfig::default().cases / 16,
         max_shrink_iters: 300,
