@@ -1,4 +1,4 @@
-//! The side that connects: says hello, sends requests and waits for their answers, many at a time.
+//! The client side of a connection: sends the hello, then multiplexes requests and their responses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,105 +11,107 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::frame::{self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, Outgoing, Parts};
-use crate::guard::{Encryption, Guard, Halves, Secured};
-use crate::liveness::{Liveness, PING_EVERY};
+use crate::frame::{
+    self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, OutgoingFrame, WriteBuffer,
+};
+use crate::guard::{Encryption, Guard, SecureStream, SplitStream};
+use crate::liveness::{Liveness, PING_INTERVAL};
 use crate::net::TcpStream;
 use crate::tick::next_tick;
 
-/// How long both sides may take to know each other.
-pub(crate) const HELLO_MAX: Duration = Duration::from_secs(2);
+/// The time limit for the handshake.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest reason of a refusal that is shown, in bytes.
+/// A refusal's reason is truncated to this many bytes.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// Most frames of one connection that wait to be written.
-const FRAMES_WAITING_MAX: usize = 256;
+/// The capacity of a connection's queue of outgoing frames.
+const FRAMES_QUEUED_MAX: usize = 256;
 
-/// Most frames that are written together.
+/// The most frames that are written together.
 const FRAMES_AT_ONCE: usize = 64;
 
-/// Bytes left to write above which writing counts as a sign of life: what is smaller fits into the
-/// socket's own buffer.
+/// While more than this many bytes are left to write, each successful write proves that the peer is
+/// alive. Less could fit into the socket's own buffer.
 const PROGRESS_BYTES: usize = 1 << 20;
 
-/// Bytes that are read from the socket at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
-/// Why there is no connection.
+/// The reason why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
-pub enum NoConnection {
-    /// Nobody answers, or not as a peer does.
+pub enum ConnectError {
+    /// The peer is unreachable, or does not speak this protocol.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// One of the two sides refuses to talk to the other: why.
+    /// One side refused the other, for the given reason.
     #[error("refused: {0}")]
     Refused(String),
 }
 
-/// A connection on which the peer has answered the hello.
+/// A connection on which the peer has accepted the hello.
 #[derive(Debug)]
-pub struct Greeted {
+pub struct GreetedStream {
     stream: Stream,
-    /// The answer to the hello.
+    /// The peer's response to the hello.
     pub welcome: Bytes,
     /// Why the connection is not encrypted, although this side tried to encrypt it.
     pub unencrypted: Option<String>,
-    /// Whether the connection may ping rarely while no request is open. It then takes longer to
-    /// notice that the peer is gone.
-    pub may_rest: bool,
+    /// Whether the connection may ping less often while no request is open. It then takes longer to
+    /// detect a dead peer.
+    pub may_idle: bool,
 }
 
 #[derive(Debug)]
 enum Stream {
     Plain(TcpStream),
-    Secured(Secured),
+    Encrypted(SecureStream),
 }
 
-/// Connects to node `to` at `address`, which is `HOST:PORT`, and says `hello`.
+/// Connects to node `to` at `address` (`HOST:PORT`), and sends `hello`.
 ///
 /// # Errors
-/// [`NoConnection`], within two seconds.
+/// [`ConnectError`], within two seconds.
 pub async fn greet(
     address: &str,
     to: u64,
     hello: Bytes,
     encryption: &Encryption,
-) -> Result<Greeted, NoConnection> {
+) -> Result<GreetedStream, ConnectError> {
     let greeted = async {
         match &encryption.guard {
             None => greet_plain(address, hello).await,
             Some(guard) if encryption.allow_plaintext => {
-                greet_either_way(address, to, hello, &**guard).await
+                greet_with_fallback(address, to, hello, &**guard).await
             }
             Some(guard) => {
                 let greeted = greet_encrypted(address, to, hello, &**guard).await;
                 greeted.map_err(|error| match error {
-                    NoConnection::Io(error) => distrusted(&**guard, error),
+                    ConnectError::Io(error) => classify_error(&**guard, error),
                     refused => refused,
                 })
             }
         }
     };
-    let greeted = tokio::time::timeout(HELLO_MAX, greeted).await;
+    let greeted = tokio::time::timeout(HANDSHAKE_TIMEOUT, greeted).await;
     greeted.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
-/// Calls it a refusal when one side does not trust the other.
-fn distrusted(guard: &dyn Guard, error: io::Error) -> NoConnection {
-    let reason = guard.distrust(&error);
-    reason.map_or(NoConnection::Io(error), NoConnection::Refused)
+/// Converts `error` to a refusal if it means that one side does not trust the other.
+fn classify_error(guard: &dyn Guard, error: io::Error) -> ConnectError {
+    let reason = guard.distrust_reason(&error);
+    reason.map_or(ConnectError::Io(error), ConnectError::Refused)
 }
 
-async fn greet_plain(address: &str, hello: Bytes) -> Result<Greeted, NoConnection> {
+async fn greet_plain(address: &str, hello: Bytes) -> Result<GreetedStream, ConnectError> {
     let mut stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let welcome = exchange(&mut stream, hello).await?;
-    Ok(Greeted {
+    Ok(GreetedStream {
         stream: Stream::Plain(stream),
         welcome,
         unencrypted: None,
-        may_rest: false,
+        may_idle: false,
     })
 }
 
@@ -118,45 +120,47 @@ async fn greet_encrypted(
     to: u64,
     hello: Bytes,
     guard: &dyn Guard,
-) -> Result<Greeted, NoConnection> {
+) -> Result<GreetedStream, ConnectError> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let mut stream = guard.connect(to, stream).await?;
     let welcome = exchange(&mut stream, hello).await?;
-    Ok(Greeted {
-        stream: Stream::Secured(stream),
+    Ok(GreetedStream {
+        stream: Stream::Encrypted(stream),
         welcome,
         unencrypted: None,
-        may_rest: false,
+        may_idle: false,
     })
 }
 
-/// Encrypts if the other side does, too.
-async fn greet_either_way(
+/// Tries an encrypted connection, and falls back to plaintext.
+async fn greet_with_fallback(
     address: &str,
     to: u64,
     hello: Bytes,
     guard: &dyn Guard,
-) -> Result<Greeted, NoConnection> {
+) -> Result<GreetedStream, ConnectError> {
     let error = match greet_encrypted(address, to, hello.clone(), guard).await {
-        Err(NoConnection::Io(error)) => error,
+        Err(ConnectError::Io(error)) => error,
         done => return done,
     };
     match greet_plain(address, hello).await {
-        Ok(greeted) => Ok(Greeted {
-            unencrypted: guard.distrust(&error).or_else(|| Some(error.to_string())),
+        Ok(greeted) => Ok(GreetedStream {
+            unencrypted: guard
+                .distrust_reason(&error)
+                .or_else(|| Some(error.to_string())),
             ..greeted
         }),
-        // The first reason is the one to mend.
-        Err(_) => Err(distrusted(guard, error)),
+        // Report the first error, because that is the one to fix.
+        Err(_) => Err(classify_error(guard, error)),
     }
 }
 
-/// Says `hello`, and gives the answer.
-async fn exchange<S: Halves>(stream: &mut S, hello: Bytes) -> Result<Bytes, NoConnection> {
-    frame::write(stream, Outgoing::new(Kind::Hello, 0, hello)).await?;
-    let answer = frame::read(stream, HELLO_BYTES_MAX).await?;
-    let Frame { kind, body, .. } = answer
+/// Sends `hello`, and returns the peer's welcome.
+async fn exchange<S: SplitStream>(stream: &mut S, hello: Bytes) -> Result<Bytes, ConnectError> {
+    frame::write(stream, OutgoingFrame::new(Kind::Hello, 0, hello)).await?;
+    let response = frame::read(stream, HELLO_BYTES_MAX).await?;
+    let Frame { kind, body, .. } = response
         .ok_or(io::ErrorKind::UnexpectedEof)
         .map_err(io::Error::from)?;
     match kind {
@@ -164,7 +168,7 @@ async fn exchange<S: Halves>(stream: &mut S, hello: Bytes) -> Result<Bytes, NoCo
         Kind::Refused => {
             let mut reason = String::from_utf8_lossy(&body).into_owned();
             reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
-            Err(NoConnection::Refused(reason))
+            Err(ConnectError::Refused(reason))
         }
         other => Err(invalid(format!("unexpected response to a hello: {other:?}")).into()),
     }
@@ -174,16 +178,16 @@ fn invalid(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// Why a request has no answer.
+/// The reason why a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoAnswer {
-    /// It was not sent: it had no effect.
+pub enum RequestError {
+    /// The request was not sent, and had no effect.
     Unsent,
-    /// One of the two sides has too many requests under way already: it had no effect.
+    /// One side has too many requests in flight. The request had no effect.
     Overloaded,
-    /// It was sent, and nobody can tell what came of it.
+    /// The request was sent, and its outcome is unknown.
     Lost,
-    /// The peer could not answer it: why.
+    /// The peer failed to handle the request, for the given reason.
     Failed(String),
 }
 
@@ -192,22 +196,23 @@ type Waiter = oneshot::Sender<Frame>;
 /// A connection to a peer.
 #[derive(Debug)]
 pub struct Connection {
-    frames: mpsc::Sender<Outgoing>,
-    waiting: Arc<Waiting>,
+    frames: mpsc::Sender<OutgoingFrame>,
+    in_flight: Arc<InFlight>,
     next_id: AtomicU64,
 }
 
-/// Requests that wait for their answers; `None` once the connection is closed.
+/// The requests that are waiting for a response.
 #[derive(Debug)]
-struct Waiting {
-    answers: Mutex<Option<BTreeMap<u64, Waiter>>>,
+struct InFlight {
+    /// Keyed by request id. `None` once the connection is closed.
+    waiters: Mutex<Option<BTreeMap<u64, Waiter>>>,
     open: watch::Sender<bool>,
 }
 
-impl Waiting {
+impl InFlight {
     fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<u64, Waiter>>> {
-        // The map is whole between any two statements under the lock.
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+        // Poisoning is harmless, because every change to the map is a single operation.
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&self, id: u64) -> Option<Waiter> {
@@ -220,149 +225,153 @@ impl Waiting {
     }
 }
 
-/// A request that was sent.
+/// A request that was sent. Dropping it discards the response.
 #[derive(Debug)]
-pub struct Sent {
+pub struct PendingRequest {
     id: u64,
-    answer: oneshot::Receiver<Frame>,
+    response: oneshot::Receiver<Frame>,
     connection: Arc<Connection>,
 }
 
-impl Sent {
-    /// The answer, waited for until `deadline`.
+impl PendingRequest {
+    /// Waits for the response until `deadline`.
     ///
     /// # Errors
-    /// [`NoAnswer::Lost`] when the connection was closed or the deadline has passed; else the peer
-    /// did not do it.
-    pub async fn answer(&mut self, deadline: Instant) -> Result<Bytes, NoAnswer> {
-        let answer = tokio::time::timeout_at(deadline, &mut self.answer).await;
-        let Ok(Ok(frame)) = answer else {
-            return Err(NoAnswer::Lost);
+    /// [`RequestError::Lost`] if the connection closed or the deadline passed. Otherwise, the error
+    /// that the peer reported.
+    pub async fn response(&mut self, deadline: Instant) -> Result<Bytes, RequestError> {
+        let response = tokio::time::timeout_at(deadline, &mut self.response).await;
+        let Ok(Ok(frame)) = response else {
+            return Err(RequestError::Lost);
         };
         match frame.kind {
             Kind::Reply => Ok(frame.body),
-            Kind::Overloaded => Err(NoAnswer::Overloaded),
-            _ => Err(NoAnswer::Failed(
+            Kind::Overloaded => Err(RequestError::Overloaded),
+            _ => Err(RequestError::Failed(
                 String::from_utf8_lossy(&frame.body).into_owned(),
             )),
         }
     }
 
-    /// Asks the peer to stop working on the request. If it has finished, its answer still arrives.
+    /// Asks the peer to stop working on the request. If it has already finished, its response still
+    /// arrives.
     pub async fn cancel(&self) {
-        let cancel = Outgoing::new(Kind::Cancel, self.id, Bytes::new());
-        // A closed connection has ended its requests.
+        let cancel = OutgoingFrame::new(Kind::Cancel, self.id, Bytes::new());
+        // If the connection is closed, the peer has already dropped the request.
         let _ = self.connection.frames.send(cancel).await;
     }
 }
 
-impl Drop for Sent {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
-        self.connection.waiting.take(self.id);
+        self.connection.in_flight.take(self.id);
     }
 }
 
 impl Connection {
-    /// Goes on where [`greet`] has ended.
-    pub fn start(greeted: Greeted) -> Arc<Self> {
-        let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
-        let waiting = Arc::new(Waiting {
-            answers: Mutex::new(Some(BTreeMap::new())),
+    /// Spawns the task that reads and writes the connection that [`greet`] established.
+    pub fn start(greeted: GreetedStream) -> Arc<Self> {
+        let (frames, outgoing) = mpsc::channel(FRAMES_QUEUED_MAX);
+        let in_flight = Arc::new(InFlight {
+            waiters: Mutex::new(Some(BTreeMap::new())),
             open: watch::Sender::new(true),
         });
         let connection = Arc::new(Self {
             frames,
-            waiting: Arc::clone(&waiting),
+            in_flight: Arc::clone(&in_flight),
             next_id: AtomicU64::new(1),
         });
         tokio::spawn(async move {
             let ended = match greeted.stream {
-                Stream::Plain(stream) => run(stream, outgoing, &waiting, greeted.may_rest).await,
-                Stream::Secured(stream) => run(stream, outgoing, &waiting, greeted.may_rest).await,
+                Stream::Plain(stream) => run(stream, outgoing, &in_flight, greeted.may_idle).await,
+                Stream::Encrypted(stream) => {
+                    run(stream, outgoing, &in_flight, greeted.may_idle).await
+                }
             };
             if let Err(error) = ended {
                 tracing::debug!(%error, "a peer connection closed");
             }
-            waiting.close();
+            in_flight.close();
         });
         connection
     }
 
-    /// Sends a request whose body is `parts`, one after the other.
+    /// Sends a request whose body is the concatenation of `parts`.
     ///
     /// # Errors
-    /// [`NoAnswer::Unsent`] when the connection is closed, has no room before `deadline`, or the
-    /// body has more than [`BODY_BYTES_MAX`] bytes.
+    /// [`RequestError::Unsent`] if the connection is closed, its queue stays full until `deadline`,
+    /// or the body exceeds [`BODY_BYTES_MAX`].
     pub async fn send(
         self: &Arc<Self>,
         verb: u8,
         parts: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<Sent, NoAnswer> {
+    ) -> Result<PendingRequest, RequestError> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let kind = Kind::Request(verb);
-        let frame = Outgoing { kind, id, parts };
+        let frame = OutgoingFrame { kind, id, parts };
         if frame.bytes() > BODY_BYTES_MAX {
-            return Err(NoAnswer::Unsent);
+            return Err(RequestError::Unsent);
         }
-        let room = tokio::time::timeout_at(deadline, self.frames.reserve()).await;
-        let Ok(Ok(room)) = room else {
-            return Err(NoAnswer::Unsent);
+        let permit = tokio::time::timeout_at(deadline, self.frames.reserve()).await;
+        let Ok(Ok(permit)) = permit else {
+            return Err(RequestError::Unsent);
         };
-        let (answered, answer) = oneshot::channel();
-        match self.waiting.lock().as_mut() {
-            Some(answers) => answers.insert(id, answered),
-            None => return Err(NoAnswer::Unsent),
+        let (waiter, response) = oneshot::channel();
+        match self.in_flight.lock().as_mut() {
+            Some(waiters) => waiters.insert(id, waiter),
+            None => return Err(RequestError::Unsent),
         };
-        room.send(frame);
-        Ok(Sent {
+        permit.send(frame);
+        Ok(PendingRequest {
             id,
-            answer,
+            response,
             connection: Arc::clone(self),
         })
     }
 
-    /// Whether it is open.
+    /// Returns whether the connection is still open.
     pub fn is_open(&self) -> bool {
-        *self.waiting.open.borrow()
+        *self.in_flight.open.borrow()
     }
 
-    /// Ready when it is closed.
+    /// Waits until the connection is closed.
     pub async fn closed(&self) {
-        let mut open = self.waiting.open.subscribe();
+        let mut open = self.in_flight.open.subscribe();
         let _ = open.wait_for(|open| !open).await;
     }
 }
 
 async fn run(
-    stream: impl Halves,
-    outgoing: mpsc::Receiver<Outgoing>,
-    waiting: &Waiting,
-    may_rest: bool,
+    stream: impl SplitStream,
+    outgoing: mpsc::Receiver<OutgoingFrame>,
+    in_flight: &InFlight,
+    may_idle: bool,
 ) -> io::Result<()> {
-    let (reader, writer) = stream.halves();
-    let heard = Liveness::new();
-    let is_idle = || may_rest && waiting.lock().as_ref().is_some_and(BTreeMap::is_empty);
+    let (reader, writer) = stream.split_stream();
+    let liveness = Liveness::new();
+    let is_idle = || may_idle && in_flight.lock().as_ref().is_some_and(BTreeMap::is_empty);
+    let reader = BufReader::with_capacity(READ_BYTES, reader);
     tokio::select! {
-        ended = write_all(writer, outgoing, &heard, is_idle) => ended,
-        ended = read_all(BufReader::with_capacity(READ_BYTES, reader), waiting, &heard) => ended,
-        silent = heard.silence() => silent,
+        ended = write_all(writer, outgoing, &liveness, is_idle) => ended,
+        ended = read_all(reader, in_flight, &liveness) => ended,
+        silent = liveness.silence() => silent,
     }
 }
 
 async fn read_all<R: AsyncRead + Unpin>(
     mut reader: R,
-    waiting: &Waiting,
-    heard: &Liveness,
+    in_flight: &InFlight,
+    liveness: &Liveness,
 ) -> io::Result<()> {
     while let Some(frame) = frame::read(&mut reader, BODY_BYTES_MAX).await? {
-        heard.note();
+        liveness.record_alive();
         match frame.kind {
             Kind::Pong => {}
             Kind::Reply | Kind::Failed | Kind::Overloaded => {
-                if let Some(answer) = waiting.take(frame.id) {
-                    // The one that waited may be gone by now.
-                    let _ = answer.send(frame);
+                if let Some(waiter) = in_flight.take(frame.id) {
+                    // The caller may have stopped waiting.
+                    let _ = waiter.send(frame);
                 }
             }
             other => {
@@ -377,35 +386,35 @@ async fn read_all<R: AsyncRead + Unpin>(
 
 async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut outgoing: mpsc::Receiver<Outgoing>,
-    heard: &Liveness,
+    mut outgoing: mpsc::Receiver<OutgoingFrame>,
+    liveness: &Liveness,
     is_idle: impl Fn() -> bool,
 ) -> io::Result<()> {
     let mut frames = Vec::with_capacity(FRAMES_AT_ONCE);
-    let mut parts = Parts::default();
-    let mut pings = tokio::time::interval_at(next_tick(PING_EVERY), PING_EVERY);
+    let mut buffer = WriteBuffer::default();
+    let mut pings = tokio::time::interval_at(next_tick(PING_INTERVAL), PING_INTERVAL);
     pings.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         tokio::select! {
             biased;
             _ = pings.tick() => {
-                if is_idle() && heard.skip_ping() {
+                if is_idle() && liveness.skip_ping() {
                     continue;
                 }
-                parts.push(Outgoing::new(Kind::Ping, 0, Bytes::new()));
+                buffer.push(OutgoingFrame::new(Kind::Ping, 0, Bytes::new()));
             }
             count = outgoing.recv_many(&mut frames, FRAMES_AT_ONCE) => {
                 if count == 0 {
                     return Ok(());
                 }
-                frames.drain(..).for_each(|frame| parts.push(frame));
+                frames.drain(..).for_each(|frame| buffer.push(frame));
             }
         }
-        heard.note_sent();
+        liveness.record_sent();
         loop {
-            match parts.write_some(&mut writer).await? {
+            match buffer.write_some(&mut writer).await? {
                 0 => break,
-                left if left > PROGRESS_BYTES => heard.note(),
+                left if left > PROGRESS_BYTES => liveness.record_alive(),
                 _ => {}
             }
         }
@@ -421,11 +430,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_idle_connection_pings_rarely_and_still_notices_a_dead_peer() {
         let (writer, mut reader) = tokio::io::duplex(1 << 16);
-        let ((_frames, outgoing), heard, began) =
+        let ((_frames, outgoing), liveness, began) =
             (mpsc::channel(1), Liveness::new(), Instant::now());
         tokio::select! {
-            ended = write_all(writer, outgoing, &heard, || true) => panic!("{ended:?}"),
-            silent = heard.silence() => assert!(silent.is_err()),
+            ended = write_all(writer, outgoing, &liveness, || true) => panic!("{ended:?}"),
+            silent = liveness.silence() => assert!(silent.is_err()),
         }
         assert!((5..=6).contains(&began.elapsed().as_secs()));
         let mut pings = 0;
@@ -442,7 +451,7 @@ mod tests {
 
         tokio::spawn(async move { write_all(writer, outgoing, &Liveness::new(), || false).await });
         for id in 0..20 {
-            let poll = Outgoing::new(Kind::Request(0), id, Bytes::new());
+            let poll = OutgoingFrame::new(Kind::Request(0), id, Bytes::new());
             assert!(frames.send(poll).await.is_ok());
             let frame = frame::read(&mut reader, BODY_BYTES_MAX).await;
             if frame.unwrap().unwrap().kind == Kind::Ping {

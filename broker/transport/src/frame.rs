@@ -1,14 +1,15 @@
-//! Frames: what goes over a connection.
+//! The wire format of frames, and reading and writing them.
 //!
 //! ```text
 //! frame  = length of body: u32 | kind: u8 | request id: u64
 //!        | crc32c of all before and of the body: u32 | body
 //! ```
-//! Numbers are big-endian. So a hello begins with 0, and a handshake of TLS never does.
+//! Numbers are big-endian. So a hello starts with a zero byte, which distinguishes it from a TLS
+//! handshake.
 //!
-//! The length is checked against a limit before anything is allocated, and the buffer grows with
-//! what has arrived, so a length that lies costs nothing. Large parts of a body are sent from where
-//! they lie. Small ones are copied together: as buffers of their own they cost more.
+//! The length is checked against a limit before anything is allocated, and the buffer grows only as
+//! data arrives, so a false length cannot exhaust memory. Large parts of a body are sent without
+//! copying. Small parts are copied into one buffer, which is cheaper than writing them separately.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -16,14 +17,13 @@ use std::io::{self, IoSlice};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Bytes before the body.
 const HEADER_BYTES: usize = 17;
 
-/// Largest body of a frame, in bytes: 65 MiB, for the largest component of a plugin and what is
-/// around it.
+/// The size limit of a frame's body: 65 MiB, which fits the largest plugin component and its
+/// envelope.
 pub const BODY_BYTES_MAX: usize = 65 << 20;
 
-/// Largest body before both sides know each other, in bytes.
+/// The size limit of a body during the handshake, in bytes.
 pub(crate) const HELLO_BYTES_MAX: usize = 16 << 10;
 
 /// Bytes of a body that are allocated before any of it has arrived.
@@ -32,39 +32,38 @@ const BODY_BYTES_AT_ONCE: usize = 256 << 10;
 /// Parts of a body up to this size are copied together, in bytes.
 const COPIED_BYTES_MAX: usize = 2 << 10;
 
-/// Most buffers that one system call writes.
+/// The most buffers that one system call writes.
 const SLICES_MAX: usize = 64;
 
-/// Largest verb of a request.
+/// The highest verb that a request may have.
 pub const VERB_MAX: u8 = REQUEST - 1;
 
-/// Kinds from here on are requests; the rest of the number is the verb.
+/// The wire number of a request is this value plus its verb.
 const REQUEST: u8 = 0x80;
 
 const _: () = assert!(HELLO_BYTES_MAX < BODY_BYTES_MAX);
 const _: () = assert!(HELLO_BYTES_MAX < 1 << 24, "a hello begins with 0");
 const _: () = assert!(BODY_BYTES_MAX < u32::MAX as usize);
 
-/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The first frame of the side that connects: who it is.
+    /// The client's first frame, which identifies it.
     Hello,
-    /// The answer to a hello: the peer may come in.
+    /// Accepts a hello.
     Welcome,
-    /// The other answer: why not, as text. The last frame of a connection.
+    /// Refuses a hello, with the reason as text. The connection is then closed.
     Refused,
-    /// Are you there? Asked by the side that connected.
+    /// The client's liveness check.
     Ping,
-    /// Yes.
+    /// The response to a ping.
     Pong,
-    /// Nobody waits any more for the answer to the request of the same id.
+    /// Cancels the request with the same id.
     Cancel,
-    /// The answer to the request of the same id.
+    /// The response to the request with the same id.
     Reply,
-    /// The request cannot be answered; the text says why.
+    /// The request failed. The body is the reason, as text.
     Failed,
-    /// The request was not taken, since too many are under way.
+    /// The request was not accepted, because too many are in flight.
     Overloaded,
     /// A request. The application gives its verbs their meaning.
     Request(u8),
@@ -84,7 +83,7 @@ impl Kind {
         (Self::Overloaded, 9),
     ];
 
-    fn of(byte: u8) -> Option<Self> {
+    fn from_byte(byte: u8) -> Option<Self> {
         if byte >= REQUEST {
             return Some(Self::Request(byte - REQUEST));
         }
@@ -106,7 +105,7 @@ impl Kind {
     }
 }
 
-/// A frame that came in.
+/// A received frame.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,
@@ -114,22 +113,22 @@ pub(crate) struct Frame {
     pub(crate) body: Bytes,
 }
 
-/// A frame on its way out; its body is `parts`, one after the other.
+/// A frame to send. Its body is the concatenation of `parts`.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingFrame {
     pub(crate) kind: Kind,
     pub(crate) id: u64,
     pub(crate) parts: Vec<Bytes>,
 }
 
-impl Outgoing {
-    /// A frame with a body of one part.
+impl OutgoingFrame {
+    /// Creates a frame whose body has one part.
     pub(crate) fn new(kind: Kind, id: u64, body: impl Into<Bytes>) -> Self {
         let parts = vec![body.into()];
         Self { kind, id, parts }
     }
 
-    /// Bytes of the body.
+    /// Returns the length of the body.
     pub(crate) fn bytes(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
@@ -153,11 +152,11 @@ fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-/// Reads one frame with a body of at most `bytes_max`; `None` at a clean end.
+/// Reads one frame whose body has at most `bytes_max` bytes. Returns `None` if the stream ends
+/// between frames.
 ///
 /// # Errors
-/// `InvalidData` for what is no frame, is too long or is damaged in between; else what the socket
-/// says.
+/// `InvalidData` if the frame is malformed, too long or corrupt. Otherwise, the socket's error.
 pub(crate) async fn read<R: AsyncRead + Unpin>(
     reader: &mut R,
     bytes_max: usize,
@@ -170,7 +169,8 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(
     let mut fields = &header[..];
     let (length, kind) = (fields.get_u32() as usize, fields.get_u8());
     let (id, sum) = (fields.get_u64(), fields.get_u32());
-    let kind = Kind::of(kind).ok_or_else(|| invalid(format!("unknown frame kind {kind}")))?;
+    let kind =
+        Kind::from_byte(kind).ok_or_else(|| invalid(format!("unknown frame kind {kind}")))?;
     if length > bytes_max {
         let reason = format!("a frame of {length} bytes exceeds the limit of {bytes_max}");
         return Err(invalid(reason));
@@ -194,16 +194,16 @@ async fn read_body<R: AsyncRead + Unpin>(reader: &mut R, length: usize) -> io::R
     Ok(body.freeze())
 }
 
-/// Frames as the buffers that a socket writes.
+/// Encoded frames, as a queue of buffers for vectored writes.
 #[derive(Default)]
-pub(crate) struct Parts {
+pub(crate) struct WriteBuffer {
     parts: VecDeque<Bytes>,
     bytes: usize,
 }
 
-impl Parts {
+impl WriteBuffer {
     /// Adds a frame at the end.
-    pub(crate) fn push(&mut self, frame: Outgoing) {
+    pub(crate) fn push(&mut self, frame: OutgoingFrame) {
         let is_small = |part: &Bytes| part.len() <= COPIED_BYTES_MAX;
         let small = frame.parts.iter().filter(|part| is_small(part));
         let mut copied =
@@ -239,7 +239,7 @@ impl Parts {
     }
 }
 
-impl Buf for Parts {
+impl Buf for WriteBuffer {
     fn remaining(&self) -> usize {
         self.bytes
     }
@@ -272,15 +272,15 @@ impl Buf for Parts {
     }
 }
 
-/// Writes one frame and waits until the socket has it.
+/// Writes and flushes one frame.
 ///
 /// # Errors
-/// What the socket says.
+/// The socket's error.
 pub(crate) async fn write<W: AsyncWrite + Unpin>(
     writer: &mut W,
-    frame: Outgoing,
+    frame: OutgoingFrame,
 ) -> io::Result<()> {
-    let mut parts = Parts::default();
+    let mut parts = WriteBuffer::default();
     parts.push(frame);
     while parts.write_some(writer).await? > 0 {}
     writer.flush().await
@@ -290,16 +290,16 @@ pub(crate) async fn write<W: AsyncWrite + Unpin>(
 mod tests {
     use super::*;
 
-    async fn bytes(frame: Outgoing) -> Vec<u8> {
+    async fn bytes(frame: OutgoingFrame) -> Vec<u8> {
         let mut bytes = Vec::new();
         write(&mut bytes, frame).await.expect("memory takes it");
         bytes
     }
 
     #[tokio::test]
-    async fn a_frame_comes_back_whole_and_what_is_damaged_or_too_long_is_refused() {
+    async fn a_frame_round_trips_and_damaged_or_oversized_frames_are_refused() {
         let parts = vec!["one".into(), Bytes::new(), "two".into()];
-        let sent = Outgoing {
+        let sent = OutgoingFrame {
             kind: Kind::Request(3),
             id: 7,
             parts,
@@ -323,10 +323,10 @@ mod tests {
     }
 
     #[test]
-    fn small_parts_are_one_buffer_and_large_ones_stay_where_they_lie() {
+    fn small_parts_share_a_buffer_and_large_ones_are_not_copied() {
         let large = Bytes::from(vec![1; COPIED_BYTES_MAX + 1]);
-        let mut buffers = Parts::default();
-        buffers.push(Outgoing {
+        let mut buffers = WriteBuffer::default();
+        buffers.push(OutgoingFrame {
             kind: Kind::Reply,
             id: 1,
             parts: vec!["a".into(), "b".into(), large.clone(), "c".into()],
@@ -338,7 +338,7 @@ mod tests {
 
     #[test]
     fn every_number_is_one_kind_or_none() {
-        let kinds = (0..=u8::MAX).filter_map(|byte| Some((byte, Kind::of(byte)?)));
+        let kinds = (0..=u8::MAX).filter_map(|byte| Some((byte, Kind::from_byte(byte)?)));
         let kinds: Vec<_> = kinds.collect();
         assert_eq!(kinds.len(), Kind::NUMBERS.len() + usize::from(VERB_MAX) + 1);
         for (byte, kind) in kinds {
@@ -347,13 +347,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_length_that_lies_allocates_no_more_than_what_comes() {
-        let mut lie = vec![0xff, 0xff, 0xff, 0xff, Kind::Request(0).number()];
-        lie.extend([0; 12]);
-        let error = read(&mut &lie[..], BODY_BYTES_MAX).await;
+    async fn a_false_length_allocates_only_for_the_received_bytes() {
+        let mut header = vec![0xff, 0xff, 0xff, 0xff, Kind::Request(0).number()];
+        header.extend([0; 12]);
+        let error = read(&mut &header[..], BODY_BYTES_MAX).await;
         assert_eq!(error.expect_err("cut").kind(), io::ErrorKind::InvalidData);
-        lie[..4].copy_from_slice(&(40_u32 << 20).to_be_bytes());
-        let error = read(&mut &lie[..], BODY_BYTES_MAX).await;
+        header[..4].copy_from_slice(&(40_u32 << 20).to_be_bytes());
+        let error = read(&mut &header[..], BODY_BYTES_MAX).await;
         assert_eq!(error.expect_err("cut").kind(), io::ErrorKind::UnexpectedEof);
     }
 }

@@ -1,4 +1,5 @@
-//! Encryption, as the application provides it: this crate knows no certificates.
+//! The interface through which the application provides encryption. This crate does not handle
+//! certificates.
 
 use std::fmt;
 use std::future::Future;
@@ -10,71 +11,62 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::net::TcpStream;
 
-/// A connection with two directions.
+/// A bidirectional byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin> Duplex for T {}
 
-/// A connection whose bytes are encrypted on their way.
-pub type Secured = Box<dyn Duplex>;
+/// An encrypted connection.
+pub type SecureStream = Box<dyn Duplex>;
 
 /// The future of a handshake between two nodes.
 pub type Handshake<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// Encrypts connections between nodes, and knows who is at the other end.
+/// Encrypts connections between nodes, and authenticates the peer.
 pub trait Guard: fmt::Debug + Send + Sync + 'static {
-    /// Encrypts a connection that this node has made, if node `to` is at the other end. With 0, any
-    /// node of the cluster may be there.
-    fn connect(&self, to: u64, stream: TcpStream) -> Handshake<'_, Secured>;
+    /// Encrypts an outgoing connection, and verifies that the peer is node `to`. If `to` is 0, any
+    /// node of the cluster is accepted.
+    fn connect(&self, to: u64, stream: TcpStream) -> Handshake<'_, SecureStream>;
 
-    /// Encrypts a connection that another node has made, and tells as which nodes that one may
-    /// speak.
-    fn accept(&self, stream: TcpStream) -> Handshake<'_, (Secured, Vec<u64>)>;
+    /// Encrypts an incoming connection. Returns the stream, and the node ids that the peer may
+    /// claim.
+    fn accept(&self, stream: TcpStream) -> Handshake<'_, (SecureStream, Vec<u64>)>;
 
-    /// Why one side does not trust the other, in words for an operator, if an error of a connection
-    /// means that.
-    fn distrust(&self, error: &io::Error) -> Option<String>;
+    /// If `error` means that one side does not trust the other, returns an explanation for an
+    /// operator.
+    fn distrust_reason(&self, error: &io::Error) -> Option<String>;
 }
 
-/// Whether connections between nodes are encrypted.
+/// The encryption settings for connections between nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Encryption {
-    /// Encrypts them; without one, nothing is encrypted.
+    /// Encrypts connections. Without it, all connections are plaintext.
     pub guard: Option<Arc<dyn Guard>>,
-    /// Whether nodes that do not encrypt are talked to, too. Whoever is between two nodes can then
-    /// keep them from encrypting.
+    /// Whether to accept peers that do not encrypt. An attacker between two nodes can then force
+    /// them to use plaintext.
     pub allow_plaintext: bool,
 }
 
-/// A connection that is read and written at the same time.
-pub(crate) trait Halves: AsyncRead + AsyncWrite + Send + Unpin {
-    fn halves(
-        self,
-    ) -> (
-        impl AsyncRead + Send + Unpin,
-        impl AsyncWrite + Send + Unpin,
-    );
+pub(crate) trait ReadHalf: AsyncRead + Send + Unpin {}
+impl<T: AsyncRead + Send + Unpin> ReadHalf for T {}
+
+pub(crate) trait WriteHalf: AsyncWrite + Send + Unpin {}
+impl<T: AsyncWrite + Send + Unpin> WriteHalf for T {}
+
+/// A connection that can be split into a reader and a writer.
+pub(crate) trait SplitStream: AsyncRead + AsyncWrite + Send + Unpin {
+    fn split_stream(self) -> (impl ReadHalf, impl WriteHalf);
 }
 
-impl Halves for TcpStream {
-    fn halves(
-        self,
-    ) -> (
-        impl AsyncRead + Send + Unpin,
-        impl AsyncWrite + Send + Unpin,
-    ) {
+impl SplitStream for TcpStream {
+    fn split_stream(self) -> (impl ReadHalf, impl WriteHalf) {
         self.into_split()
     }
 }
 
-// For every lifetime, since the compiler forgets in a task that it is `'static`.
-impl Halves for Box<dyn Duplex + '_> {
-    fn halves(
-        self,
-    ) -> (
-        impl AsyncRead + Send + Unpin,
-        impl AsyncWrite + Send + Unpin,
-    ) {
+// Implemented for every lifetime, because the compiler loses the `'static` bound inside a task.
+impl SplitStream for Box<dyn Duplex + '_> {
+    fn split_stream(self) -> (impl ReadHalf, impl WriteHalf) {
         tokio::io::split(self)
     }
 }

@@ -1,19 +1,24 @@
-//! The transport between nodes: frames, connections, and requests with their answers, many at a
-//! time.
+//! The transport between nodes: multiplexed requests and responses over TCP.
 //!
 //! ```text
-//! frame       what goes over a connection: a header with length and checksum, and a body
-//! guard       encryption, as the application provides it
-//! connection  the side that connects: says hello, sends requests, waits for answers
-//! link        a connection to one peer that is made again whenever it is lost
-//! listener    the side that listens: asks its [`Admission`] who may come in, and gives each peer
-//!             that may a [`Handler`]
-//! requests    the requests of one peer that are under way
+//! frame       the wire format: a header with length and checksum, and a body
+//! guard       the interface to the application's encryption
+//! connection  the client side: sends the hello and requests, and waits for responses
+//! link        a connection to one peer that reconnects automatically
+//! listener    the server side: admits peers, and gives each connection a handler
+//! requests    the server's requests in flight on one connection
+//! liveness    pings, and the detection of dead peers
+//! tick        aligns periodic timers, so that an idle node wakes up less often
 //! ```
 //!
-//! The crate is not aware of clusters, groups and commands: hellos, requests and answers are bytes
-//! to it. Who a node is, and what a request means, is decided by the application that implements
-//! [`Admission`] and [`Handler`].
+//! The crate knows nothing of clusters, groups or commands: hellos, requests and responses are
+//! opaque bytes. The application implements [`Admission`] and [`Handler`] to give them meaning.
+//!
+//! # Invariants
+//! 1. A request is sent at most once, and [`RequestError`] states whether it may have had an
+//!    effect.
+//! 2. The listener hands no request to the application before it has admitted the peer.
+//! 3. Connections, frame sizes, queues and requests in flight are all bounded.
 
 mod connection;
 mod frame;
@@ -29,10 +34,12 @@ use tokio::net;
 #[cfg(simulation)]
 use turmoil::net;
 
-pub use connection::{Connection, Greeted, NoAnswer, NoConnection, Sent, greet};
+pub use connection::{
+    ConnectError, Connection, GreetedStream, PendingRequest, RequestError, greet,
+};
 pub use frame::{BODY_BYTES_MAX, VERB_MAX};
-pub use guard::{Duplex, Encryption, Guard, Handshake, Secured};
+pub use guard::{Duplex, Encryption, Guard, Handshake, SecureStream};
 pub use link::Link;
-pub use listener::{Admission, Admitted, Caller, Handler, Listener, Request};
-pub use requests::{Answer, Answers, Requests};
+pub use listener::{Admission, AdmittedPeer, Caller, Handler, Listener, Request};
+pub use requests::{Requests, Responder, Response};
 pub use tick::{next_tick, tick_after};

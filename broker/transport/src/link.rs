@@ -1,4 +1,4 @@
-//! A connection to one peer that is made again whenever it is lost.
+//! A connection to one peer that reconnects automatically.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,19 +9,18 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::connection::{Connection, Greeted, NoAnswer, NoConnection, Sent};
+use crate::connection::{ConnectError, Connection, GreetedStream, PendingRequest, RequestError};
 
-/// How long to wait before the first further attempt to connect; doubled with each, up to
-/// [`RETRY_MAX`].
+/// The initial delay before reconnecting. It doubles with each failure, up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
-/// Longest wait between two attempts to connect.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// Wait after a refusal: an operator must act first.
+/// The delay after a refusal. It is longer, because an operator must act first.
 const RETRY_REFUSED: Duration = Duration::from_secs(2);
 
-/// A connection to one peer that is made again whenever it is lost. Dropping the link closes it.
+/// A connection to one peer that is re-established whenever it is lost. Dropping the link closes
+/// it.
 #[derive(Debug)]
 pub struct Link {
     connection: watch::Receiver<Option<Arc<Connection>>>,
@@ -35,18 +34,18 @@ impl Drop for Link {
 }
 
 impl Link {
-    /// Connects to `peer`, as the log calls it, with `connect`, and again whenever the connection
-    /// is lost.
+    /// Starts a task that calls `connect` now and whenever the connection is lost. `peer` names the
+    /// peer in log messages.
     pub fn open<F>(peer: String, connect: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<Greeted, NoConnection>> + Send + 'static,
+        F: Future<Output = Result<GreetedStream, ConnectError>> + Send + 'static,
     {
         let (connected, connection) = watch::channel(None);
-        let task = tokio::spawn(keep(peer, connect, connected)).abort_handle();
+        let task = tokio::spawn(keep_connected(peer, connect, connected)).abort_handle();
         Self { connection, task }
     }
 
-    /// The connection, if there is one.
+    /// Returns the current connection, if it is open.
     pub fn connection(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.borrow().clone();
         connection.filter(|connection| connection.is_open())
@@ -55,24 +54,24 @@ impl Link {
     /// Sends a request as [`Connection::send`] does.
     ///
     /// # Errors
-    /// [`NoAnswer::Unsent`], also when there is no connection.
+    /// [`RequestError::Unsent`], also when there is no connection.
     pub async fn send(
         &self,
         verb: u8,
         parts: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<Sent, NoAnswer> {
-        let connection = self.connection().ok_or(NoAnswer::Unsent)?;
+    ) -> Result<PendingRequest, RequestError> {
+        let connection = self.connection().ok_or(RequestError::Unsent)?;
         connection.send(verb, parts, deadline).await
     }
 }
 
-async fn keep<F>(
+async fn keep_connected<F>(
     peer: String,
     connect: impl Fn() -> F,
     connected: watch::Sender<Option<Arc<Connection>>>,
 ) where
-    F: Future<Output = Result<Greeted, NoConnection>>,
+    F: Future<Output = Result<GreetedStream, ConnectError>>,
 {
     let mut retry = RETRY_MIN;
     loop {
@@ -86,11 +85,11 @@ async fn keep<F>(
                 tracing::warn!(peer, "lost the connection to a peer");
                 retry = RETRY_MIN;
             }
-            Err(NoConnection::Io(error)) => {
+            Err(ConnectError::Io(error)) => {
                 tracing::trace!(peer, %error, "no connection");
                 retry = (retry * 2).min(RETRY_MAX);
             }
-            Err(NoConnection::Refused(_)) => retry = RETRY_REFUSED,
+            Err(ConnectError::Refused(_)) => retry = RETRY_REFUSED,
         }
         tokio::time::sleep(retry).await;
     }

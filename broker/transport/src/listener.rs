@@ -1,8 +1,8 @@
-//! The side that listens: lets peers in, and hands their requests to the application.
+//! The server side: admits peers, and passes their requests to the application.
 //!
-//! Everything is bounded: connections, the time to say hello, the length of frames, requests under
-//! way. Reading never waits for a request to be done, so a ping is answered while a long poll
-//! waits.
+//! The number of connections, the handshake time, the frame size and the requests in flight are all
+//! bounded. Reading does not wait for spawned requests, so pings get a response even during a long
+//! poll.
 
 use std::future::Future;
 use std::io;
@@ -15,81 +15,83 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use crate::connection::HELLO_MAX;
-use crate::frame::{self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, Outgoing, Parts};
-use crate::guard::{Encryption, Halves};
+use crate::connection::HANDSHAKE_TIMEOUT;
+use crate::frame::{
+    self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, OutgoingFrame, WriteBuffer,
+};
+use crate::guard::{Encryption, SplitStream};
 use crate::net::{TcpListener, TcpStream};
 use crate::requests::Requests;
 
-/// Most connections from peers: four from each of sixty others.
+/// The most connections from peers: enough for four from each of sixty nodes.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Most answers of one connection that wait to be written.
-const ANSWERS_WAITING_MAX: usize = 1_024;
+/// The capacity of a connection's queue of outgoing responses.
+const RESPONSES_QUEUED_MAX: usize = 1_024;
 
-/// Most answers that are written together.
-const ANSWERS_AT_ONCE: usize = 64;
+/// The most responses that are written together.
+const RESPONSES_AT_ONCE: usize = 64;
 
-/// A connection on which nothing came for so long is closed: its owner pings more often.
-const IDLE_MAX: Duration = Duration::from_secs(10);
+/// A connection is closed after this long without a frame. A live client pings more often.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes that are read from the socket at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
-/// Wait after the system has refused to accept.
+/// The delay after a failed `accept`.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// The first byte of whoever wants an encrypted connection: the type of a handshake in TLS.
+/// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// The answer to a peer that does not encrypt although it must.
+/// The refusal for a plaintext peer when encryption is required.
 const NOT_ENCRYPTED: &str = "only encrypted connections are accepted: start the connecting node \
      with --peer-cert, --peer-key and --peer-ca";
 
-/// Decides which peers may come in.
+/// Decides which peers may connect.
 pub trait Admission: Send + Sync + 'static {
-    /// Answers the requests of one peer.
+    /// Handles the requests of one admitted peer.
     type Handler: Handler;
 
-    /// Decides whether a peer may come in. `hello` is empty if the peer does not speak this
-    /// protocol.
+    /// Admits or refuses a peer. `hello` is empty if the peer does not speak this protocol.
     ///
     /// # Errors
-    /// The refusal, in words for the other side.
-    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<Self::Handler>, String>;
+    /// The reason for the refusal, which is sent to the peer.
+    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<AdmittedPeer<Self::Handler>, String>;
 
     /// Called when a peer is rejected before its hello, with the reason.
-    fn turned_away(&self, from: SocketAddr, reason: &str);
+    fn on_rejected(&self, from: SocketAddr, reason: &str);
 
-    /// Hears of trouble with the port, in words for an operator.
-    fn trouble(&self, reason: &str);
+    /// Called when a connection cannot be accepted, with a description for an operator.
+    fn on_accept_error(&self, reason: &str);
 }
 
-/// What is known of a peer before it says anything.
+/// The identity of a peer, as known before its hello.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Where it connects from.
+    /// The peer's address.
     pub from: SocketAddr,
-    /// As which nodes it may speak; `None` if it does not encrypt, and may say anything.
+    /// The node ids that the peer may claim. `None` for a plaintext peer, which may claim any.
     pub nodes: Option<Vec<u64>>,
 }
 
-/// The answer to a peer that may come in.
+/// The decision to admit a peer.
 #[derive(Debug)]
-pub struct Admitted<H> {
-    /// The body of the answer to its hello.
+pub struct AdmittedPeer<H> {
+    /// The body of the response to its hello.
     pub welcome: Bytes,
-    /// Answers its requests; `None` closes the connection after the welcome.
+    /// Handles its requests. `None` closes the connection after the welcome.
     pub handler: Option<H>,
 }
 
-/// Answers the requests of one peer over one connection. Dropped when the connection ends.
+/// Handles the requests on one connection. It is dropped when the connection ends.
 pub trait Handler: Send + 'static {
-    /// Takes one request. No further one is read meanwhile: what takes long is left to `requests`.
+    /// Handles one request. No further frame is read until this returns, so slow work must be
+    /// spawned on `requests`.
     ///
     /// # Errors
-    /// The request makes no sense: the connection is closed.
-    fn take(
+    /// The request is invalid. The connection is then closed.
+    fn handle(
         &mut self,
         request: Request,
         requests: &mut Requests,
@@ -101,7 +103,7 @@ pub trait Handler: Send + 'static {
 pub struct Request {
     /// The number of the request's kind.
     pub verb: u8,
-    /// Its number on this connection; the answer has the same.
+    /// Identifies the request on this connection. The response has the same id.
     pub id: u64,
     /// The body of the request.
     pub body: Bytes,
@@ -114,42 +116,43 @@ impl Listener {
     /// Listens on `address`.
     ///
     /// # Errors
-    /// What the system says.
+    /// The address cannot be bound.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         TcpListener::bind(address).await.map(Self)
     }
 
-    /// Takes connections, for as long as it is polled.
+    /// Accepts and serves connections until the future is dropped.
     pub async fn run<A: Admission>(self, admission: Arc<A>, encryption: Encryption) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let mut connections = JoinSet::new();
         loop {
             while connections.try_join_next().is_some() {}
             let (stream, from) = match self.0.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    admission.trouble(&format!("cannot accept a connection: {error}"));
+                    admission.on_accept_error(&format!("cannot accept a connection: {error}"));
                     tokio::time::sleep(ACCEPT_RETRY).await;
                     continue;
                 }
             };
-            let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-                admission.trouble("too many connections from peers: closed the newest");
+            let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+                admission.on_accept_error("too many connections from peers: closed the newest");
                 continue;
             };
             let (admission, encryption) = (Arc::clone(&admission), encryption.clone());
             connections.spawn(async move {
-                if let Err(error) = enter(stream, from, &*admission, &encryption).await {
+                if let Err(error) = accept_connection(stream, from, &*admission, &encryption).await
+                {
                     tracing::debug!(%from, %error, "closing a peer connection");
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }
 }
 
-/// Encrypts the connection if this node does, and goes on with it.
-async fn enter(
+/// Negotiates encryption, and then serves the connection.
+async fn accept_connection(
     mut stream: TcpStream,
     from: SocketAddr,
     admission: &impl Admission,
@@ -161,24 +164,24 @@ async fn enter(
         return serve(stream, plain, admission).await;
     };
     let mut first = [0];
-    let peeked = tokio::time::timeout(HELLO_MAX, stream.peek(&mut first)).await?;
+    let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await?;
     if peeked? == 1 && first[0] != TLS_HANDSHAKE {
         if encryption.allow_plaintext {
             return serve(stream, plain, admission).await;
         }
-        admission.turned_away(from, "it does not use encryption");
-        let refusal = Outgoing::new(Kind::Refused, 0, NOT_ENCRYPTED);
-        tokio::time::timeout(HELLO_MAX, frame::write(&mut stream, refusal)).await??;
-        return hang_up(stream).await;
+        admission.on_rejected(from, "it does not use encryption");
+        let refusal = OutgoingFrame::new(Kind::Refused, 0, NOT_ENCRYPTED);
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, frame::write(&mut stream, refusal)).await??;
+        return close_gracefully(stream).await;
     }
-    match tokio::time::timeout(HELLO_MAX, guard.accept(stream)).await? {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, guard.accept(stream)).await? {
         Ok((stream, nodes)) => {
             let nodes = Some(nodes);
             serve(stream, Caller { from, nodes }, admission).await
         }
         Err(error) => {
-            if let Some(reason) = guard.distrust(&error) {
-                admission.turned_away(from, &reason);
+            if let Some(reason) = guard.distrust_reason(&error) {
+                admission.on_rejected(from, &reason);
             }
             Err(error)
         }
@@ -186,74 +189,78 @@ async fn enter(
 }
 
 async fn serve(
-    mut stream: impl Halves,
+    mut stream: impl SplitStream,
     caller: Caller,
     admission: &impl Admission,
 ) -> io::Result<()> {
-    let admitted = admission.admit(&caller, &hello(&mut stream).await);
-    let (answer, handler) = match admitted {
+    let admitted = admission.admit(&caller, &read_hello(&mut stream).await);
+    let (response, handler) = match admitted {
         Ok(admitted) => {
-            let welcome = Outgoing::new(Kind::Welcome, 0, admitted.welcome);
+            let welcome = OutgoingFrame::new(Kind::Welcome, 0, admitted.welcome);
             (welcome, admitted.handler)
         }
-        Err(reason) => (Outgoing::new(Kind::Refused, 0, reason), None),
+        Err(reason) => (OutgoingFrame::new(Kind::Refused, 0, reason), None),
     };
-    tokio::time::timeout(HELLO_MAX, frame::write(&mut stream, answer)).await??;
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, frame::write(&mut stream, response)).await??;
     match handler {
-        Some(handler) => talk(stream, handler).await,
-        None => hang_up(stream).await,
+        Some(handler) => handle_requests(stream, handler).await,
+        None => close_gracefully(stream).await,
     }
 }
 
-/// Closes a connection after the last answer. Reads the peer's remaining bytes first: otherwise the
-/// system resets the connection, and the peer cannot read the answer.
-async fn hang_up(mut stream: impl Halves) -> io::Result<()> {
+/// Closes a connection after the last response. Reads the peer's remaining bytes first, because
+/// otherwise the kernel resets the connection before the peer can read the response.
+async fn close_gracefully(mut stream: impl SplitStream) -> io::Result<()> {
     let ended = async {
         stream.shutdown().await?;
         let mut rest = stream.take(HELLO_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    tokio::time::timeout(HELLO_MAX, ended).await??;
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, ended).await??;
     Ok(())
 }
 
-/// The hello of a peer; empty if the first message is no hello, or does not come in time.
-async fn hello<R: AsyncRead + Unpin>(stream: &mut R) -> Bytes {
-    let frame = tokio::time::timeout(HELLO_MAX, frame::read(stream, HELLO_BYTES_MAX)).await;
+/// Reads the peer's hello. Returns an empty body if the first frame is not a hello, or is late.
+async fn read_hello<R: AsyncRead + Unpin>(stream: &mut R) -> Bytes {
+    let frame = tokio::time::timeout(HANDSHAKE_TIMEOUT, frame::read(stream, HELLO_BYTES_MAX)).await;
     match frame {
         Ok(Ok(Some(frame))) if frame.kind == Kind::Hello => frame.body,
         _ => Bytes::new(),
     }
 }
 
-async fn talk(stream: impl Halves, mut handler: impl Handler) -> io::Result<()> {
-    let (reader, writer) = stream.halves();
-    let (answers, outgoing) = mpsc::channel(ANSWERS_WAITING_MAX);
-    let mut requests = Requests::new(answers);
+async fn handle_requests(stream: impl SplitStream, mut handler: impl Handler) -> io::Result<()> {
+    let (reader, writer) = stream.split_stream();
+    let (responder, outgoing) = mpsc::channel(RESPONSES_QUEUED_MAX);
+    let mut requests = Requests::new(responder);
     let mut reader = BufReader::with_capacity(READ_BYTES, reader);
     tokio::select! {
-        ended = write_all(writer, outgoing) => ended,
-        ended = async {
-            loop {
-                let frame = tokio::time::timeout(IDLE_MAX, frame::read(&mut reader, BODY_BYTES_MAX));
-                let Some(frame) = frame.await?? else {
-                    return Ok(());
-                };
-                requests.tidy();
-                take(frame, &mut handler, &mut requests).await?;
-            }
-        } => ended,
-    }
+            ended = write_all(writer, outgoing) => ended,
+            ended = async {
+                loop {
+                    let frame = frame::read(&mut reader, BODY_BYTES_MAX);
+                    let Some(frame) = tokio::time::timeout(IDLE_TIMEOUT, frame).await?? else {
+                        return Ok(());
+                    };
+                    requests.reap_finished();
+    dispatch(frame, &mut handler, &mut requests).await?;
+                }
+            } => ended,
+        }
 }
 
-async fn take(frame: Frame, handler: &mut impl Handler, requests: &mut Requests) -> io::Result<()> {
+async fn dispatch(
+    frame: Frame,
+    handler: &mut impl Handler,
+    requests: &mut Requests,
+) -> io::Result<()> {
     let Frame { kind, id, body } = frame;
     match kind {
         Kind::Ping => requests.pong(),
         Kind::Cancel => requests.cancel(id),
         Kind::Request(verb) => {
             let request = Request { verb, id, body };
-            return handler.take(request, requests).await;
+            return handler.handle(request, requests).await;
         }
         other => {
             let reason = format!("unexpected request from a peer: {other:?}");
@@ -265,13 +272,13 @@ async fn take(frame: Frame, handler: &mut impl Handler, requests: &mut Requests)
 
 async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut outgoing: mpsc::Receiver<Outgoing>,
+    mut outgoing: mpsc::Receiver<OutgoingFrame>,
 ) -> io::Result<()> {
-    let mut frames = Vec::with_capacity(ANSWERS_AT_ONCE);
-    let mut parts = Parts::default();
-    while outgoing.recv_many(&mut frames, ANSWERS_AT_ONCE).await > 0 {
-        frames.drain(..).for_each(|frame| parts.push(frame));
-        while parts.write_some(&mut writer).await? > 0 {}
+    let mut frames = Vec::with_capacity(RESPONSES_AT_ONCE);
+    let mut buffer = WriteBuffer::default();
+    while outgoing.recv_many(&mut frames, RESPONSES_AT_ONCE).await > 0 {
+        frames.drain(..).for_each(|frame| buffer.push(frame));
+        while buffer.write_some(&mut writer).await? > 0 {}
         writer.flush().await?;
     }
     Ok(())

@@ -9,28 +9,29 @@ use tokio::time::{Instant, sleep_until};
 use crate::tick::tick_after;
 
 /// A busy connection pings too, because its requests may be long polls.
-pub(crate) const PING_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest pause between the frames of an idle connection. Peers close it after 10 s.
 const IDLE_PING_MS: u64 = 4_000;
 /// The silence after which the connection is closed.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(2);
 const SILENCE_PRECISION: Duration = Duration::from_millis(100);
 
-/// Times are in milliseconds since `start`.
+/// Tracks the traffic on one connection. Times are in milliseconds since `start`.
 pub(crate) struct Liveness {
     start: Instant,
-    heard: AtomicU64,
-    sent: AtomicU64,
-    is_answered: AtomicBool,
+    last_alive: AtomicU64,
+    last_sent: AtomicU64,
+    /// Whether the peer has shown a sign of life since the last frame was sent.
+    has_responded: AtomicBool,
 }
 
 impl Liveness {
     pub(crate) fn new() -> Self {
         Self {
             start: Instant::now(),
-            heard: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
-            is_answered: AtomicBool::new(true),
+            last_alive: AtomicU64::new(0),
+            last_sent: AtomicU64::new(0),
+            has_responded: AtomicBool::new(true),
         }
     }
 
@@ -39,29 +40,31 @@ impl Liveness {
     }
 
     /// Records a sign of life.
-    pub(crate) fn note(&self) {
-        self.heard.store(self.now(), Relaxed);
-        self.is_answered.store(true, Relaxed);
+    pub(crate) fn record_alive(&self) {
+        self.last_alive.store(self.now(), Relaxed);
+        self.has_responded.store(true, Relaxed);
     }
 
-    pub(crate) fn note_sent(&self) {
-        self.sent.store(self.now(), Relaxed);
-        self.is_answered.store(false, Relaxed);
+    pub(crate) fn record_sent(&self) {
+        self.last_sent.store(self.now(), Relaxed);
+        self.has_responded.store(false, Relaxed);
     }
 
-    /// Whether an idle connection may omit a ping, which then counts as answered.
+    /// Returns whether an idle connection may omit a ping. An omitted ping counts as a sign of
+    /// life.
     pub(crate) fn skip_ping(&self) -> bool {
-        let may_skip =
-            self.is_answered.load(Relaxed) && self.now() < self.sent.load(Relaxed) + IDLE_PING_MS;
+        let may_skip = self.has_responded.load(Relaxed)
+            && self.now() < self.last_sent.load(Relaxed) + IDLE_PING_MS;
         if may_skip {
-            self.note();
+            self.record_alive();
         }
         may_skip
     }
 
     /// Fails once the peer has been silent for too long.
     pub(crate) async fn silence(&self) -> io::Result<()> {
-        let limit = || self.start + Duration::from_millis(self.heard.load(Relaxed)) + SILENCE_MAX;
+        let limit =
+            || self.start + Duration::from_millis(self.last_alive.load(Relaxed)) + SILENCE_MAX;
         while limit() > Instant::now() {
             sleep_until(tick_after(limit(), SILENCE_PRECISION)).await;
         }

@@ -1,4 +1,4 @@
-//! The requests of one peer that are under way.
+//! The server's requests in flight on one connection.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -7,82 +7,83 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::frame::{Kind, Outgoing};
+use crate::frame::{Kind, OutgoingFrame};
 
-/// Most requests of one connection under way, long polls included.
+/// The most requests in flight on one connection, including long polls.
 const REQUESTS_MAX: usize = 16_384;
 
-/// The parts of the answer to a request, or why there is none.
-pub type Answer = Result<Vec<Bytes>, String>;
+/// The parts of a response's body, or the reason why the request failed.
+pub type Response = Result<Vec<Bytes>, String>;
 
-/// The way back to the peer.
+/// Sends responses on one connection.
 #[derive(Clone, Debug)]
-pub struct Answers(mpsc::Sender<Outgoing>);
+pub struct Responder(mpsc::Sender<OutgoingFrame>);
 
-impl Answers {
-    /// Answers request `id`. Returns whether the connection is still open.
-    pub async fn send(&self, id: u64, answer: Answer) -> bool {
-        let (kind, parts) = match answer {
+impl Responder {
+    /// Sends the response to request `id`. Returns whether the connection is still open.
+    pub async fn send(&self, id: u64, response: Response) -> bool {
+        let (kind, parts) = match response {
             Ok(parts) => (Kind::Reply, parts),
             Err(reason) => (Kind::Failed, vec![reason.into()]),
         };
-        self.0.send(Outgoing { kind, id, parts }).await.is_ok()
+        self.0.send(OutgoingFrame { kind, id, parts }).await.is_ok()
     }
 
-    /// Sends a frame without a body, if there is room for it now.
+    /// Sends a frame without a body, unless the queue is full.
     fn try_send(&self, kind: Kind, id: u64) {
-        // Without room the peer hears from this side anyway, or waits until its deadline.
-        let _ = self.0.try_send(Outgoing::new(kind, id, Bytes::new()));
+        // Dropping the frame is safe. The queued frames prove that this side is alive, and a
+        // request without a response ends at its deadline.
+        let _ = self.0.try_send(OutgoingFrame::new(kind, id, Bytes::new()));
     }
 }
 
-/// The requests of one peer that are under way. They end with the connection.
+/// The tasks that handle one connection's requests. They are aborted when the connection ends.
 #[derive(Debug)]
 pub struct Requests {
-    answers: Answers,
+    responder: Responder,
     tasks: JoinSet<u64>,
     /// The requests that the peer may cancel. Dropping a sender cancels one.
     handles: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl Requests {
-    pub(crate) fn new(answers: mpsc::Sender<Outgoing>) -> Self {
+    pub(crate) fn new(responder: mpsc::Sender<OutgoingFrame>) -> Self {
         Self {
-            answers: Answers(answers),
+            responder: Responder(responder),
             tasks: JoinSet::new(),
             handles: BTreeMap::new(),
         }
     }
 
-    /// Answers request `id` with the result of `work`, which goes on while further requests are
-    /// read. When too many are under way the request is refused.
-    pub fn spawn(&mut self, id: u64, work: impl Future<Output = Answer> + Send + 'static) {
+    /// Runs `work` in the background, and sends its result as the response to request `id`. Refuses
+    /// the request if too many are in flight.
+    pub fn spawn(&mut self, id: u64, work: impl Future<Output = Response> + Send + 'static) {
         if self.tasks.len() >= REQUESTS_MAX {
-            self.answers.try_send(Kind::Overloaded, id);
+            self.responder.try_send(Kind::Overloaded, id);
             return;
         }
-        let answers = self.answers.clone();
+        let responder = self.responder.clone();
         let (handle, cancelled) = oneshot::channel();
         self.tasks.spawn(async move {
             // A finished request gets its response even if cancelled: it may hold leases.
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
-                answer = work => answer,
+                response = work => response,
                 _ = cancelled => Err("cancelled".to_owned()),
             };
             // The connection may be gone by now.
-            answers.send(id, answer).await;
+            responder.send(id, response).await;
             id
         });
         self.handles.insert(id, handle);
     }
 
-    /// Runs a task that answers many requests, until the connection ends.
-    pub fn serve<F>(&mut self, work: impl FnOnce(Answers) -> F)
+    /// Runs a task that responds to many requests, until the connection ends.
+    pub fn serve<F>(&mut self, work: impl FnOnce(Responder) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let work = work(self.answers.clone());
+        let work = work(self.responder.clone());
         self.tasks.spawn(async move {
             work.await;
             // No request has this id.
@@ -90,8 +91,8 @@ impl Requests {
         });
     }
 
-    /// Forgets the requests that are answered.
-    pub(crate) fn tidy(&mut self) {
+    /// Removes the finished tasks.
+    pub(crate) fn reap_finished(&mut self) {
         while let Some(done) = self.tasks.try_join_next() {
             if let Ok(id) = done {
                 self.handles.remove(&id);
@@ -104,6 +105,6 @@ impl Requests {
     }
 
     pub(crate) fn pong(&self) {
-        self.answers.try_send(Kind::Pong, 0);
+        self.responder.try_send(Kind::Pong, 0);
     }
 }

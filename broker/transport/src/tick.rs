@@ -1,12 +1,13 @@
-//! A common beat for the periodic timers of a process. An idle node spends most of its time on
-//! waking up, so timers that fire together are much cheaper.
+//! Aligns the periodic timers of a process. An idle node spends most of its CPU time on waking up,
+//! so timers that fire together are much cheaper.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The first multiple of `period` after `at`, counted from an origin of this process.
+/// Returns the first multiple of `period` after `at`, counted from an origin that the whole process
+/// shares.
 #[must_use]
 pub fn tick_after(at: Instant, period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -16,7 +17,7 @@ pub fn tick_after(at: Instant, period: Duration) -> Instant {
     at + (period - Duration::from_nanos(past as u64))
 }
 
-/// The next multiple of `period`.
+/// Returns the next multiple of `period`.
 #[must_use]
 pub fn next_tick(period: Duration) -> Instant {
     tick_after(Instant::now(), period)
