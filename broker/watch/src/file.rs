@@ -1,8 +1,8 @@
-//! Saves the history to disk. It is written to a temporary file and renamed, so that a crash leaves
-//! the old file or the new one.
+//! Saves the history to disk and loads it. The file is written under a temporary name and renamed,
+//! so that a crash leaves either the old or the new file.
 //!
-//! The file begins with [`MAGIC`] and how many numbers the figures of each kind of object have, and
-//! ends with its CRC-32C. All numbers are written by [`crate::bytes`].
+//! The file starts with [`MAGIC`] and the number of stats for each kind of resource, and ends with
+//! its CRC-32C. All other numbers are varints ([`crate::varint`]).
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -12,18 +12,18 @@ use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Object, QueueFigures, TopicFigures};
 use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_figures};
 
-use crate::bytes;
-use crate::past::Past;
-use crate::ring::{Parts, Ring};
-use crate::sums::{Sums, list};
+use crate::history::{History, Period};
+use crate::series::{SavedParts, Series};
+use crate::sums::{Sums, to_values};
 use crate::tier::Tier;
+use crate::varint;
 
 const MAGIC: &[u8] = b"millrace history 1\n";
 
-/// Rings that are read under one lock.
-const RINGS: usize = 256;
+/// The number of series that are encoded each time the history is locked.
+const SERIES_PER_LOCK: usize = 256;
 
-/// Writes a file part by part, with its checksum.
+/// Writes a file, and computes its checksum.
 struct Writer {
     file: BufWriter<File>,
     sum: u32,
@@ -40,35 +40,36 @@ impl Writer {
 /// milliseconds.
 ///
 /// # Errors
-/// Errors of the disk. The old file stays and the temporary one is removed, since the log may need
+/// A write failed. The old file stays, and the temporary file is removed, because the log may need
 /// the space.
-pub(crate) fn save(path: &Path, with: impl Fn(&mut dyn FnMut(&Past))) -> io::Result<()> {
-    let beside = path.with_extension("new");
-    let saved = write(&beside, with).and_then(|()| fs::rename(&beside, path));
+pub(crate) fn save(path: &Path, with: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    let saved = write(&temporary, with).and_then(|()| fs::rename(&temporary, path));
     if saved.is_err() {
-        let _ = fs::remove_file(&beside);
+        let _ = fs::remove_file(&temporary);
     }
     saved
 }
 
-fn write(path: &Path, with: impl Fn(&mut dyn FnMut(&Past))) -> io::Result<()> {
+fn write(path: &Path, with: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
     let mut writer = Writer {
         file: BufWriter::new(File::create(path)?),
         sum: 0,
     };
-    let (mut head, mut things) = (MAGIC.to_vec(), Vec::new());
-    with(&mut |past| {
-        put_head(&mut head, past);
-        things = past.rings.keys().copied().collect();
+    let (mut head, mut keys) = (MAGIC.to_vec(), Vec::new());
+    with(&mut |history| {
+        put_head(&mut head, history);
+        keys = history.by_resource.keys().copied().collect();
     });
     writer.write(&head)?;
-    for some in things.chunks(RINGS) {
+    for chunk in keys.chunks(SERIES_PER_LOCK) {
         let mut part = Vec::new();
-        with(&mut |past| {
-            let rings = some
-                .iter()
-                .filter_map(|it| Some((*it, past.rings.get(it)?)));
-            rings.for_each(|(thing, ring)| put_ring(&mut part, thing, ring));
+        with(&mut |history| {
+            for key in chunk {
+                if let Some(series) = history.by_resource.get(key) {
+                    put_series(&mut part, *key, series);
+                }
+            }
         });
         writer.write(&part)?;
     }
@@ -78,43 +79,47 @@ fn write(path: &Path, with: impl Fn(&mut dyn FnMut(&Past))) -> io::Result<()> {
     file.map_err(io::IntoInnerError::into_error)?.sync_all()
 }
 
-/// Reads what [`save`] has written; an empty past if there is no file.
+/// Loads the file that [`save`] wrote. Returns an empty history if there is none.
 ///
 /// # Errors
-/// The file cannot be read, is damaged, or of a broker that keeps other figures.
-pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<Past> {
+/// The file is unreadable or damaged, or its broker recorded different metrics.
+pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<History> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Past::new(bytes_max)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok(History::new(bytes_max));
+        }
         Err(error) => return Err(error),
     };
-    let wrong = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
+    let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
     let (bytes, sum) = bytes
         .split_last_chunk()
-        .ok_or_else(|| wrong("it is too short"))?;
+        .ok_or_else(|| invalid("it is too short"))?;
     if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) {
-        return Err(wrong("its checksum is wrong"));
+        return Err(invalid("its checksum is wrong"));
     }
     let bytes = bytes
         .strip_prefix(MAGIC)
-        .ok_or_else(|| wrong("it belongs to another broker"))?;
-    let past = read(&mut Reader(bytes), Past::new(bytes_max));
-    past.ok_or_else(|| wrong("it was written by a broker that records different metrics"))
+        .ok_or_else(|| invalid("it belongs to another broker"))?;
+    let history = read(&mut Reader(bytes), History::new(bytes_max));
+    history.ok_or_else(|| invalid("it was written by a broker that records different metrics"))
 }
 
-fn put_head(bytes: &mut Vec<u8>, past: &Past) {
-    let mut put = |value: u64| bytes::put(bytes, value);
+fn put_head(bytes: &mut Vec<u8>, history: &History) {
+    let mut put = |value: u64| varint::put(bytes, value);
     counts().for_each(|(_, count)| put(count));
-    put(past.known.len() as u64);
-    for (first, last) in &past.known {
-        put(*first);
-        put(*last);
+    put(history.periods.len() as u64);
+    for period in &history.periods {
+        put(period.first);
+        put(period.last);
     }
-    list(&past.gone.queues).into_iter().for_each(&mut put);
-    list(&past.gone.topics).into_iter().for_each(put);
+    to_values(&history.deleted.queues)
+        .into_iter()
+        .for_each(&mut put);
+    to_values(&history.deleted.topics).into_iter().for_each(put);
 }
 
-/// How many numbers the figures of each kind have. The header of released files omits links.
+/// Returns the number of stats for each kind of resource. The header of released files omits links.
 fn counts() -> impl Iterator<Item = (Object, u64)> {
     Object::ALL
         .into_iter()
@@ -127,8 +132,8 @@ fn counts() -> impl Iterator<Item = (Object, u64)> {
         })
 }
 
-fn put_ring(bytes: &mut Vec<u8>, thing: StatsKey, ring: &Ring) {
-    let (kind, id) = match thing {
+fn put_series(bytes: &mut Vec<u8>, key: StatsKey, series: &Series) {
+    let (kind, id) = match key {
         StatsKey::Queue(QueueId(id)) => (0, id.into()),
         StatsKey::Topic(TopicId(id)) => (1, id.into()),
         StatsKey::Queues => (2, 0),
@@ -139,21 +144,20 @@ fn put_ring(bytes: &mut Vec<u8>, thing: StatsKey, ring: &Ring) {
         StatsKey::Node(id) => (7, id),
         StatsKey::Link(id) => (8, id),
     };
-    bytes::put(bytes, kind);
-    bytes::put(bytes, id);
-    bytes::put(bytes, ring.seen_at);
-    let Parts { now, tiers, noted } = ring.parts();
-    now.iter().for_each(|value| bytes::put(bytes, *value));
-    for (tier, noted) in tiers.iter().zip(noted) {
-        let (first, last, records) = tier.parts();
-        bytes::put(bytes, first.into());
-        bytes::put(bytes, last.into());
-        bytes::put(bytes, (records.0.len() + records.1.len()) as u64);
-        bytes.extend(records.0);
-        bytes.extend(records.1);
-        bytes::put(bytes, noted.is_some().into());
-        let noted = noted.iter().flat_map(|noted| noted.iter());
-        noted.for_each(|value| bytes::put(bytes, *value));
+    varint::put(bytes, kind);
+    varint::put(bytes, id);
+    varint::put(bytes, series.seen_at);
+    let SavedParts {
+        now,
+        tiers,
+        baselines,
+    } = series.parts();
+    now.iter().for_each(|value| varint::put(bytes, *value));
+    for (tier, baseline) in tiers.iter().zip(baselines) {
+        tier.encode(bytes);
+        varint::put(bytes, baseline.is_some().into());
+        let baseline = baseline.iter().flat_map(|baseline| baseline.iter());
+        baseline.for_each(|value| varint::put(bytes, *value));
     }
 }
 
@@ -162,7 +166,7 @@ struct Reader<'b>(&'b [u8]);
 impl Reader<'_> {
     fn number(&mut self) -> Option<u64> {
         let mut bytes = self.0.iter().copied();
-        let number = bytes::take(&mut bytes)?;
+        let number = varint::take(&mut bytes)?;
         self.0 = &self.0[self.0.len() - bytes.len()..];
         Some(number)
     }
@@ -182,11 +186,12 @@ impl Reader<'_> {
         )
     }
 
-    /// `subscription_count` is how many numbers the file has for a subscription. Newer ones are 0.
-    fn ring(&mut self, subscription_count: usize) -> Option<(StatsKey, Ring)> {
+    /// Reads one series. `subscription_count` is the number of stats that the file has per
+    /// subscription. Stats that were added since are set to 0.
+    fn series(&mut self, subscription_count: usize) -> Option<(StatsKey, Series)> {
         let (kind, id) = (self.number()?, self.number()?);
         let short = || u32::try_from(id).ok();
-        let thing = match kind {
+        let key = match kind {
             0 => StatsKey::Queue(QueueId(short()?)),
             1 => StatsKey::Topic(TopicId(short()?)),
             2 => StatsKey::Queues,
@@ -198,29 +203,29 @@ impl Reader<'_> {
             8 => StatsKey::Link(id),
             _ => return None,
         };
-        let count = match thing {
+        let count = match key {
             StatsKey::Subscription(_) => subscription_count,
-            _ => thing.count(),
+            _ => key.count(),
         };
         let padded = |mut numbers: Vec<u64>| {
-            numbers.resize(thing.count(), 0);
+            numbers.resize(key.count(), 0);
             numbers
         };
         let seen_at = self.number()?;
         let now = padded(self.numbers(count)?);
-        let (mut tiers, mut noted) = (Vec::new(), [None, None, None]);
-        for noted in &mut noted {
+        let (mut tiers, mut baselines) = (Vec::new(), [None, None, None]);
+        for baseline in &mut baselines {
             tiers.push(self.tier()?);
             if self.number()? == 1 {
-                *noted = Some(padded(self.numbers(count)?).into());
+                *baseline = Some(padded(self.numbers(count)?).into());
             }
         }
         let tiers = tiers.try_into().ok()?;
-        Some((thing, Ring::restored(seen_at, now.into(), tiers, noted)))
+        Some((key, Series::restored(seen_at, now.into(), tiers, baselines)))
     }
 }
 
-fn read(reader: &mut Reader<'_>, mut past: Past) -> Option<Past> {
+fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
     let mut subscription_count = 0;
     for (object, count) in counts() {
         match (object, reader.number()?) {
@@ -232,19 +237,22 @@ fn read(reader: &mut Reader<'_>, mut past: Past) -> Option<Past> {
         }
     }
     for _ in 0..reader.number()? {
-        past.known.push_back((reader.number()?, reader.number()?));
+        history.periods.push_back(Period {
+            first: reader.number()?,
+            last: reader.number()?,
+        });
     }
-    past.gone = Sums {
+    history.deleted = Sums {
         queues: QueueFigures::read(&reader.numbers(QueueFigures::COUNT)?)?,
         topics: TopicFigures::read(&reader.numbers(TopicFigures::COUNT)?)?,
     };
-    past.away = past.gone;
+    history.absent = history.deleted;
     while !reader.0.is_empty() {
-        let (thing, ring) = reader.ring(subscription_count)?;
-        past.bytes += ring.size();
-        past.rings.insert(thing, Box::new(ring));
+        let (key, series) = reader.series(subscription_count)?;
+        history.bytes += series.size();
+        history.by_resource.insert(key, Box::new(series));
     }
-    Some(past)
+    Some(history)
 }
 
 #[cfg(test)]
@@ -253,16 +261,19 @@ mod tests {
 
     #[test]
     fn a_file_from_before_the_series_of_timers_opens() {
-        let (thing, old) = (StatsKey::Subscription(SubscriptionId(1)), [7; 8]);
+        let (key, old) = (StatsKey::Subscription(SubscriptionId(1)), [7; 8]);
         let mut file = Vec::new();
         for (object, count) in counts() {
             let is_shorter = object == Object::Subscription;
-            bytes::put(&mut file, if is_shorter { 8 } else { count });
+            varint::put(&mut file, if is_shorter { 8 } else { count });
         }
-        // No known times, and the sums of deleted queues and topics.
-        (0..=QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| bytes::put(&mut file, 0));
-        put_ring(&mut file, thing, &Ring::new(1_000, &old));
-        let past = read(&mut Reader(&file), Past::new(1 << 20)).expect("a history");
-        assert_eq!(*past.rings[&thing].now, [7, 7, 7, 7, 7, 7, 7, 7, 0, 0]);
+        // No sampled periods, and zero sums for deleted queues and topics.
+        (0..=QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| varint::put(&mut file, 0));
+        put_series(&mut file, key, &Series::new(1_000, &old));
+        let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");
+        assert_eq!(
+            *history.by_resource[&key].now,
+            [7, 7, 7, 7, 7, 7, 7, 7, 0, 0]
+        );
     }
 }

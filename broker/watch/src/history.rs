@@ -1,4 +1,4 @@
-//! The past of all things, within a limit of memory.
+//! The metric history of all resources, within a memory limit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,39 +6,48 @@ use millrace_model::QueueId;
 use millrace_model::observe::board::{Block, StatsKey};
 use millrace_model::watch;
 
-use crate::ring::{Ring, TIERS, tick};
-use crate::sums::{Sums, list};
+use crate::series::{Series, TIERS, tick};
+use crate::sums::{Sums, to_values};
 
-/// A thing that is on no board for so long is gone, in seconds. One that moves to another group is
-/// away for less.
-const GONE_AFTER: u64 = 600;
+/// A resource that is on no board for this many seconds counts as deleted. A resource that moves to
+/// another group is absent for less.
+const DELETED_AFTER: u64 = 600;
 
-/// A longer time between two samples is a gap, in seconds: the node did not run.
+/// A longer time between two samples, in seconds, means that the node was not running.
 const GAP: u64 = 60;
 
 /// If the clock goes back by at most this many seconds, samples are skipped and no history is
 /// dropped.
-const BACK: u64 = 60;
+const CLOCK_TOLERANCE: u64 = 60;
 
-/// The past of all things.
+/// A time during which the node sampled without a gap, in seconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Period {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+/// The series of all resources. A sample is one call of `begin`, one of `sample` for each resource,
+/// and one of `end`.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Past {
-    /// Boxed: the nodes of the map are half empty.
-    pub(crate) rings: BTreeMap<StatsKey, Box<Ring>>,
-    /// Times in which samples were taken, in order: first and last second.
-    pub(crate) known: VecDeque<(u64, u64)>,
-    pub(crate) gone: Sums,
-    /// As `gone`, with things that were on no board when the last sample was taken.
-    pub(crate) away: Sums,
-    /// What the present sample comes to so far.
+pub(crate) struct History {
+    /// The values are boxed, because the map's nodes are half empty.
+    pub(crate) by_resource: BTreeMap<StatsKey, Box<Series>>,
+    /// In chronological order.
+    pub(crate) periods: VecDeque<Period>,
+    /// The final totals of deleted resources, which stay part of the overall sums.
+    pub(crate) deleted: Sums,
+    /// `deleted`, plus the resources that were on no board at the last sample.
+    pub(crate) absent: Sums,
+    /// The running sums of the current sample.
     sum: Sums,
-    /// Most bytes of memory.
+    /// The memory limit.
     bytes_max: usize,
-    /// Bytes of memory, as of the last sample.
+    /// The memory use at the last sample.
     pub(crate) bytes: usize,
 }
 
-impl Past {
+impl History {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -46,129 +55,130 @@ impl Past {
         }
     }
 
-    /// When the last sample was taken, in seconds since 1970.
+    /// Returns the time of the last sample, in seconds since 1970.
     pub(crate) fn last(&self) -> u64 {
-        self.known.back().map_or(0, |(_, last)| *last)
+        self.periods.back().map_or(0, |period| period.last)
     }
 
-    /// Begins a sample: false if it is too early for the next one.
+    /// Starts a sample. Returns false if the current tick already has one.
     pub(crate) fn begin(&mut self, at: u64) -> bool {
         let last = self.last();
-        if at + BACK < last {
-            self.go_back(at);
+        if at + CLOCK_TOLERANCE < last {
+            self.rewind(at);
         } else if tick(0, at) <= tick(0, last) {
             return false;
         }
-        match self.known.back_mut() {
-            Some((_, last)) if at <= *last + GAP => *last = at.max(*last),
-            _ => self.known.push_back((at, at)),
+        match self.periods.back_mut() {
+            Some(period) if at <= period.last + GAP => period.last = at.max(period.last),
+            _ => self.periods.push_back(Period {
+                first: at,
+                last: at,
+            }),
         }
         self.sum = Sums::default();
         true
     }
 
-    /// Takes in the figures of a thing.
-    pub(crate) fn sample(&mut self, at: u64, thing: StatsKey, figures: &[u64]) {
-        self.sum.add(thing, figures);
-        self.note(at, thing, figures);
+    /// Adds the stats of one resource to the current sample.
+    pub(crate) fn sample(&mut self, at: u64, key: StatsKey, stats: &[u64]) {
+        self.sum.add(key, stats);
+        self.record(at, key, stats);
     }
 
     /// Samples a block of queues that has not changed since the sample at `before`.
-    pub(crate) fn repeat(&mut self, (before, at): (u64, u64), block: Block, sums: Sums) {
+    pub(crate) fn repeat(&mut self, before: u64, at: u64, block: Block, sums: Sums) {
         self.sum = self.sum.with(sums);
-        for (_, ring) in self.rings.range_mut(block.queues()) {
-            if ring.seen_at == before {
-                ring.repeat(at);
+        for (_, series) in self.by_resource.range_mut(block.queues()) {
+            if series.seen_at == before {
+                series.repeat(at);
             }
         }
     }
 
-    /// After the sample of an unused queue that got no history: the queues from it to the next one
-    /// that has a history. The unused ones among them would get none either.
+    /// Returns the keys from `queue` up to the next queue that has a series. If an unused `queue`
+    /// was just denied a series, the unused queues in this range would be denied too, and can be
+    /// skipped.
     pub(crate) fn untracked_from(&self, queue: StatsKey) -> Option<std::ops::Range<StatsKey>> {
         let end = StatsKey::Queue(QueueId(u32::MAX));
         if queue >= end {
             return None;
         }
-        Some(
-            queue
-                ..self
-                    .rings
-                    .range(queue..end)
-                    .next()
-                    .map_or(end, |(next, _)| *next),
-        )
+        let next_tracked = self.by_resource.range(queue..end).next();
+        Some(queue..next_tracked.map_or(end, |(next, _)| *next))
     }
 
-    fn note(&mut self, at: u64, thing: StatsKey, figures: &[u64]) {
-        match self.rings.get_mut(&thing) {
-            // Two groups have it for a moment while it moves.
-            Some(ring) if ring.seen_at == at => {}
-            Some(ring) => ring.sample(at, figures),
+    fn record(&mut self, at: u64, key: StatsKey, stats: &[u64]) {
+        match self.by_resource.get_mut(&key) {
+            // Two groups briefly report the same resource while it moves.
+            Some(series) if series.seen_at == at => {}
+            Some(series) => series.sample(at, stats),
             None => {
-                if !self.has_room(thing, figures) {
+                if !self.has_capacity(key, stats) {
                     return;
                 }
-                let ring = Ring::new(at, figures);
-                self.bytes += ring.size();
-                self.rings.insert(thing, Box::new(ring));
+                let series = Series::new(at, stats);
+                self.bytes += series.size();
+                self.by_resource.insert(key, Box::new(series));
             }
         }
     }
 
-    /// Whether a new thing gets a history. New things are admitted until three quarters of the
-    /// memory are used, so that existing histories can grow; things whose figures are all zero,
-    /// until one quarter. Groups, nodes and sums are few, and always admitted.
-    fn has_room(&self, thing: StatsKey, figures: &[u64]) -> bool {
-        let is_blank = figures.iter().all(|figure| *figure == 0);
+    /// Returns whether a new resource gets a series. New resources are admitted until three
+    /// quarters of the memory are used, so that existing series can grow. Those whose stats are all
+    /// zero are admitted only up to one quarter. Groups, nodes and sums are few, and always
+    /// admitted.
+    fn has_capacity(&self, key: StatsKey, stats: &[u64]) -> bool {
+        let is_blank = stats.iter().all(|value| *value == 0);
         let quarters = if is_blank { 1 } else { 3 };
-        match thing {
+        match key {
             StatsKey::Queues | StatsKey::Topics | StatsKey::Group(_) | StatsKey::Node(_) => true,
             _ => self.bytes < self.bytes_max / 4 * quarters,
         }
     }
 
-    /// Ends a sample: forgets what is too old or too much.
+    /// Ends a sample: records the overall sums, drops expired data, and enforces the memory limit.
     pub(crate) fn end(&mut self, at: u64) {
-        self.away = self.gone;
-        let absent = self.rings.iter().filter(|(thing, ring)| {
-            !matches!(thing, StatsKey::Queues | StatsKey::Topics) && ring.seen_at < at
+        self.absent = self.deleted;
+        let absent = self.by_resource.iter().filter(|(key, series)| {
+            !matches!(key, StatsKey::Queues | StatsKey::Topics) && series.seen_at < at
         });
-        let absent: Vec<_> = absent.map(|(thing, ring)| (*thing, ring.seen_at)).collect();
-        for (thing, seen_at) in absent {
-            self.away.add_ended(thing, &self.rings[&thing].now);
-            if seen_at + GONE_AFTER < at
-                && let Some(ring) = self.rings.remove(&thing)
+        let absent: Vec<_> = absent.map(|(key, series)| (*key, series.seen_at)).collect();
+        for (key, seen_at) in absent {
+            self.absent.add_ended(key, &self.by_resource[&key].now);
+            if seen_at + DELETED_AFTER < at
+                && let Some(series) = self.by_resource.remove(&key)
             {
-                self.gone.add_ended(thing, &ring.now);
+                self.deleted.add_ended(key, &series.now);
             }
         }
-        let all = self.sum.with(self.away);
-        self.note(at, StatsKey::Queues, &list(&all.queues));
-        self.note(at, StatsKey::Topics, &list(&all.topics));
+        let all = self.sum.with(self.absent);
+        self.record(at, StatsKey::Queues, &to_values(&all.queues));
+        self.record(at, StatsKey::Topics, &to_values(&all.topics));
         if at % TIERS[1].step < TIERS[0].step {
-            self.rings.values_mut().for_each(|ring| ring.forget(at));
+            self.by_resource
+                .values_mut()
+                .for_each(|series| series.drop_expired(at));
             let oldest = at.saturating_sub(TIERS[2].span);
-            self.known.retain(|(_, last)| *last >= oldest);
+            self.periods.retain(|period| period.last >= oldest);
         }
-        self.bytes = self.rings.values().map(|ring| ring.size()).sum();
-        self.give_way(at);
+        self.bytes = self.by_resource.values().map(|series| series.size()).sum();
+        self.evict(at);
     }
 
-    /// Frees memory if it is over the limit: clears the finest tier first, starting with the things
-    /// that were viewed least recently, then the coarser tiers.
-    fn give_way(&mut self, at: u64) {
+    /// Frees memory if it is over the limit. Clears the finest tier first, starting with the least
+    /// recently viewed resources, and then the coarser tiers.
+    fn evict(&mut self, at: u64) {
         if self.bytes <= self.bytes_max {
             return;
         }
         let enough = self.bytes_max / 10 * 9;
         for tier in 0..TIERS.len() {
-            let mut rings: Vec<_> = self.rings.values_mut().collect();
-            rings.sort_by_key(|ring| ring.wanted_at);
-            for ring in rings {
-                let before = ring.size();
-                ring.clear(tier, at);
-                self.bytes = self.bytes + ring.size() - before;
+            let mut by_resource: Vec<_> = self.by_resource.values_mut().collect();
+            by_resource.sort_by_key(|series| series.viewed_at);
+            for series in by_resource {
+                let before = series.size();
+                series.clear(tier, at);
+                self.bytes = self.bytes + series.size() - before;
                 if self.bytes <= enough {
                     return;
                 }
@@ -176,56 +186,58 @@ impl Past {
         }
     }
 
-    /// The clock went back.
-    fn go_back(&mut self, at: u64) {
+    /// Drops the samples from `at` on, after the clock has moved backwards.
+    fn rewind(&mut self, at: u64) {
         tracing::warn!(
             seconds = self.last() - at,
             "the clock moved backwards; dropping newer history samples"
         );
-        self.rings.values_mut().for_each(|ring| ring.go_back(at));
-        self.known.retain(|(first, _)| *first < at);
-        if let Some((_, last)) = self.known.back_mut() {
-            *last = at.min(*last);
+        self.by_resource
+            .values_mut()
+            .for_each(|series| series.rewind(at));
+        self.periods.retain(|period| period.first < at);
+        if let Some(period) = self.periods.back_mut() {
+            period.last = at.min(period.last);
         }
     }
 
-    fn knows(&self, at: u64) -> bool {
-        let mut known = self.known.iter().rev();
-        known.any(|(first, last)| (first / TIERS[0].step * TIERS[0].step..=*last).contains(&at))
+    /// Returns whether the node was sampling at the time `at`.
+    fn was_sampling(&self, at: u64) -> bool {
+        let step = TIERS[0].step;
+        let mut periods = self.periods.iter().rev();
+        periods.any(|period| (period.first / step * step..=period.last).contains(&at))
     }
 
-    /// Whether a thing's first sample is later than `at`, and follows a sample without it.
-    pub(crate) fn was_unused(&self, thing: StatsKey, at: u64) -> bool {
-        let first_tick = |tier| Some(self.rings.get(&thing)?.stretches(tier).last()?.from);
+    /// Returns whether a resource's first sample is later than `at`, and follows a sample without
+    /// it.
+    pub(crate) fn was_unused(&self, key: StatsKey, at: u64) -> bool {
+        let first_tick = |tier| Some(self.by_resource.get(&key)?.intervals(tier).last()?.from);
         first_tick(0).is_some_and(|first| {
             let first = u64::from(first) * TIERS[0].step;
-            // The finest tier also begins anew when memory is short.
+            // The finest tier also restarts when it is evicted, so check the coarsest too.
             first > at
                 && first_tick(2) == Some(tick(2, first))
-                && self.knows(first.saturating_sub(TIERS[0].step))
+                && self.was_sampling(first.saturating_sub(TIERS[0].step))
         })
     }
 
-    /// The history of a thing, which is marked as viewed at `now`, the present time.
-    pub(crate) fn look(
+    /// Like [`Self::glance`], but also marks the resource as viewed at `now`, which delays its
+    /// eviction.
+    pub(crate) fn view(
         &mut self,
-        thing: StatsKey,
+        key: StatsKey,
         range: watch::Range,
         now: u64,
     ) -> watch::TimeSeries {
-        if let Some(ring) = self.rings.get_mut(&thing) {
-            ring.wanted_at = now;
+        if let Some(series) = self.by_resource.get_mut(&key) {
+            series.viewed_at = now;
         }
-        self.glance(thing, range, now)
+        self.glance(key, range, now)
     }
 
-    /// The past of a thing.
-    pub(crate) fn glance(
-        &self,
-        thing: StatsKey,
-        range: watch::Range,
-        now: u64,
-    ) -> watch::TimeSeries {
+    /// Returns a resource's stats over `range`, from the finest tier that reaches back far enough.
+    /// Times at which the node was not running have no point.
+    pub(crate) fn glance(&self, key: StatsKey, range: watch::Range, now: u64) -> watch::TimeSeries {
         let age = now.saturating_sub(range.from);
         let fits = TIERS.iter().position(|tier| age <= tier.span);
         let tier = fits.unwrap_or(TIERS.len() - 1);
@@ -239,11 +251,11 @@ impl Past {
             .step_by(usize::try_from(step).unwrap_or(usize::MAX))
             .collect();
         let mut points = vec![None; times.len()];
-        if let Some(ring) = self.rings.get(&thing) {
-            (tier..TIERS.len()).for_each(|tier| fill(&mut points, &times, ring, tier));
+        if let Some(series) = self.by_resource.get(&key) {
+            (tier..TIERS.len()).for_each(|tier| fill(&mut points, &times, series, tier));
         }
         for (point, at) in points.iter_mut().zip(&times) {
-            if !self.knows(*at) {
+            if !self.was_sampling(*at) {
                 *point = None;
             }
         }
@@ -251,18 +263,18 @@ impl Past {
     }
 }
 
-/// Takes the points that are still missing from a tier.
-fn fill(points: &mut [Option<Vec<u64>>], times: &[u64], ring: &Ring, tier: usize) {
+/// Fills the points that are still missing from `tier`.
+fn fill(points: &mut [Option<Vec<u64>>], times: &[u64], series: &Series, tier: usize) {
     if points.iter().all(Option::is_some) {
         return;
     }
-    let mut stretches = ring.stretches(tier).peekable();
+    let mut intervals = series.intervals(tier).peekable();
     for (point, at) in points.iter_mut().zip(times).rev() {
         let tick = tick(tier, *at);
-        while stretches.next_if(|stretch| stretch.from > tick).is_some() {}
-        let Some(stretch) = stretches.peek() else {
+        while intervals.next_if(|interval| interval.from > tick).is_some() {}
+        let Some(interval) = intervals.peek() else {
             break;
         };
-        point.get_or_insert_with(|| stretch.figures.clone());
+        point.get_or_insert_with(|| interval.stats.clone());
     }
 }

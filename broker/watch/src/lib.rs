@@ -1,22 +1,25 @@
-//! What queues and topics have looked like, for the last two weeks; and spans of requests, for
-//! collectors of traces (`traces`).
+//! Two weeks of metric history on each node, and the export of traces (`traces`).
 //!
-//! A node takes a sample of its boards every ten seconds ([`Watcher`]): of each thing it keeps an
-//! hour in steps of ten seconds, a day in steps of two minutes, and two weeks in steps of half an
-//! hour (`ring`, `tier`), within a limit of memory (`past`), and saves that now and then (`file`).
+//! A [`Watcher`] samples the node's stats boards every ten seconds. For each resource, it keeps an
+//! hour at a resolution of ten seconds, a day at two minutes, and two weeks at half an hour
+//! (`series`, `tier`). The history has a memory limit (`history`), and is saved periodically
+//! (`file`).
 //!
-//! What it is not: nothing is replicated here, and nothing here is asked before an event is
-//! accepted. The totals are in the rows of the machine, so all replicas sample the same.
+//! # Invariants
+//! 1. The history is not replicated. All replicas sample the same totals, because these come from
+//!    the state machine's rows.
+//! 2. Accepting an event never waits for this crate.
+//! 3. The history is expendable: an unreadable file is discarded, and the node starts anyway.
 
-mod bytes;
 mod file;
-mod past;
-mod ring;
+mod history;
+mod series;
 mod sums;
 #[cfg(test)]
 mod tests;
 mod tier;
 mod traces;
+mod varint;
 mod watcher;
 
 pub use traces::{SpanCounts, Traces};

@@ -1,17 +1,16 @@
-//! The past of one thing: fine for an hour, coarser for a day, coarse for two weeks.
+//! The history of one resource, in three tiers of decreasing resolution.
 
-use crate::tier::{Stretch, Tier};
+use crate::tier::{Interval, Tier};
 
-/// How fine a tier is, and how far it reaches, both in seconds.
+/// The interval between a tier's samples and its retention time, both in seconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Resolution {
     pub(crate) step: u64,
     pub(crate) span: u64,
 }
 
-/// The tiers, the finest first. Each reaches a tenth further than the hour, the day and the two
-/// weeks that it is for: whoever wants the last hour asks a moment later, and for a point before
-/// it.
+/// The tiers, finest first. Each retains a tenth more than its nominal hour, day or two weeks,
+/// because a chart's request arrives a moment late, and includes one point before its range.
 pub(crate) const TIERS: [Resolution; 3] = [
     Resolution {
         step: 10,
@@ -27,78 +26,78 @@ pub(crate) const TIERS: [Resolution; 3] = [
     },
 ];
 
-/// The number of the tick at a time, in seconds since 1970.
+/// Returns the number of the tier's tick that contains `at`, in seconds since 1970.
 pub(crate) fn tick(tier: usize, at: u64) -> u32 {
     u32::try_from(at / TIERS[tier].step).unwrap_or(u32::MAX)
 }
 
-/// The past of one thing.
+/// The history of one resource.
 ///
-/// Invariant: a coarse tier has figures of its own only while they differ from the present ones.
+/// Invariant: a tier has a baseline only if the stats have changed since the tier last recorded
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ring {
-    /// The figures of the last sample.
+pub(crate) struct Series {
+    /// The stats of the last sample.
     pub(crate) now: Box<[u64]>,
-    /// When the thing was seen last, in seconds since 1970.
+    /// The time of the last sample, in seconds since 1970.
     pub(crate) seen_at: u64,
     /// When its history was last viewed.
-    pub(crate) wanted_at: u64,
+    pub(crate) viewed_at: u64,
     tiers: [Tier; 3],
-    /// What each tier noted last, if that is not `now`.
-    noted: [Option<Box<[u64]>>; 3],
+    /// The stats that each tier recorded last. `None` means that they equal `now`.
+    baselines: [Option<Box<[u64]>>; 3],
 }
 
-/// A ring as it is saved.
-pub(crate) struct Parts<'r> {
+/// The parts of a series that are saved.
+pub(crate) struct SavedParts<'r> {
     pub(crate) now: &'r [u64],
     pub(crate) tiers: &'r [Tier; 3],
-    pub(crate) noted: &'r [Option<Box<[u64]>>; 3],
+    pub(crate) baselines: &'r [Option<Box<[u64]>>; 3],
 }
 
-impl Ring {
-    /// A thing that was not seen before.
-    pub(crate) fn new(at: u64, figures: &[u64]) -> Self {
+impl Series {
+    /// Starts a series with its first sample.
+    pub(crate) fn new(at: u64, stats: &[u64]) -> Self {
         Self {
-            now: figures.into(),
+            now: stats.into(),
             seen_at: at,
-            wanted_at: 0,
+            viewed_at: 0,
             tiers: [0, 1, 2].map(|tier| Tier::new(tick(tier, at))),
-            noted: [None, None, None],
+            baselines: [None, None, None],
         }
     }
 
-    /// A ring as [`Ring::parts`] gave it.
+    /// Rebuilds a series from its saved [`Series::parts`].
     pub(crate) fn restored(
         seen_at: u64,
         now: Box<[u64]>,
         tiers: [Tier; 3],
-        noted: [Option<Box<[u64]>>; 3],
+        baselines: [Option<Box<[u64]>>; 3],
     ) -> Self {
         Self {
             now,
             seen_at,
-            wanted_at: 0,
+            viewed_at: 0,
             tiers,
-            noted,
+            baselines,
         }
     }
 
-    /// What is to be saved.
-    pub(crate) fn parts(&self) -> Parts<'_> {
-        Parts {
+    pub(crate) fn parts(&self) -> SavedParts<'_> {
+        SavedParts {
             now: &self.now,
             tiers: &self.tiers,
-            noted: &self.noted,
+            baselines: &self.baselines,
         }
     }
 
-    /// Takes in a sample. Each tier notes the first one of each of its ticks.
-    pub(crate) fn sample(&mut self, at: u64, figures: &[u64]) {
-        if *self.now != *figures {
-            for noted in &mut self.noted {
-                noted.get_or_insert_with(|| self.now.clone());
+    /// Adds a sample. Each tier records only the first sample in each of its ticks.
+    pub(crate) fn sample(&mut self, at: u64, stats: &[u64]) {
+        if *self.now != *stats {
+            for baseline in &mut self.baselines {
+                baseline.get_or_insert_with(|| self.now.clone());
             }
-            self.now.copy_from_slice(figures);
+            self.now.copy_from_slice(stats);
         }
         self.repeat(at);
     }
@@ -109,49 +108,49 @@ impl Ring {
         for (index, tier) in self.tiers.iter_mut().enumerate() {
             let tick = tick(index, at);
             if tick > self::tick(index, before)
-                && let Some(noted) = self.noted[index].take()
-                && noted != self.now
+                && let Some(baseline) = self.baselines[index].take()
+                && baseline != self.now
             {
-                tier.push(tick, &noted, &self.now);
+                tier.push(tick, &baseline, &self.now);
             }
         }
     }
 
-    /// Forgets what is too old for each tier.
-    pub(crate) fn forget(&mut self, at: u64) {
+    /// Drops the records that are older than each tier's retention time.
+    pub(crate) fn drop_expired(&mut self, at: u64) {
         for (index, tier) in self.tiers.iter_mut().enumerate() {
             let Resolution { step, span } = TIERS[index];
-            tier.forget(tick(index, at.saturating_sub(span + step)));
+            tier.drop_expired(tick(index, at.saturating_sub(span + step)));
             tier.shrink();
         }
     }
 
-    /// Forgets all of a tier but the present.
+    /// Drops all records of one tier.
     pub(crate) fn clear(&mut self, tier: usize, at: u64) {
         self.tiers[tier] = Tier::new(tick(tier, at));
-        self.noted[tier] = None;
+        self.baselines[tier] = None;
     }
 
-    /// The clock went back to `at`: what was noted from then on is forgotten.
-    pub(crate) fn go_back(&mut self, at: u64) {
+    /// Drops the records from `at` on, after the clock has moved backwards.
+    pub(crate) fn rewind(&mut self, at: u64) {
         let before = at.saturating_sub(1);
         for (index, tier) in self.tiers.iter_mut().enumerate() {
-            let noted = self.noted[index].get_or_insert_with(|| self.now.clone());
-            tier.go_back(tick(index, before), noted);
+            let baseline = self.baselines[index].get_or_insert_with(|| self.now.clone());
+            tier.rewind(tick(index, before), baseline);
         }
         self.seen_at = self.seen_at.min(before);
     }
 
-    /// What a tier knows, the newest first.
-    pub(crate) fn stretches(&self, tier: usize) -> impl Iterator<Item = Stretch> + '_ {
-        let noted = self.noted[tier].as_ref().unwrap_or(&self.now);
-        self.tiers[tier].stretches(noted)
+    /// Returns the intervals of one tier, newest first.
+    pub(crate) fn intervals(&self, tier: usize) -> impl Iterator<Item = Interval> + '_ {
+        let baseline = self.baselines[tier].as_ref().unwrap_or(&self.now);
+        self.tiers[tier].intervals(baseline)
     }
 
-    /// Bytes of memory.
+    /// Returns the memory use in bytes.
     pub(crate) fn size(&self) -> usize {
-        let noted = self.noted.iter().flatten().map(|it| size_of_val(&**it));
+        let baseline = self.baselines.iter().flatten().map(|it| size_of_val(&**it));
         let tiers = self.tiers.iter().map(Tier::size);
-        size_of::<Self>() + size_of_val(&*self.now) + noted.sum::<usize>() + tiers.sum::<usize>()
+        size_of::<Self>() + size_of_val(&*self.now) + baseline.sum::<usize>() + tiers.sum::<usize>()
     }
 }

@@ -1,10 +1,9 @@
-//! The figures of many things together.
+//! Sums the stats of all queues and of all topics.
 
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::board::is_blank;
 use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 
-/// All queues together, and all topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
     pub(crate) queues: QueueFigures,
@@ -12,28 +11,28 @@ pub(crate) struct Sums {
 }
 
 impl Sums {
-    /// Adds the figures of a thing.
-    pub(crate) fn add(&mut self, thing: StatsKey, figures: &[u64]) {
-        if is_blank(figures) {
+    /// Adds the stats of a resource. Ignores resources other than queues and topics.
+    pub(crate) fn add(&mut self, key: StatsKey, stats: &[u64]) {
+        if is_blank(stats) {
             return;
         }
-        match thing {
-            StatsKey::Queue(_) => add(&mut self.queues, figures, |figures| figures),
-            StatsKey::Topic(_) => add(&mut self.topics, figures, |figures| figures),
+        match key {
+            StatsKey::Queue(_) => add(&mut self.queues, stats, |stats| stats),
+            StatsKey::Topic(_) => add(&mut self.topics, stats, |stats| stats),
             _ => {}
         }
     }
 
-    /// Adds the last figures of a thing that is gone: what has happened to it.
-    pub(crate) fn add_ended(&mut self, thing: StatsKey, figures: &[u64]) {
-        match thing {
-            StatsKey::Queue(_) => add(&mut self.queues, figures, Figures::ended),
-            StatsKey::Topic(_) => add(&mut self.topics, figures, Figures::ended),
+    /// Adds the counters of a deleted resource, but not its gauges.
+    pub(crate) fn add_ended(&mut self, key: StatsKey, stats: &[u64]) {
+        match key {
+            StatsKey::Queue(_) => add(&mut self.queues, stats, Figures::ended),
+            StatsKey::Topic(_) => add(&mut self.topics, stats, Figures::ended),
             _ => {}
         }
     }
 
-    /// Both together.
+    /// Returns the sum of both.
     pub(crate) fn with(self, other: Self) -> Self {
         Self {
             queues: self.queues.with(other.queues),
@@ -42,15 +41,15 @@ impl Sums {
     }
 }
 
-fn add<F: Figures>(sum: &mut F, figures: &[u64], of: fn(F) -> F) {
-    if let Some(figures) = F::read(figures) {
-        *sum = sum.with(of(figures));
+fn add<F: Figures>(sum: &mut F, stats: &[u64], select: fn(F) -> F) {
+    if let Some(stats) = F::read(stats) {
+        *sum = sum.with(select(stats));
     }
 }
 
-/// Figures as a list.
-pub(crate) fn list<F: Figures>(figures: &F) -> Vec<u64> {
+/// Flattens typed stats into a list of numbers.
+pub(crate) fn to_values<F: Figures>(stats: &F) -> Vec<u64> {
     let mut values = vec![0; F::COUNT];
-    figures.write(&mut values);
+    stats.write(&mut values);
     values
 }

@@ -1,20 +1,21 @@
-//! The past of one thing at one resolution.
+//! The history of one resource at one resolution, stored as deltas.
 
 use std::collections::VecDeque;
 
-use crate::bytes;
+use crate::varint;
 
-/// Bytes that tell how long a record is.
+/// The size of the length field at the end of a record.
 const LEN_BYTES: usize = 2;
 
-/// When the figures changed, and how: newest first. So only the present figures are kept whole, and
-/// the oldest records are dropped by a cut at the end.
+/// The changes of a resource's stats, newest first. Older stats are rebuilt by undoing changes from
+/// the current ones, so the oldest records can be dropped by truncation. An idle resource adds no
+/// records.
 ///
-/// A record has the ticks since the one before, a mask of what changed, each change, and its own
-/// length. A thing that rests costs nothing.
+/// A record holds the ticks since the previous record, a bit mask of the changed stats, each
+/// difference, and its own length.
 ///
-/// Invariants: the figures are known from tick `first` on; the records are from behind `first` up
-/// to `last`, and their ticks sum up to the time between them.
+/// Invariants: the stats are known from tick `first` on. The records cover the ticks after `first`
+/// up to `last`, and their tick counts add up to `last - first`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tier {
     first: u32,
@@ -22,17 +23,16 @@ pub(crate) struct Tier {
     records: VecDeque<u8>,
 }
 
-/// A time of which the figures are known.
+/// An interval during which the stats were constant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stretch {
-    /// They hold from this tick on, until the next newer stretch.
+pub(crate) struct Interval {
+    /// The first tick. The interval lasts until the next newer one starts.
     pub(crate) from: u32,
-    /// The figures.
-    pub(crate) figures: Vec<u64>,
+    pub(crate) stats: Vec<u64>,
 }
 
 impl Tier {
-    /// Nothing is known before `first`.
+    /// Creates a tier whose history starts at tick `first`.
     pub(crate) fn new(first: u32) -> Self {
         Self {
             first,
@@ -41,7 +41,7 @@ impl Tier {
         }
     }
 
-    /// A tier as it was saved; `None` if it cannot have been one.
+    /// Rebuilds a saved tier. Returns `None` if its ticks are inconsistent.
     pub(crate) fn restored(first: u32, last: u32, records: &[u8]) -> Option<Self> {
         let records = records.iter().copied().collect();
         (first <= last).then_some(Self {
@@ -51,24 +51,27 @@ impl Tier {
         })
     }
 
-    /// What [`Tier::restored`] takes.
-    pub(crate) fn parts(&self) -> (u32, u32, (&[u8], &[u8])) {
-        (self.first, self.last, self.records.as_slices())
+    /// Appends the arguments of [`Tier::restored`] to `out`.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        varint::put(out, self.first.into());
+        varint::put(out, self.last.into());
+        varint::put(out, self.records.len() as u64);
+        out.extend(&self.records);
     }
 
-    /// Notes that the figures have changed by `tick`, which is behind all before.
+    /// Records that the stats changed at `tick`, which must be later than all recorded ticks.
     pub(crate) fn push(&mut self, tick: u32, before: &[u64], after: &[u64]) {
         assert!(tick > self.last, "ticks are noted in order");
         let mut record = Vec::with_capacity(32);
-        bytes::put(&mut record, (tick - self.last).into());
+        varint::put(&mut record, (tick - self.last).into());
         let changed = || {
             let pairs = before.iter().zip(after).enumerate();
             pairs.filter(|(_, (before, after))| before != after)
         };
-        let mask = changed().fold(0, |mask, (place, _)| mask | 1_u64 << place);
-        bytes::put(&mut record, mask);
+        let mask = changed().fold(0, |mask, (index, _)| mask | 1_u64 << index);
+        varint::put(&mut record, mask);
         for (_, (before, after)) in changed() {
-            bytes::put_change(&mut record, *before, *after);
+            varint::put_change(&mut record, *before, *after);
         }
         let len = u16::try_from(record.len()).expect("a record has at most 64 numbers");
         record.extend(len.to_le_bytes());
@@ -77,10 +80,10 @@ impl Tier {
         self.last = tick;
     }
 
-    /// Drops the records that are not needed to know the figures from tick `from` on.
-    pub(crate) fn forget(&mut self, from: u32) {
+    /// Drops the records that are not needed to rebuild the stats from tick `from` on.
+    pub(crate) fn drop_expired(&mut self, from: u32) {
         while let Some(start) = self.oldest() {
-            let ticks = bytes::take(&mut self.records.range(start..).copied());
+            let ticks = varint::take(&mut self.records.range(start..).copied());
             let ticks = ticks.and_then(|ticks| u32::try_from(ticks).ok());
             let tick = self.first + ticks.unwrap_or(0);
             if tick > from {
@@ -91,18 +94,18 @@ impl Tier {
         }
     }
 
-    /// Where the oldest record starts.
+    /// Returns the offset of the oldest record.
     fn oldest(&self) -> Option<usize> {
         let len = self.records.len().checked_sub(LEN_BYTES)?;
         let record = u16::from_le_bytes([self.records[len], self.records[len + 1]]);
         len.checked_sub(record.into())
     }
 
-    /// Forgets what was noted behind `tick`, and brings `figures` back to what they were then.
-    pub(crate) fn go_back(&mut self, tick: u32, figures: &mut [u64]) {
+    /// Drops the records after `tick`, and restores `stats` to their values at that tick.
+    pub(crate) fn rewind(&mut self, tick: u32, stats: &mut [u64]) {
         while self.last > tick {
             let mut records = self.records.iter().copied();
-            let Some(ticks) = undo(&mut records, figures) else {
+            let Some(ticks) = undo(&mut records, stats) else {
                 break;
             };
             let left = records.len();
@@ -113,27 +116,27 @@ impl Tier {
         self.first = self.first.min(self.last);
     }
 
-    /// All stretches, the newest first. `now` has the present figures.
-    pub(crate) fn stretches<'t>(&'t self, now: &[u64]) -> impl Iterator<Item = Stretch> + 't {
+    /// Returns all intervals, newest first. `now` holds the most recently recorded stats.
+    pub(crate) fn intervals<'t>(&'t self, now: &[u64]) -> impl Iterator<Item = Interval> + 't {
         let mut records = self.records.iter().copied();
-        let newest = Stretch {
+        let newest = Interval {
             from: self.last,
-            figures: now.to_vec(),
+            stats: now.to_vec(),
         };
-        std::iter::successors(Some(newest), move |stretch| {
-            let mut figures = stretch.figures.clone();
-            let ticks = undo(&mut records, &mut figures)?;
-            let from = stretch.from.checked_sub(ticks)?;
-            Some(Stretch { from, figures })
+        std::iter::successors(Some(newest), move |interval| {
+            let mut stats = interval.stats.clone();
+            let ticks = undo(&mut records, &mut stats)?;
+            let from = interval.from.checked_sub(ticks)?;
+            Some(Interval { from, stats })
         })
     }
 
-    /// Bytes of memory, beside the struct itself.
+    /// Returns the heap memory in bytes.
     pub(crate) fn size(&self) -> usize {
         self.records.capacity()
     }
 
-    /// Gives back memory that is not used.
+    /// Frees unused capacity if the buffer is less than half full.
     pub(crate) fn shrink(&mut self) {
         if self.records.capacity() > 2 * self.records.len() {
             self.records.shrink_to_fit();
@@ -141,14 +144,14 @@ impl Tier {
     }
 }
 
-/// Reads a record, and brings the figures back to what they were before; how many ticks these had
-/// held.
-fn undo(records: &mut impl Iterator<Item = u8>, figures: &mut [u64]) -> Option<u32> {
-    let ticks = bytes::take(records)?;
-    let mask = bytes::take(records)?;
-    for (place, figure) in figures.iter_mut().enumerate() {
-        if mask >> place & 1 == 1 {
-            *figure = bytes::take_change(records, *figure)?;
+/// Reads one record, and restores `stats` to their previous values. Returns the number of ticks for
+/// which those values held.
+fn undo(records: &mut impl Iterator<Item = u8>, stats: &mut [u64]) -> Option<u32> {
+    let ticks = varint::take(records)?;
+    let mask = varint::take(records)?;
+    for (index, value) in stats.iter_mut().enumerate() {
+        if mask >> index & 1 == 1 {
+            *value = varint::take_change(records, *value)?;
         }
     }
     records.nth(LEN_BYTES - 1);
@@ -162,55 +165,55 @@ mod tests {
 
     use super::*;
 
-    /// Some figures, small steps and large ones.
-    fn figures() -> impl Strategy<Value = Vec<u64>> {
-        let figure = prop_oneof![3 => 0..4_u64, 2 => 0..100_000_u64, 1 => any::<u64>()];
-        vec(figure, 28)
+    /// Generates stats with both small and large values.
+    fn stats() -> impl Strategy<Value = Vec<u64>> {
+        let value = prop_oneof![3 => 0..4_u64, 2 => 0..100_000_u64, 1 => any::<u64>()];
+        vec(value, 28)
     }
 
     proptest! {
         #[test]
-        fn a_tier_knows_what_a_list_knows(
-            steps in vec((1..5_u32, figures()), 1..60),
+        fn a_tier_matches_a_list_of_samples(
+            steps in vec((1..5_u32, stats()), 1..60),
             kept in 0..100_u32,
             back in 0..100_u32,
         ) {
             let mut now = vec![0; 28];
             let (mut tier, mut list) = (Tier::new(10), vec![(10, now.clone())]);
             let mut tick = 10;
-            for (ticks, figures) in steps {
+            for (ticks, stats) in steps {
                 tick += ticks;
-                if figures != now {
-                    tier.push(tick, &now, &figures);
-                    list.push((tick, figures.clone()));
-                    now = figures;
+                if stats != now {
+                    tier.push(tick, &now, &stats);
+                    list.push((tick, stats.clone()));
+                    now = stats;
                 }
             }
             let from = 10 + kept;
-            tier.forget(from);
+            tier.drop_expired(from);
             while list.len() > 1 && list[1].0 <= from {
                 list.remove(0);
             }
             let until = (tick - back.min(tick)).max(list[0].0);
-            tier.go_back(until, &mut now);
+            tier.rewind(until, &mut now);
             while list.len() > 1 && list[list.len() - 1].0 > until {
                 list.pop();
             }
-            let told: Vec<_> = tier.stretches(&now).map(|it| (it.from, it.figures)).collect();
+            let actual: Vec<_> = tier.intervals(&now).map(|it| (it.from, it.stats)).collect();
             list.reverse();
-            prop_assert_eq!(told, list);
+            prop_assert_eq!(actual, list);
         }
     }
 
     #[test]
-    fn rest_costs_nothing_and_a_busy_queue_little() {
+    fn a_busy_queue_needs_few_bytes_per_tick() {
         let mut tier = Tier::new(0);
         let mut now = vec![0_u64; 28];
         for tick in 1..=360 {
             let before = now.clone();
             // A queue through which 500 messages a second go: nine totals and three states change.
-            for (place, figure) in now.iter_mut().enumerate().take(12) {
-                *figure += 5_000 * (place as u64 % 3 + 1);
+            for (index, value) in now.iter_mut().enumerate().take(12) {
+                *value += 5_000 * (index as u64 % 3 + 1);
             }
             tier.push(tick, &before, &now);
         }

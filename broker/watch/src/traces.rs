@@ -1,8 +1,8 @@
-//! Spans of requests for collectors that take OTLP, the protocol of OpenTelemetry, over HTTP.
+//! Exports the spans of requests to an OpenTelemetry collector, with OTLP over HTTP.
 //!
-//! Other rooms make spans of `tracing` with the target [`millrace_model::observe::trace::SPANS`].
-//! [`layer`] hands them to the SDK of OpenTelemetry, which samples them, and sends them away in
-//! batches from a thread of its own: 2,048 may wait, and what comes on top is dropped.
+//! Other crates create `tracing` spans with the target [`millrace_model::observe::trace::SPANS`].
+//! [`layer`] passes them to the OpenTelemetry SDK, which samples them and sends them in batches
+//! from its own thread. Up to 2,048 spans are queued, and further ones are dropped.
 
 mod collector;
 mod counted;
@@ -25,7 +25,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::registry::LookupSpan;
 
 use collector::Collector;
-use counted::Counted;
+use counted::CountingProcessor;
 pub use counted::SpanCounts;
 use layer::{Sampled, SpanLayer};
 
@@ -35,25 +35,26 @@ const ENDPOINTS: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_ENDPOINT",
 ];
 
-/// The variables that name the form of spans on the wire.
+/// The variables that select the wire protocol.
 const PROTOCOLS: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
     "OTEL_EXPORTER_OTLP_PROTOCOL",
 ];
 
-/// The one form that is spoken.
+/// The only supported protocol.
 const PROTOCOL: &str = "http/protobuf";
 
-/// Takes spans, and sends them to the collector that the environment names.
+/// Sends spans to the collector that the environment configures.
 pub struct Traces(SdkTracerProvider);
 
 impl Traces {
-    /// What the variables `OTEL_…` ask for, for this node; `None` when they name no collector
-    /// or turn tracing off. Connections are made on `runtime`. Spans are counted in `counts`.
+    /// Configures tracing for `node` from the `OTEL_…` variables. Returns `None` if they name no
+    /// collector or disable tracing. Connections run on `runtime`, and spans are counted in
+    /// `counts`.
     ///
     /// # Errors
-    /// When a variable has a value that cannot be used, in words. OpenTelemetry asks for a warning
-    /// then, since these variables are often set for all programs of a machine.
+    /// A variable has an unsupported value. OpenTelemetry recommends only a warning then, because
+    /// these variables are often set for all programs of a machine.
     pub fn from_environment(
         node: u64,
         runtime: Handle,
@@ -75,16 +76,17 @@ impl Traces {
             .build();
         let exporter = exporter.map_err(|error| format!("OTEL_EXPORTER_OTLP_…: {error}"))?;
         let mut provider = SdkTracerProvider::builder()
-            .with_span_processor(Counted::new(exporter, counts))
+            .with_span_processor(CountingProcessor::new(exporter, counts))
             .with_resource(resource(node));
         if variable(&["OTEL_TRACES_SAMPLER"]).is_none() {
-            // A broker has too many requests to tell of each one: clients choose.
+            // A broker has too many requests to trace them all, so the client's sampling decision
+            // applies.
             provider = provider.with_sampler(Sampler::ParentBased(Box::new(Sampler::AlwaysOff)));
         }
         Ok(Some(Self(provider.build())))
     }
 
-    /// The `tracing` layer that collects the spans.
+    /// Returns the `tracing` layer that collects the spans.
     #[must_use]
     pub fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
@@ -93,7 +95,7 @@ impl Traces {
         SpanLayer::new(self.0.tracer("millrace")).with_filter(Sampled)
     }
 
-    /// Flushes the waiting spans, for some seconds at most. Must not be called on a thread of the
+    /// Flushes the queued spans, for a few seconds at most. Must not be called on a thread of the
     /// runtime, which does the sending.
     pub fn stop(self) {
         if let Err(error) = self.0.shutdown() {
@@ -102,7 +104,7 @@ impl Traces {
     }
 }
 
-/// The first of these variables that has a value, with its name.
+/// Returns the name and value of the first of these variables that is not empty.
 fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
     let mut set = names
         .iter()
@@ -110,7 +112,7 @@ fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
     set.find(|(_, value)| !value.is_empty())
 }
 
-/// Whether the variables leave tracing on, and include the OTLP exporter.
+/// Returns whether the variables leave tracing on, and include the OTLP exporter.
 fn is_enabled() -> Result<bool, String> {
     let disabled = variable(&["OTEL_SDK_DISABLED"]);
     if disabled.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true")) {
@@ -131,8 +133,8 @@ fn is_enabled() -> Result<bool, String> {
     ))
 }
 
-/// The resource that identifies this node. `OTEL_RESOURCE_ATTRIBUTES` overrides the defaults, and
-/// `OTEL_SERVICE_NAME` overrides both.
+/// Builds the resource that identifies this node. `OTEL_RESOURCE_ATTRIBUTES` overrides the
+/// defaults, and `OTEL_SERVICE_NAME` overrides both.
 fn resource(node: u64) -> Resource {
     let mut resource = Resource::builder_empty()
         .with_detector(Box::new(TelemetryResourceDetector))

@@ -1,5 +1,5 @@
-//! Numbers as few bytes: seven bits a byte, the lowest first, each but the last with its top bit
-//! set.
+//! Variable-length integers (LEB128): seven bits per byte, lowest first. The top bit is set in all
+//! bytes but the last.
 
 /// Appends a number.
 pub(crate) fn put(bytes: &mut Vec<u8>, mut value: u64) {
@@ -10,7 +10,7 @@ pub(crate) fn put(bytes: &mut Vec<u8>, mut value: u64) {
     bytes.push(value as u8);
 }
 
-/// Reads a number; `None` if there is none.
+/// Reads a number. Returns `None` if it is truncated or too long.
 pub(crate) fn take(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
@@ -23,7 +23,8 @@ pub(crate) fn take(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
     None
 }
 
-/// Appends how far `after` is from `before`, small when that is little in either direction.
+/// Appends the difference from `before` to `after`. Zigzag encoding keeps small negative
+/// differences short.
 pub(crate) fn put_change(bytes: &mut Vec<u8>, before: u64, after: u64) {
     let change = after.wrapping_sub(before).cast_signed();
     put(bytes, ((change << 1) ^ (change >> 63)).cast_unsigned());

@@ -1,7 +1,8 @@
-//! Takes the samples, saves them, and answers who asks.
+//! Samples the stats boards, saves the history, and serves current and past stats.
 
 mod scan;
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -14,94 +15,105 @@ use millrace_model::observe::board::{Board, StatsKey};
 use millrace_model::watch;
 
 use crate::file;
-use crate::past::Past;
-use crate::ring::TIERS;
-use crate::sums::{Sums, list};
+use crate::history::History;
+use crate::series::TIERS;
+use crate::sums::{Sums, to_values};
 use scan::BlockSums;
 
 /// Name of the file in the data directory.
 const FILE: &str = "history";
 
-/// How often the past is saved. So much is lost when the node is killed.
-const SAVE_EVERY: Duration = Duration::from_secs(300);
+/// The interval between saves. A killed node loses at most this much history.
+const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long the sums over all queues and topics are cached.
-const SUMS_MAX: Duration = Duration::from_secs(1);
+const SUMS_TTL: Duration = Duration::from_secs(1);
 
 /// The later partitions of each partitioned queue.
 type Partitions = SharedMap<QueueId, Vec<QueueId>>;
 
-/// What this node remembers of its queues and topics. Every node that has a replica remembers the
-/// same, so a new leader knows the past.
+/// Records the metric history of this node's resources. Every replica records the same values, so a
+/// new leader has the history too.
 pub struct Watcher {
-    /// What the groups know of their queues and topics.
+    /// Returns each group's board, with the stats of its queues and topics.
     boards: Box<dyn Fn() -> Vec<Arc<Board>> + Send + Sync>,
-    /// What nodes tell each other: of other things, and what groups do not know of queues and
-    /// topics.
-    told: Arc<Board>,
+    /// The stats that nodes report to each other: those of other resources, and the stats of queues
+    /// and topics that groups do not track.
+    reports: Arc<Board>,
     partitions: Box<dyn Fn() -> Partitions + Send + Sync>,
-    past: Mutex<Past>,
+    history: Mutex<History>,
     /// The blocks of queues at the last sample.
     sampled: Mutex<BlockSums>,
-    sums: Mutex<Option<(Instant, Sums, BlockSums)>>,
+    sums: Mutex<Option<CachedSums>>,
     /// Held while the file is written, because the save at shutdown may overlap a periodic one.
     saving: Mutex<()>,
     path: PathBuf,
-    is_on: bool,
+    is_enabled: bool,
+}
+
+/// The sums over all queues and topics, with the per-block sums that speed up the next scan.
+struct CachedSums {
+    computed_at: Instant,
+    sums: Sums,
+    blocks: BlockSums,
 }
 
 impl Watcher {
-    /// Reads the past from the data directory `dir`. A file that is damaged is dropped, with a
-    /// warning: the past is worth less than the present. With `bytes_max` 0 nothing is remembered.
+    /// Loads the history from the data directory `dir`. A damaged file is discarded with a warning,
+    /// so that the node still starts. If `bytes_max` is 0, no history is kept.
     ///
-    /// `boards` returns the current board of each group; node reports are on the board `told`.
+    /// `boards` returns the current board of each group, and `reports` is the board of node
+    /// reports.
     #[must_use]
     pub fn open(
         dir: &Path,
         bytes_max: usize,
         boards: impl Fn() -> Vec<Arc<Board>> + Send + Sync + 'static,
-        told: Arc<Board>,
+        reports: Arc<Board>,
     ) -> Self {
         let path = dir.join(FILE);
-        let past = match bytes_max {
-            0 => Past::new(0),
+        let history = match bytes_max {
+            0 => History::new(0),
             _ => file::load(&path, bytes_max).unwrap_or_else(|error| {
                 tracing::warn!(path = %path.display(), %error, "discarding unreadable history");
-                Past::new(bytes_max)
+                History::new(bytes_max)
             }),
         };
         Self {
             boards: Box::new(boards),
             partitions: Box::new(Partitions::new),
-            told,
-            past: Mutex::new(past),
+            reports,
+            history: Mutex::new(history),
             sampled: Mutex::default(),
             sums: Mutex::new(None),
             saving: Mutex::new(()),
             path,
-            is_on: bytes_max > 0,
+            is_enabled: bytes_max > 0,
         }
     }
 
-    /// Reports the figures of these partitions as part of their queues.
+    /// Adds the stats of these partitions to those of their queues.
     #[must_use]
-    pub fn summing(self, partitions: impl Fn() -> Partitions + Send + Sync + 'static) -> Self {
+    pub fn with_partitions(
+        self,
+        partitions: impl Fn() -> Partitions + Send + Sync + 'static,
+    ) -> Self {
         Self {
             partitions: Box::new(partitions),
             ..self
         }
     }
 
-    /// Takes a sample every ten seconds, and saves all every five minutes, for ever. Ends at once
-    /// if nothing is remembered.
+    /// Takes a sample every ten seconds, and saves the history every five minutes. Returns only if
+    /// the history is disabled.
     pub async fn run(self: Arc<Self>) {
-        if !self.is_on {
+        if !self.is_enabled {
             return;
         }
         let mut saved = Instant::now();
         loop {
             tokio::time::sleep(until_next(SystemTime::now())).await;
-            let is_due = saved.elapsed() >= SAVE_EVERY;
+            let is_due = saved.elapsed() >= SAVE_INTERVAL;
             if is_due {
                 saved = Instant::now();
             }
@@ -118,28 +130,28 @@ impl Watcher {
         }
     }
 
-    /// Saves the past. Called by itself now and then, and when the node stops.
+    /// Saves the history. [`Self::run`] calls this periodically, and the node calls it at shutdown.
     pub fn save(&self) {
-        if !self.is_on {
+        if !self.is_enabled {
             return;
         }
         let _turn = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = file::save(&self.path, |look| look(&self.lock())) {
+        if let Err(error) = file::save(&self.path, |read| read(&self.lock())) {
             tracing::warn!(path = %self.path.display(), %error, "the history cannot be saved");
         }
     }
 
-    /// How much memory the past takes, in bytes.
+    /// Returns the history's memory use in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.lock().bytes as u64
     }
 
-    /// Takes a sample at a time, in seconds since 1970.
+    /// Takes a sample for the time `at`, in seconds since 1970.
     fn sample(&self, at: u64) {
-        let mut past = self.lock();
-        let before = past.last();
-        if !past.begin(at) {
+        let mut history = self.lock();
+        let before = history.last();
+        if !history.begin(at) {
             return;
         }
         let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
@@ -147,101 +159,105 @@ impl Watcher {
         if at < before {
             sampled.clear();
         }
-        let mut untracked = None;
-        let skipped = self.scan(&mut sampled, |thing, figures| {
-            if !is_blank(figures) {
-                return past.sample(at, thing, figures);
+        let mut untracked: Option<Range<StatsKey>> = None;
+        let skipped = self.scan(&mut sampled, |key, stats| {
+            if !is_blank(stats) {
+                return history.sample(at, key, stats);
             }
-            if !untracked
-                .as_ref()
-                .is_some_and(|it: &std::ops::Range<StatsKey>| it.contains(&thing))
-            {
-                past.sample(at, thing, figures);
-                untracked = past.untracked_from(thing);
+            let is_untracked = untracked.as_ref().is_some_and(|keys| keys.contains(&key));
+            if !is_untracked {
+                history.sample(at, key, stats);
+                untracked = history.untracked_from(key);
             }
         });
         for (block, sums) in skipped {
-            past.repeat((before, at), block, sums);
+            history.repeat(before, at, block, sums);
         }
-        past.end(at);
+        history.end(at);
     }
 
-    /// What a group knows of a thing.
-    fn known(&self, thing: StatsKey) -> Option<Vec<u64>> {
+    /// Returns a resource's stats from its group's board. A queue's partitions are included.
+    fn group_stats(&self, key: StatsKey) -> Option<Vec<u64>> {
         let boards = (self.boards)();
-        let find = |thing| boards.iter().find_map(|it| it.get(thing));
-        let own = find(thing)?;
-        if let StatsKey::Queue(id) = thing
+        let find = |key| boards.iter().find_map(|it| it.get(key));
+        let own = find(key)?;
+        if let StatsKey::Queue(id) = key
             && let Some(others) = (self.partitions)().get(&id)
         {
             let mut sums = Sums::default();
-            for figures in others
+            for stats in others
                 .iter()
                 .filter_map(|it| find(StatsKey::Queue(*it)))
                 .chain([own])
             {
-                sums.add(thing, &figures);
+                sums.add(key, &stats);
             }
-            return Some(list(&sums.queues));
+            return Some(to_values(&sums.queues));
         }
         Some(own)
     }
 
-    /// All queues and all topics together. One count serves all who ask within a second.
+    /// Returns the sums over all queues and topics, which are cached for [`SUMS_TTL`].
     fn sums(&self) -> Sums {
-        let mut known = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((at, sums, _)) = &*known
-            && at.elapsed() < SUMS_MAX
+        let mut cache = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = &*cache
+            && cached.computed_at.elapsed() < SUMS_TTL
         {
-            return *sums;
+            return cached.sums;
         }
-        let mut sums = self.lock().away;
-        let mut blocks = known.take().map(|(.., it)| it).unwrap_or_default();
-        let skipped = self.scan(&mut blocks, |thing, figures| sums.add(thing, figures));
-        let sums = skipped.into_iter().fold(sums, |all, (_, it)| all.with(it));
-        *known = Some((Instant::now(), sums, blocks));
+        let mut sums = self.lock().absent;
+        let mut blocks = cache.take().map(|cached| cached.blocks).unwrap_or_default();
+        let skipped = self.scan(&mut blocks, |key, stats| sums.add(key, stats));
+        for (_, block_sums) in skipped {
+            sums = sums.with(block_sums);
+        }
+        *cache = Some(CachedSums {
+            computed_at: Instant::now(),
+            sums,
+            blocks,
+        });
         sums
     }
 
-    fn lock(&self) -> MutexGuard<'_, Past> {
-        self.past.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Watch for Watcher {
-    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        match thing {
-            StatsKey::Queues => Some(list(&self.sums().queues)),
-            StatsKey::Topics => Some(list(&self.sums().topics)),
-            _ => match (self.known(thing), self.told.get(thing)) {
-                (Some(own), Some(told)) => Some(together(&own, &told)),
-                // Somebody may still ask for messages of a queue that is gone.
-                (None, _) if matches!(thing, StatsKey::Queue(_)) => None,
-                (own, told) => own.or(told),
+    fn now(&self, key: StatsKey) -> Option<Vec<u64>> {
+        match key {
+            StatsKey::Queues => Some(to_values(&self.sums().queues)),
+            StatsKey::Topics => Some(to_values(&self.sums().topics)),
+            _ => match (self.group_stats(key), self.reports.get(key)) {
+                (Some(own), Some(reported)) => Some(merge(&own, &reported)),
+                // Nodes may still report receivers of a deleted queue.
+                (None, _) if matches!(key, StatsKey::Queue(_)) => None,
+                (own, reported) => own.or(reported),
             },
         }
     }
 
-    fn last(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        Some(self.lock().rings.get(&thing)?.now.to_vec())
+    fn last(&self, key: StatsKey) -> Option<Vec<u64>> {
+        Some(self.lock().by_resource.get(&key)?.now.to_vec())
     }
 
-    fn past(&self, thing: StatsKey, range: watch::Range) -> watch::TimeSeries {
+    fn past(&self, key: StatsKey, range: watch::Range) -> watch::TimeSeries {
         let now = seconds(SystemTime::now());
-        self.lock().look(thing, range, now)
+        self.lock().view(key, range, now)
     }
 
-    fn was_unused(&self, thing: StatsKey, at: u64) -> bool {
-        self.lock().was_unused(thing, at)
+    fn was_unused(&self, key: StatsKey, at: u64) -> bool {
+        self.lock().was_unused(key, at)
     }
 
-    fn glance(&self, thing: StatsKey, range: watch::Range) -> watch::TimeSeries {
-        self.lock().glance(thing, range, seconds(SystemTime::now()))
+    fn glance(&self, key: StatsKey, range: watch::Range) -> watch::TimeSeries {
+        self.lock().glance(key, range, seconds(SystemTime::now()))
     }
 }
 
-/// Two lists of figures as one: each has zeros where the other one knows something.
-fn together(own: &[u64], others: &[u64]) -> Vec<u64> {
+/// Merges a group's stats with the nodes' reports. Each list has zeros where the other has values.
+fn merge(own: &[u64], others: &[u64]) -> Vec<u64> {
     let pairs = own.iter().zip(others);
     pairs.map(|(own, other)| own + other).collect()
 }
@@ -251,8 +267,7 @@ fn seconds(time: SystemTime) -> u64 {
         .map_or(0, |since| since.as_secs())
 }
 
-/// The time until the clock shows the next multiple of the finest step: all nodes take their
-/// samples together.
+/// Returns the time until the next multiple of the finest step, so that all nodes sample together.
 fn until_next(now: SystemTime) -> Duration {
     let step = Duration::from_secs(TIERS[0].step).as_millis();
     let ms = now
@@ -272,11 +287,18 @@ mod tests {
 
     use super::*;
 
+    fn sample_once(boards: Vec<Arc<Board>>, reports: Arc<Board>) -> Watcher {
+        let folder = tempfile::tempdir().expect("a folder");
+        let watcher = Watcher::open(folder.path(), 1 << 20, move || boards.clone(), reports);
+        watcher.sample(1_800_000_000);
+        watcher
+    }
+
     #[test]
-    fn a_queue_is_told_with_those_who_receive_from_it() {
+    fn queue_stats_include_the_receivers_that_nodes_report() {
         let boards = [Arc::new(Board::default()), Arc::new(Board::default())];
         let [mut group, mut nodes] = boards.each_ref().map(|it| BoardWriter::new(Arc::clone(it)));
-        let [board, told] = boards;
+        let [board, reports] = boards;
         let (queue, gone) = (StatsKey::Queue(QueueId(1)), StatsKey::Queue(QueueId(2)));
         let state = QueueState {
             ready: 3,
@@ -286,41 +308,34 @@ mod tests {
             waiting: 5,
             ..ReceiverFigures::default()
         };
-        let of_group = QueueFigures {
+        let from_group = QueueFigures {
             state,
             ..QueueFigures::default()
         };
-        let of_nodes = QueueFigures {
+        let from_nodes = QueueFigures {
             receivers,
             ..QueueFigures::default()
         };
-        group.write(queue, Some(&of_group));
-        nodes.write(queue, Some(&of_nodes));
-        nodes.write(gone, Some(&of_nodes));
-        let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(
-            folder.path(),
-            1 << 20,
-            move || vec![Arc::clone(&board)],
-            told,
-        );
-        watcher.sample(1_800_000_000);
+        group.write(queue, Some(&from_group));
+        nodes.write(queue, Some(&from_nodes));
+        nodes.write(gone, Some(&from_nodes));
+        let watcher = sample_once(vec![board], reports);
         let whole = QueueFigures {
             receivers,
-            ..of_group
+            ..from_group
         };
-        for figures in [watcher.now(queue), watcher.last(queue)] {
-            let figures = figures.and_then(|figures| QueueFigures::read(&figures));
-            assert_eq!(figures, Some(whole));
+        for stats in [watcher.now(queue), watcher.last(queue)] {
+            let stats = stats.and_then(|stats| QueueFigures::read(&stats));
+            assert_eq!(stats, Some(whole));
         }
         assert_eq!((watcher.now(gone), watcher.last(gone)), (None, None));
     }
 
     #[test]
-    fn a_topic_is_told_with_what_nodes_saw_even_if_it_has_taken_nothing() {
+    fn topic_stats_include_node_reports_even_without_events() {
         let boards = [Arc::new(Board::default()), Arc::new(Board::default())];
         let [mut group, mut nodes] = boards.each_ref().map(|it| BoardWriter::new(Arc::clone(it)));
-        let [board, told] = boards;
+        let [board, reports] = boards;
         let state = TopicState {
             published: 3,
             ..TopicState::default()
@@ -329,36 +344,32 @@ mod tests {
             refused: 5,
             ..ArrivalFigures::default()
         };
-        let of_nodes = TopicFigures {
+        let from_nodes = TopicFigures {
             arrivals,
             ..TopicFigures::default()
         };
-        let whole = TopicFigures { state, ..of_nodes };
-        let of_group = TopicFigures {
+        let whole = TopicFigures {
+            state,
+            ..from_nodes
+        };
+        let from_group = TopicFigures {
             state,
             ..TopicFigures::default()
         };
         let (used, empty) = (StatsKey::Topic(TopicId(1)), StatsKey::Topic(TopicId(2)));
-        group.write(used, Some(&of_group));
-        nodes.write(used, Some(&of_nodes));
-        nodes.write(empty, Some(&of_nodes));
-        let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(
-            folder.path(),
-            1 << 20,
-            move || vec![Arc::clone(&board)],
-            told,
-        );
-        watcher.sample(1_800_000_000);
-        for (topic, expected) in [(used, whole), (empty, of_nodes)] {
-            for figures in [watcher.now(topic), watcher.last(topic)] {
-                let figures = figures.and_then(|figures| TopicFigures::read(&figures));
-                assert_eq!(figures, Some(expected));
+        group.write(used, Some(&from_group));
+        nodes.write(used, Some(&from_nodes));
+        nodes.write(empty, Some(&from_nodes));
+        let watcher = sample_once(vec![board], reports);
+        for (topic, expected) in [(used, whole), (empty, from_nodes)] {
+            for stats in [watcher.now(topic), watcher.last(topic)] {
+                let stats = stats.and_then(|stats| TopicFigures::read(&stats));
+                assert_eq!(stats, Some(expected));
             }
         }
         let all = watcher.now(StatsKey::Topics);
-        let all = all.and_then(|figures| TopicFigures::read(&figures));
-        assert_eq!(all, Some(whole.with(of_nodes)));
+        let all = all.and_then(|stats| TopicFigures::read(&stats));
+        assert_eq!(all, Some(whole.with(from_nodes)));
     }
 
     #[test]
@@ -367,22 +378,15 @@ mod tests {
             ready: 3,
             ..QueueState::default()
         };
-        let figures = QueueFigures {
+        let stats = QueueFigures {
             state,
             ..QueueFigures::default()
         };
         let boards = vec![Arc::new(Board::default()), Arc::new(Board::default())];
         for board in &boards {
-            BoardWriter::new(Arc::clone(board)).write(StatsKey::Queue(QueueId(1)), Some(&figures));
+            BoardWriter::new(Arc::clone(board)).write(StatsKey::Queue(QueueId(1)), Some(&stats));
         }
-        let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(
-            folder.path(),
-            1 << 20,
-            move || boards.clone(),
-            Arc::default(),
-        );
-        watcher.sample(1_800_000_000);
+        let watcher = sample_once(boards, Arc::default());
         for all in [
             watcher.now(StatsKey::Queues),
             watcher.last(StatsKey::Queues),
@@ -393,14 +397,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stops_while_it_saves_keeps_its_past() {
+    fn concurrent_saves_leave_an_intact_file() {
         const BYTES: usize = 16 << 20;
         let folder = tempfile::tempdir().expect("a folder");
         let board = Arc::new(Board::default());
         let mut writer = BoardWriter::new(Arc::clone(&board));
         for id in 0..2_000 {
-            let figures = QueueFigures::default();
-            writer.write(StatsKey::Queue(QueueId(id)), Some(&figures));
+            let stats = QueueFigures::default();
+            writer.write(StatsKey::Queue(QueueId(id)), Some(&stats));
         }
         let watcher = Watcher::open(
             folder.path(),
@@ -414,7 +418,7 @@ mod tests {
                 scope.spawn(|| (0..10).for_each(|_| watcher.save()));
             }
         });
-        let past = file::load(&folder.path().join(FILE), BYTES).expect("whole");
-        assert_eq!(past.rings, watcher.lock().rings);
+        let history = file::load(&folder.path().join(FILE), BYTES).expect("whole");
+        assert_eq!(history.by_resource, watcher.lock().by_resource);
     }
 }

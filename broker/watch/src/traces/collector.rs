@@ -1,4 +1,4 @@
-//! The connection to a collector.
+//! The HTTP client that sends spans to a collector.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,18 +12,18 @@ use millrace_trust::{ClientTls, Guard, Proxy, Route};
 use opentelemetry_http::{HttpClient, HttpError};
 use tokio::runtime::Handle;
 
-/// How long a collector may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// The time limit for a collector's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// So much is read of an answer, which says little.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// The size limit of a response's body.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// Sends spans over HTTP. The operator names the address, so any may be asked.
+/// Sends spans over HTTP. Every address is allowed, because the operator configures it.
 #[derive(Clone, Debug)]
 pub(super) struct Collector {
     client: millrace_trust::HttpClient,
     runtime: Handle,
-    is_away: Arc<AtomicBool>,
+    is_failing: Arc<AtomicBool>,
 }
 
 impl Collector {
@@ -32,39 +32,39 @@ impl Collector {
         Self {
             client: millrace_trust::HttpClient::new(&Route { guard, proxy }, &ClientTls::system()),
             runtime,
-            is_away: Arc::default(),
+            is_failing: Arc::default(),
         }
     }
 
     async fn send(self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let answer = async {
+        let result = async {
             let (head, body) = self
                 .client
                 .request(request.map(Full::new))
                 .await?
                 .into_parts();
-            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
             Ok(Response::from_parts(head, body.to_bytes()))
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, answer).await;
-        let answer = answer.unwrap_or_else(|late| Err(late.into()));
-        self.tell(&answer);
-        answer
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, result).await;
+        let result = result.unwrap_or_else(|late| Err(late.into()));
+        self.log_availability(&result);
+        result
     }
 
-    /// Logs when the collector goes away, and when it is there again.
-    fn tell(&self, answer: &Result<Response<Bytes>, HttpError>) {
-        let problem = match answer {
+    /// Logs once when the collector starts failing, and once when it recovers.
+    fn log_availability(&self, result: &Result<Response<Bytes>, HttpError>) {
+        let problem = match result {
             Ok(response) if response.status().is_success() => None,
             Ok(response) => Some(format!("it returned {}", response.status())),
             Err(error) => Some(millrace_trust::cause(&**error)),
         };
-        let was_away = self.is_away.swap(problem.is_some(), Ordering::Relaxed);
+        let was_failing = self.is_failing.swap(problem.is_some(), Ordering::Relaxed);
         match problem {
-            Some(problem) if !was_away => {
+            Some(problem) if !was_failing => {
                 tracing::warn!(problem, "cannot send spans to the trace collector");
             }
-            None if was_away => tracing::info!("the trace collector accepts spans again"),
+            None if was_failing => tracing::info!("the trace collector accepts spans again"),
             _ => {}
         }
     }
@@ -72,7 +72,7 @@ impl Collector {
 
 #[async_trait]
 impl HttpClient for Collector {
-    /// Called by the thread of the SDK, which knows nothing of our runtime.
+    /// The SDK calls this on its own thread, so the request is spawned on the broker's runtime.
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         self.runtime.spawn(self.clone().send(request)).await?
     }

@@ -11,63 +11,63 @@ use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor,
 };
 
-/// Spans that may wait to be sent.
-const WAITING_MAX: usize = 2_048;
+/// The capacity of the export queue.
+const QUEUED_MAX: usize = 2_048;
 
-/// What became of spans.
+/// Counts the spans that were sent and dropped.
 #[derive(Debug, Default)]
 pub struct SpanCounts {
-    waiting: AtomicUsize,
+    queued: AtomicUsize,
     sent: AtomicU64,
     dropped: AtomicU64,
 }
 
 impl SpanCounts {
-    /// Spans that a collector took.
+    /// Returns the number of spans that the collector accepted.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
 
-    /// Spans that no collector took, since too many waited or the collector was away.
+    /// Returns the number of spans that were dropped because the queue was full or the export
+    /// failed.
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Lets a span wait, if there is room.
-    fn enter(&self) -> bool {
-        let has_room = self.waiting.fetch_add(1, Ordering::Relaxed) < WAITING_MAX;
-        if !has_room {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
+    /// Reserves a slot in the queue. If it is full, counts the span as dropped and returns false.
+    fn try_enqueue(&self) -> bool {
+        let has_capacity = self.queued.fetch_add(1, Ordering::Relaxed) < QUEUED_MAX;
+        if !has_capacity {
+            self.queued.fetch_sub(1, Ordering::Relaxed);
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
-        has_room
+        has_capacity
     }
 
-    fn leave(&self, spans: usize, is_sent: bool) {
-        self.waiting.fetch_sub(spans, Ordering::Relaxed);
+    fn finish(&self, spans: usize, is_sent: bool) {
+        self.queued.fetch_sub(spans, Ordering::Relaxed);
         let count = if is_sent { &self.sent } else { &self.dropped };
         count.fetch_add(spans as u64, Ordering::Relaxed);
     }
 }
 
-/// Sends spans in batches from a thread of its own. The SDK would drop those for which there is no
-/// room without a word.
+/// Wraps the SDK's batch processor, which would drop spans silently when its queue is full.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct CountingProcessor {
     batches: BatchSpanProcessor,
     counts: Arc<SpanCounts>,
 }
 
-impl Counted {
+impl CountingProcessor {
     pub(super) fn new(exporter: impl SpanExporter + 'static, counts: &Arc<SpanCounts>) -> Self {
-        let exporter = Exporter {
+        let exporter = CountingExporter {
             exporter,
             counts: Arc::clone(counts),
             is_dropping: AtomicBool::new(false),
         };
-        let config = BatchConfigBuilder::default().with_max_queue_size(WAITING_MAX);
+        let config = BatchConfigBuilder::default().with_max_queue_size(QUEUED_MAX);
         let batches = BatchSpanProcessor::builder(exporter).with_batch_config(config.build());
         Self {
             batches: batches.build(),
@@ -76,13 +76,13 @@ impl Counted {
     }
 }
 
-impl SpanProcessor for Counted {
+impl SpanProcessor for CountingProcessor {
     fn on_start(&self, span: &mut Span, context: &Context) {
         self.batches.on_start(span, context);
     }
 
     fn on_end(&self, span: SpanData) {
-        if self.counts.enter() {
+        if self.counts.try_enqueue() {
             self.batches.on_end(span);
         }
     }
@@ -100,19 +100,19 @@ impl SpanProcessor for Counted {
     }
 }
 
-/// Sends a batch, and counts what came of it.
+/// Wraps an exporter, and counts the outcome of each batch.
 #[derive(Debug)]
-struct Exporter<E> {
+struct CountingExporter<E> {
     exporter: E,
     counts: Arc<SpanCounts>,
     is_dropping: AtomicBool,
 }
 
-impl<E: SpanExporter> SpanExporter for Exporter<E> {
+impl<E: SpanExporter> SpanExporter for CountingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
         let sent = self.exporter.export(batch).await;
-        // The exporter has finished its retries here. One line for each outage.
+        // The exporter has finished its retries here. Log only once per outage.
         let was_dropping = self.is_dropping.swap(sent.is_err(), Ordering::Relaxed);
         if sent.is_err() && !was_dropping {
             tracing::warn!(
@@ -120,7 +120,7 @@ impl<E: SpanExporter> SpanExporter for Exporter<E> {
                 "dropping spans until the trace collector accepts them again"
             );
         }
-        self.counts.leave(spans, sent.is_ok());
+        self.counts.finish(spans, sent.is_ok());
         sent
     }
 
@@ -142,13 +142,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_past_the_room_are_dropped_and_counted() {
+    fn spans_beyond_the_capacity_are_dropped_and_counted() {
         let counts = SpanCounts::default();
-        let entered = (0..WAITING_MAX + 3).filter(|_| counts.enter()).count();
-        assert_eq!((entered, counts.dropped()), (WAITING_MAX, 3));
-        counts.leave(500, true);
-        counts.leave(12, false);
+        let entered = (0..QUEUED_MAX + 3).filter(|_| counts.try_enqueue()).count();
+        assert_eq!((entered, counts.dropped()), (QUEUED_MAX, 3));
+        counts.finish(500, true);
+        counts.finish(12, false);
         assert_eq!((counts.sent(), counts.dropped()), (500, 15));
-        assert_eq!((0..600).filter(|_| counts.enter()).count(), 512);
+        assert_eq!((0..600).filter(|_| counts.try_enqueue()).count(), 512);
     }
 }

@@ -1,4 +1,4 @@
-//! What the fields of a span say.
+//! Visitors that convert the fields of a `tracing` span for OpenTelemetry.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,8 +10,8 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::Span;
 use tracing::field::{Field, Visit};
 
-/// What decides whether a span is sampled: where it comes from. Other fields cost nothing here. See
-/// [`millrace_model::observe::trace::SPANS`].
+/// Collects only the fields that the sampling decision needs: the span's kind and its remote
+/// parent. See [`millrace_model::observe::trace::SPANS`].
 #[derive(Default)]
 pub(super) struct Origin {
     pub(super) kind: Option<SpanKind>,
@@ -20,14 +20,12 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// The context of the remote span that the headers name; an empty context if they name none.
+    /// Returns the context of the remote span that the headers name, or an empty context.
     pub(super) fn remote(&self) -> Context {
-        match self.headers.is_empty() {
-            true => Context::new(),
-            false => {
-                TraceContextPropagator::new().extract_with_context(&Context::new(), &self.headers)
-            }
+        if self.headers.is_empty() {
+            return Context::new();
         }
+        TraceContextPropagator::new().extract_with_context(&Context::new(), &self.headers)
     }
 }
 
@@ -53,7 +51,7 @@ fn is_origin(name: &str) -> bool {
     matches!(name, "traceparent" | "tracestate")
 }
 
-/// What a collector is told of a span.
+/// Collects the name and the attributes that are exported with a span.
 #[derive(Default)]
 pub(super) struct Fields {
     name: Option<String>,
@@ -61,7 +59,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    pub(super) fn tell(self, span: &mut Span) {
+    pub(super) fn apply_to(self, span: &mut Span) {
         if let Some(name) = self.name {
             span.update_name(name);
         }

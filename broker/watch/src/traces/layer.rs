@@ -1,4 +1,4 @@
-//! Hands the spans of `tracing` to the SDK of OpenTelemetry.
+//! Passes `tracing` spans to the OpenTelemetry SDK.
 
 use millrace_model::observe::trace::SPANS;
 use opentelemetry::Context;
@@ -14,7 +14,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::fields::{Fields, Origin};
 
-/// The attribute that says how a request ended.
+/// The attribute with a request's HTTP status.
 const STATUS: &str = "http.response.status_code";
 
 /// Enables the spans and links that are meant for collectors. Within a request they are enabled
@@ -25,20 +25,21 @@ impl<S> Filter<S> for Sampled
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
 {
-    fn enabled(&self, metadata: &Metadata<'_>, all: &layer::Context<'_, S>) -> bool {
+    fn enabled(&self, metadata: &Metadata<'_>, context: &layer::Context<'_, S>) -> bool {
         let is_sampled = || {
-            let around = all.lookup_current();
-            around.map_or(metadata.is_span(), |around| {
-                around.extensions().get().is_some_and(Span::is_recording)
+            let current = context.lookup_current();
+            current.map_or(metadata.is_span(), |current| {
+                current.extensions().get().is_some_and(Span::is_recording)
             })
         };
         metadata.target() == SPANS && is_sampled()
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        match metadata.target() == SPANS {
-            true => Interest::sometimes(),
-            false => Interest::never(),
+        if metadata.target() == SPANS {
+            Interest::sometimes()
+        } else {
+            Interest::never()
         }
     }
 
@@ -47,7 +48,7 @@ where
     }
 }
 
-/// Keeps a span of the SDK beside each one of `tracing`.
+/// Attaches an SDK span to each `tracing` span.
 pub(super) struct SpanLayer(SdkTracer);
 
 impl SpanLayer {
@@ -60,8 +61,8 @@ impl<S> Layer<S> for SpanLayer
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
 {
-    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, all: layer::Context<'_, S>) {
-        let Some(span) = all.span(id) else { return };
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: layer::Context<'_, S>) {
+        let Some(span) = context.span(id) else { return };
         let mut origin = Origin::default();
         attributes.record(&mut origin);
         let parent = span.parent().and_then(|parent| {
@@ -69,22 +70,22 @@ where
             Some(Context::new().with_remote_span_context(parent))
         });
         let parent = parent.unwrap_or_else(|| origin.remote());
-        let mut begun = self
+        let mut sdk_span = self
             .0
             .span_builder(span.name())
             .with_kind(origin.kind.unwrap_or(SpanKind::Internal))
             .start_with_context(&self.0, &parent);
-        // Most requests are not sampled: nobody reads their attributes.
-        if begun.is_recording() {
+        // Most requests are not sampled, so their attributes need not be collected.
+        if sdk_span.is_recording() {
             let mut fields = Fields::default();
             attributes.record(&mut fields);
-            fields.tell(&mut begun);
+            fields.apply_to(&mut sdk_span);
         }
-        span.extensions_mut().insert(begun);
+        span.extensions_mut().insert(sdk_span);
     }
 
-    fn on_record(&self, id: &Id, values: &Record<'_>, all: layer::Context<'_, S>) {
-        let Some(span) = all.span(id) else { return };
+    fn on_record(&self, id: &Id, values: &Record<'_>, context: layer::Context<'_, S>) {
+        let Some(span) = context.span(id) else { return };
         let mut extensions = span.extensions_mut();
         let known = extensions.get_mut::<Span>();
         let Some(span) = known.filter(|span| span.is_recording()) else {
@@ -92,16 +93,16 @@ where
         };
         let mut fields = Fields::default();
         values.record(&mut fields);
-        // What a client did wrong is no error of the server.
-        let mut all = fields.attributes.iter();
-        if all.any(|it| it.key.as_str() == STATUS && it.value.as_str().starts_with('5')) {
+        // Only a 5xx status is an error of the server.
+        let mut attributes = fields.attributes.iter();
+        if attributes.any(|it| it.key.as_str() == STATUS && it.value.as_str().starts_with('5')) {
             span.set_status(Status::error(""));
         }
-        fields.tell(span);
+        fields.apply_to(span);
     }
 
-    fn on_event(&self, event: &Event<'_>, all: layer::Context<'_, S>) {
-        let Some(span) = all.event_span(event) else {
+    fn on_event(&self, event: &Event<'_>, context: layer::Context<'_, S>) {
+        let Some(span) = context.event_span(event) else {
             return;
         };
         let mut origin = Origin::default();
@@ -116,8 +117,8 @@ where
         }
     }
 
-    fn on_close(&self, id: Id, all: layer::Context<'_, S>) {
-        let ended = all
+    fn on_close(&self, id: Id, context: layer::Context<'_, S>) {
+        let ended = context
             .span(&id)
             .and_then(|span| span.extensions_mut().remove::<Span>());
         if let Some(mut span) = ended {

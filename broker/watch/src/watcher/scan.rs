@@ -7,10 +7,10 @@ use std::sync::Arc;
 use millrace_model::observe::board::{Block, BlockVersion, Board, StatsKey};
 use millrace_model::{QueueId, Watch as _};
 
-use super::{Watcher, together};
+use super::{Watcher, merge};
 use crate::sums::Sums;
 
-/// The sums of each block at the last scan, with its versions on the boards that had it.
+/// The sums of each block at the last scan, with the block's versions on all boards.
 pub(super) type BlockSums = BTreeMap<Block, (Vec<BlockVersion>, Sums)>;
 
 impl Watcher {
@@ -27,18 +27,22 @@ impl Watcher {
                 seen.insert(partition);
                 uncached.extend(Block::of(partition));
             }
-            if let Some(figures) = self.now(StatsKey::Queue(*id)) {
-                visit(StatsKey::Queue(*id), &figures);
+            if let Some(stats) = self.now(StatsKey::Queue(*id)) {
+                visit(StatsKey::Queue(*id), &stats);
             }
         }
         let (boards, mut blocks) = ((self.boards)(), BTreeMap::<Block, Vec<BlockVersion>>::new());
-        // Before the queues, which can use up the memory for histories.
+        // Scan other resources first, because the queues can use up the history's memory.
         let others = (
             Bound::Excluded(StatsKey::Queue(QueueId(u32::MAX))),
             Bound::Unbounded,
         );
         self.scan_range(&boards, others, &mut seen, &mut visit);
-        for (block, version) in boards.iter().chain([&self.told]).flat_map(|it| it.blocks()) {
+        for (block, version) in boards
+            .iter()
+            .chain([&self.reports])
+            .flat_map(|it| it.blocks())
+        {
             blocks.entry(block).or_default().push(version);
         }
         cache.retain(|block, (versions, _)| {
@@ -51,9 +55,9 @@ impl Watcher {
         blocks.retain(|block, _| !cache.contains_key(block));
         for (block, versions) in blocks {
             let mut sums = Sums::default();
-            self.scan_range(&boards, block.queues(), &mut seen, |queue, figures| {
-                sums.add(queue, figures);
-                visit(queue, figures);
+            self.scan_range(&boards, block.queues(), &mut seen, |queue, stats| {
+                sums.add(queue, stats);
+                visit(queue, stats);
             });
             if !uncached.contains(&block) {
                 cache.insert(block, (versions, sums));
@@ -70,23 +74,25 @@ impl Watcher {
         mut visit: impl FnMut(StatsKey, &[u64]),
     ) {
         let mut reported = BTreeMap::new();
-        self.told
-            .each_in(range.clone(), |resource, figures| match resource {
+        self.reports
+            .each_in(range.clone(), |resource, stats| match resource {
                 // A topic without events is on no group's board.
-                StatsKey::Topic(_) if self.known(resource).is_none() => visit(resource, figures),
-                StatsKey::Queue(_) | StatsKey::Topic(_) => {
-                    reported.insert(resource, figures.to_vec());
+                StatsKey::Topic(_) if self.group_stats(resource).is_none() => {
+                    visit(resource, stats);
                 }
-                _ => visit(resource, figures),
+                StatsKey::Queue(_) | StatsKey::Topic(_) => {
+                    reported.insert(resource, stats.to_vec());
+                }
+                _ => visit(resource, stats),
             });
         for board in boards {
-            board.each_in(range.clone(), |resource, figures| {
+            board.each_in(range.clone(), |resource, stats| {
                 if !seen.insert(resource) {
                     return;
                 }
                 match reported.get(&resource) {
-                    Some(more) => visit(resource, &together(figures, more)),
-                    None => visit(resource, figures),
+                    Some(more) => visit(resource, &merge(stats, more)),
+                    None => visit(resource, stats),
                 }
             });
         }
@@ -138,7 +144,7 @@ mod tests {
                 move || groups.clone(),
                 Arc::clone(&boards[0]),
             )
-            .summing(move || partitions.lock().unwrap().clone())
+            .with_partitions(move || partitions.lock().unwrap().clone())
         });
         let (ids, mut at) = (
             [1, 1_023, 1_024, 1_025, 9_000, u32::MAX].map(QueueId),
