@@ -177,7 +177,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         scene.phase.set(Phase::Done);
         return;
     }
-    simulation::objections()
+    simulation::violations()
         .into_iter()
         .for_each(|what| scene.report_wrong(what));
     nemesis.step(sim, now_ms);

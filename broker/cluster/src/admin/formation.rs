@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::Fault;
-use millrace_transport::NoConnection;
+use millrace_transport::ConnectError;
 
 use crate::group::Group;
 use crate::membership::MembershipView;
@@ -80,7 +80,7 @@ async fn greet(membership: &MembershipView, node: u64, address: &str) {
         }
         // The other node's cluster knows this node, and will admit it.
         Ok(_) => {}
-        Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "no contact yet"),
+        Err(ConnectError::Io(error)) => tracing::trace!(node, %error, "no contact yet"),
         Err(error) => membership.object(node, &error.to_string()),
     }
 }

@@ -72,7 +72,7 @@ pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
             crate::group::check_whole(&tables, &log)?;
             let handle = tables.handle();
             let mut violations = audit_payloads(&log, &handle)?;
-            let (outside, leftovers) = (handle.outside(), tables.leftovers());
+            let (outside, leftovers) = (handle.spilled_totals(), tables.leftovers());
             let applied = position::applied(&tables)?.map(|position| position.index);
             let mut machine = Machine::open(group, tables)?;
             let last = replay(&mut machine, group, &entries, applied)?;

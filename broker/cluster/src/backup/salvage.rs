@@ -167,7 +167,7 @@ fn newest_replicas(
                 })
                 .is_ok()
         });
-        if sources.iter().any(|it| it.tables.is_short()) {
+        if sources.iter().any(|it| it.tables.is_low_on_space()) {
             return Err(replica::disk_full().into());
         }
         if let Some(best) = usable

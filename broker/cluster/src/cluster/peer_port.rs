@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use millrace_model::{Fault, GroupId};
 use millrace_transport::{
-    Admission, Admitted, Answer, Answers, Caller, Handler, Request, Requests,
+    Admission, AdmittedPeer, Caller, Handler, Request, Requests, Responder, Response,
 };
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
@@ -52,9 +52,9 @@ pub(crate) enum Session {
 }
 
 impl Handler for Session {
-    async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
+    async fn handle(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
         match self {
-            Self::Member(handler) => handler.take(request, requests).await,
+            Self::Member(handler) => handler.handle(request, requests).await,
             Self::Applicant(sponsor) => sponsor.take(&request, requests),
         }
     }
@@ -63,10 +63,10 @@ impl Handler for Session {
 impl Admission for PeerPort {
     type Handler = Session;
 
-    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<Session>, String> {
+    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<AdmittedPeer<Session>, String> {
         if hello.starts_with(join::HELLO) {
             let sponsor = join::Sponsor::new(&self.node, &self.controller, caller);
-            return Ok(Admitted {
+            return Ok(AdmittedPeer {
                 welcome: sponsor.challenge(),
                 handler: Some(Session::Applicant(sponsor)),
             });
@@ -76,26 +76,26 @@ impl Admission for PeerPort {
             .and_then(|hello| check_certificate(caller, hello))
             .and_then(|hello| Ok((membership.admit(&hello)?, hello)));
         match admitted {
-            Ok((welcome, hello)) => Ok(Admitted {
+            Ok((welcome, hello)) => Ok(AdmittedPeer {
                 welcome: handshake::encode_welcome(&welcome),
                 handler: (hello.purpose != Purpose::Greeting)
                     .then(|| Session::Member(PeerHandler::new(self))),
             }),
             Err(refused) => {
-                self.turned_away(caller.from, &refused.reason);
+                self.on_rejected(caller.from, &refused.reason);
                 Err(refused.reason)
             }
         }
     }
 
-    fn turned_away(&self, from: SocketAddr, reason: &str) {
+    fn on_rejected(&self, from: SocketAddr, reason: &str) {
         let sentence = format!("{}: {reason}", from.ip());
         if self.node.membership().is_news(&sentence) {
             tracing::warn!(%from, "rejected a peer: {reason}");
         }
     }
 
-    fn trouble(&self, reason: &str) {
+    fn on_accept_error(&self, reason: &str) {
         self.node.membership().object(0, reason);
     }
 }
@@ -129,15 +129,15 @@ struct Appends {
     appends: mpsc::Sender<(u64, AppendEntriesRequest<TypeConfig>)>,
 }
 
-fn failed(reason: &impl ToString) -> Answer {
+fn failed(reason: &impl ToString) -> Response {
     Err(reason.to_string())
 }
 
-fn replied<T: Serialize>(answer: &T) -> Answer {
+fn replied<T: Serialize>(answer: &T) -> Response {
     Ok(vec![message::head(answer)])
 }
 
-fn done(result: Result<(), Fault>) -> Answer {
+fn done(result: Result<(), Fault>) -> Response {
     match result {
         Ok(()) => replied(&()),
         Err(fault) => failed(&fault),
@@ -145,7 +145,7 @@ fn done(result: Result<(), Fault>) -> Answer {
 }
 
 impl Handler for PeerHandler {
-    async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
+    async fn handle(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
         let Request { verb, id, body } = request;
         let unknown = || invalid(format!("a peer sent the unknown verb {verb}"));
         let verb = Verb::of(verb).ok_or_else(unknown)?;
@@ -367,7 +367,7 @@ async fn install(
 async fn append_in_order(
     raft: Raft,
     requests: mpsc::Receiver<(u64, AppendEntriesRequest<TypeConfig>)>,
-    answers: Answers,
+    answers: Responder,
 ) {
     let (taken, mut ids) = mpsc::unbounded_channel();
     let requests = futures::stream::unfold(requests, move |mut requests| {

@@ -189,7 +189,7 @@ impl Group {
         if places.iter().any(|it| it.index > applied) {
             return None;
         }
-        self.payloads.at_hand(places)
+        self.payloads.read_cached(places)
     }
 
     /// The locally applied state.

@@ -10,7 +10,7 @@ use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_model::FormatVersion;
-use millrace_transport::{Encryption, Greeted, NoConnection};
+use millrace_transport::{ConnectError, Encryption, GreetedStream};
 use serde::{Deserialize, Serialize};
 
 use crate::raft::types::{ClusterId, Incarnation};
@@ -160,12 +160,12 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Bytes {
 /// Connects to `address` and performs the handshake.
 ///
 /// # Errors
-/// [`NoConnection`], also if a node other than the expected one responds.
+/// [`ConnectError`], also if a node other than the expected one responds.
 pub(crate) async fn greet(
     address: &str,
     hello: &Hello,
     encryption: &Encryption,
-) -> Result<(Greeted, Welcome), NoConnection> {
+) -> Result<(GreetedStream, Welcome), ConnectError> {
     let text = encode_hello(hello);
     let greeted = millrace_transport::greet(address, hello.to, text, encryption).await?;
     let nonsense = |error| {
@@ -175,7 +175,7 @@ pub(crate) async fn greet(
         )
     };
     let welcome = postcard::from_bytes(&greeted.welcome).map_err(nonsense)?;
-    check_answer(hello, &welcome).map_err(NoConnection::Refused)?;
+    check_answer(hello, &welcome).map_err(ConnectError::Refused)?;
     Ok((greeted, welcome))
 }
 

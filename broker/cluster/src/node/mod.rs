@@ -31,8 +31,8 @@ use millrace_model::{
     Refusal, Revision, Timestamp, Unavailable, limit,
 };
 use millrace_store::log::Log;
-use millrace_store::spill::{Moved, Spiller};
-use millrace_store::tables::{Outside, TableStore};
+use millrace_store::spill::{SpillCounters, Spiller};
+use millrace_store::tables::{SpilledTotals, TableStore};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -67,7 +67,7 @@ pub(crate) struct Node {
     waiters: Arc<WaitersByQueue>,
     peers: Arc<Peers>,
     relay: Arc<CommandForwarder>,
-    moved: Arc<Moved>,
+    moved: Arc<SpillCounters>,
     spiller: spill::Shared,
     started_at: Timestamp,
     /// Whether the node started without a cluster.
@@ -89,7 +89,7 @@ pub(crate) struct PayloadUse {
     /// The bytes of payloads in the log, counted once for each reference.
     pub(crate) referred_bytes: u64,
     /// The payloads that were moved out of the log.
-    pub(crate) outside: Outside,
+    pub(crate) outside: SpilledTotals,
 }
 
 impl Node {
@@ -208,7 +208,7 @@ impl Node {
     }
 
     /// Counts of the payloads that were moved out of the log.
-    pub(crate) fn moved(&self) -> &Moved {
+    pub(crate) fn moved(&self) -> &SpillCounters {
         &self.moved
     }
 
@@ -231,7 +231,7 @@ impl Node {
         let mut sum = PayloadUse::default();
         for group in self.groups() {
             let tables = group.applier().tables();
-            let outside = tables.outside();
+            let outside = tables.spilled_totals();
             sum.outside.payloads += outside.payloads;
             sum.outside.bytes += outside.bytes;
             sum.referred_bytes += tables.referred_bytes();
@@ -434,7 +434,7 @@ impl Node {
 /// hold up no other request. Reads from the page cache run inline: when a queue is drained, that
 /// costs 6 µs an event instead of 10.
 async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavailable> {
-    if let Some(found) = group.payloads().at_hand(places) {
+    if let Some(found) = group.payloads().read_cached(places) {
         return Ok(found);
     }
     let (payloads, places) = (group.payloads().clone(), places.to_vec());

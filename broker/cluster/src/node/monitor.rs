@@ -59,7 +59,7 @@ impl Node {
     pub(crate) async fn monitor(self: Arc<Self>) {
         loop {
             tokio::time::sleep_until(millrace_transport::next_tick(POLL_INTERVAL)).await;
-            if self.tables.is_short() {
+            if self.tables.is_low_on_space() {
                 self.log.release_spare();
             }
             self.note_progress();

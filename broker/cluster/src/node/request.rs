@@ -12,7 +12,7 @@ use millrace_model::{
     Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
     Revision, Unavailable,
 };
-use millrace_transport::NoAnswer;
+use millrace_transport::RequestError;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -273,7 +273,7 @@ pub(super) async fn ask_for_leases(
     group: GroupId,
     request: &Request,
     deadline: Instant,
-) -> Result<(Reply, Bytes), NoAnswer> {
+) -> Result<(Reply, Bytes), RequestError> {
     let (relay, version) = (Arc::downgrade(node.relay()), node.catalog.load().version);
     let timeout = node.options().commit_timeout;
     let give_back = move |leases: Vec<Lease>| {

@@ -15,7 +15,7 @@ impl Node {
     /// Whether the disk is so full that events are refused. Receives, acks and changes of leases
     /// still pass.
     pub(crate) fn is_full(&self) -> bool {
-        self.log.space().full || self.tables.is_short()
+        self.log.space().full || self.tables.is_low_on_space()
     }
 
     /// The remaining capacity of the disk, if it is full.

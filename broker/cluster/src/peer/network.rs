@@ -14,7 +14,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use millrace_model::Catalog;
-use millrace_transport::{Connection, NoAnswer, Sent};
+use millrace_transport::{Connection, PendingRequest, RequestError};
 use openraft::RPCTypes;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
@@ -126,14 +126,14 @@ impl Peer {
         let deadline = Instant::now() + ttl;
         let answered = async {
             let mut sent = self.links.control.send(verb as u8, parts, deadline).await?;
-            sent.answer(deadline).await
+            sent.response(deadline).await
         };
         let answered = answered.await;
         count(&self.peers.counters.control, answered.is_ok());
         answered.map_err(|error| match error {
-            NoAnswer::Unsent | NoAnswer::Overloaded => self.unreachable(),
-            NoAnswer::Lost => self.timeout(action, ttl),
-            NoAnswer::Failed(reason) => Unreachable::from_string(reason).into(),
+            RequestError::Unsent | RequestError::Overloaded => self.unreachable(),
+            RequestError::Lost => self.timeout(action, ttl),
+            RequestError::Failed(reason) => Unreachable::from_string(reason).into(),
         })
     }
 
@@ -224,7 +224,7 @@ struct Appends<'s, S> {
 
 /// An append in flight.
 struct Unanswered {
-    sent: Sent,
+    sent: PendingRequest,
     bytes: usize,
     deadline: Instant,
     last: Option<Position>,
@@ -292,14 +292,14 @@ where
 
     fn answered(
         mut self,
-        answer: Result<Bytes, NoAnswer>,
+        answer: Result<Bytes, RequestError>,
     ) -> (Result<Appended, Error>, Option<Self>) {
         count(&self.peer.peers.counters.entries, answer.is_ok());
         let append = self.sent.pop_front().expect("its answer came");
         self.bytes -= append.bytes;
         let answer = match answer {
             Ok(answer) => answer,
-            Err(NoAnswer::Failed(reason)) => {
+            Err(RequestError::Failed(reason)) => {
                 return (Err(Unreachable::from_string(reason).into()), None);
             }
             Err(_) if self.connection.is_open() => {
@@ -316,9 +316,9 @@ where
     }
 }
 
-async fn first(sent: &mut VecDeque<Unanswered>) -> Result<Bytes, NoAnswer> {
+async fn first(sent: &mut VecDeque<Unanswered>) -> Result<Bytes, RequestError> {
     let first = sent.front_mut().expect("looked at before");
-    first.sent.answer(first.deadline).await
+    first.sent.response(first.deadline).await
 }
 
 async fn upcoming<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::Unavailable;
-use millrace_transport::{Greeted, Link, NoConnection};
+use millrace_transport::{ConnectError, GreetedStream, Link};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::fitness::Fitness;
@@ -149,15 +149,15 @@ async fn connect(
     node: u64,
     member: Member,
     purpose: Purpose,
-) -> Result<Greeted, NoConnection> {
+) -> Result<GreetedStream, ConnectError> {
     let hello = membership.hello(node, Some(member.incarnation), purpose);
     let greeted = handshake::greet(&member.address, &hello, &membership.encryption).await;
-    if let Err(refused @ NoConnection::Refused(_)) = &greeted {
+    if let Err(refused @ ConnectError::Refused(_)) = &greeted {
         membership.object(node, &refused.to_string());
     }
     let (mut greeted, welcome) = greeted?;
     // Readiness depends on the connection for requests.
-    greeted.may_rest = !matches!(purpose, Purpose::Requests);
+    greeted.may_idle = !matches!(purpose, Purpose::Requests);
     if let Some(why) = &greeted.unencrypted {
         membership.object(node, &format!("connected without encryption: {why}"));
     }

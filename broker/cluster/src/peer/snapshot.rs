@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::Fault;
-use millrace_transport::{BODY_BYTES_MAX, Connection, NoAnswer};
+use millrace_transport::{BODY_BYTES_MAX, Connection, RequestError};
 use openraft::StorageError;
 use openraft::errors::{ErrorSource as _, NetworkError, StreamingError, Unreachable};
 use openraft::impls::BoxedErrorSource;
@@ -120,14 +120,16 @@ impl Sender {
         let answered = async {
             let verb = verb as u8;
             let mut sent = self.connection.send(verb, parts, deadline).await?;
-            sent.answer(deadline).await
+            sent.response(deadline).await
         };
         answered.await.map_err(|error| match error {
-            NoAnswer::Failed(reason) => {
+            RequestError::Failed(reason) => {
                 tracing::warn!(node = self.node, %reason, "a snapshot was not accepted");
                 Unreachable::from_string(reason).into()
             }
-            NoAnswer::Unsent | NoAnswer::Overloaded | NoAnswer::Lost => unreachable(self.node),
+            RequestError::Unsent | RequestError::Overloaded | RequestError::Lost => {
+                unreachable(self.node)
+            }
         })
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::ports::ChangeError;
 use millrace_model::{BoxFuture, Fault, FormatVersion};
-use millrace_transport::{Connection, Encryption, NoConnection};
+use millrace_transport::{ConnectError, Connection, Encryption};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -173,13 +173,13 @@ impl Applicant {
         let greeted =
             millrace_transport::greet(&self.member, 0, Bytes::from_static(HELLO), &self.encryption);
         let greeted = greeted.await.map_err(|error| match error {
-            NoConnection::Io(error) => ChangeError::Unavailable(format!(
+            ConnectError::Io(error) => ChangeError::Unavailable(format!(
                 "{error}; is this the peer address of a running member?"
             )),
-            NoConnection::Refused(reason) if reason == FOREIGN_HELLO => ChangeError::Conflict(
+            ConnectError::Refused(reason) if reason == FOREIGN_HELLO => ChangeError::Conflict(
                 "its version does not support --join: upgrade the cluster first".to_owned(),
             ),
-            NoConnection::Refused(reason) => ChangeError::Conflict(reason),
+            ConnectError::Refused(reason) => ChangeError::Conflict(reason),
         })?;
         let signatures = self
             .credentials
@@ -202,7 +202,7 @@ impl Applicant {
                 .send(Verb::Request as u8, parts, deadline)
                 .await
                 .ok()?;
-            Some(message::open(&sent.answer(deadline).await.ok()?).ok()?.0)
+            Some(message::open(&sent.response(deadline).await.ok()?).ok()?.0)
         };
         response.await.unwrap_or_else(|| {
             Err(ChangeError::Unavailable(

@@ -17,7 +17,7 @@ pub(crate) fn time_of_day_ms() -> u64 {
 
 /// The number of the node that is running.
 fn here() -> u64 {
-    simulation::node_here().expect("the harness says which node runs")
+    simulation::current_node().expect("the harness says which node runs")
 }
 
 /// Records an applied entry and its body, if any, for comparison with other nodes.

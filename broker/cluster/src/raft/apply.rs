@@ -88,7 +88,7 @@ impl ApplyLane {
             result
         };
         // On a full disk, applying waits for space for the log or the rows, with no time limit.
-        if self.tables.is_short() || self.log.space().full {
+        if self.tables.is_low_on_space() || self.log.space().full {
             platform::waiting(apply)
         } else {
             apply()

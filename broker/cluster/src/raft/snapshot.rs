@@ -157,7 +157,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             let built = platform::blocking(move || Self::build_and_note(&lane)).await;
             match built.unwrap_or_else(|panic| Err(Fault::new("build a snapshot", panic))) {
                 // An error would stop this replica, but a full disk may be temporary.
-                Err(fault) if self.0.tables().is_short() => {
+                Err(fault) if self.0.tables().is_low_on_space() => {
                     tracing::warn!(%fault, "a snapshot is waiting for disk space");
                     tokio::time::sleep(DISK_SPACE_PAUSE).await;
                 }

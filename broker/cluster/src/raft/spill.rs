@@ -43,7 +43,7 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
 fn round(spiller: &Shared) -> Result<(), Fault> {
     let mut spiller = lock(spiller);
     spiller.round()?;
-    spiller.tidy(TIDY_SLACK_BYTES)
+    spiller.compact(TIDY_SLACK_BYTES)
 }
 
 /// Adds the tables of a group, after the current round.

@@ -192,7 +192,7 @@ async fn a_forgotten_message_keeps_no_segment() {
     let segments = || cluster.node.log().segments().len();
     // 15 MB went through segments of 1 MiB.
     eventually("few segments are left", || segments() <= 4).await;
-    let outside = cluster.node.data()[0].applier().tables().outside();
+    let outside = cluster.node.data()[0].applier().tables().spilled_totals();
     assert!(outside.payloads > 100, "{outside:?}");
     let metrics = scrape(&cluster);
     assert!(metrics.contains("millrace_spilled_bytes "), "{metrics}");

@@ -19,7 +19,7 @@ pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, told: &Arc<Board>) -
     let (cluster, log) = (Arc::clone(cluster), Arc::clone(cluster));
     let (bytes, boards) = (config.history_bytes_max, move || cluster.boards());
     let watcher = Watcher::open(&config.data, bytes, boards, Arc::clone(told));
-    Arc::new(watcher.summing(move || log.catalog().placement.partitions.clone()))
+    Arc::new(watcher.with_partitions(move || log.catalog().placement.partitions.clone()))
 }
 
 /// The metric for the memory that the history takes.

@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use millrace_transport::{Guard, Handshake, Secured};
+use millrace_transport::{Guard, Handshake, SecureStream};
 use millrace_trust::PeerTls;
 use tokio::net::TcpStream;
 
@@ -17,18 +17,18 @@ pub(super) fn guard(tls: Arc<PeerTls>) -> Arc<dyn Guard> {
 struct Certified(Arc<PeerTls>);
 
 impl Guard for Certified {
-    fn connect(&self, to: u64, stream: TcpStream) -> Handshake<'_, Secured> {
-        Box::pin(async move { Ok(Box::new(self.0.connect(to, stream).await?) as Secured) })
+    fn connect(&self, to: u64, stream: TcpStream) -> Handshake<'_, SecureStream> {
+        Box::pin(async move { Ok(Box::new(self.0.connect(to, stream).await?) as SecureStream) })
     }
 
-    fn accept(&self, stream: TcpStream) -> Handshake<'_, (Secured, Vec<u64>)> {
+    fn accept(&self, stream: TcpStream) -> Handshake<'_, (SecureStream, Vec<u64>)> {
         Box::pin(async move {
             let (stream, nodes) = self.0.accept(stream).await?;
-            Ok((Box::new(stream) as Secured, nodes))
+            Ok((Box::new(stream) as SecureStream, nodes))
         })
     }
 
-    fn distrust(&self, error: &io::Error) -> Option<String> {
+    fn distrust_reason(&self, error: &io::Error) -> Option<String> {
         PeerTls::distrust(error)
     }
 }

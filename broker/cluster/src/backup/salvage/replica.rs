@@ -285,7 +285,7 @@ fn read_entry(log: &GroupLog, index: u64) -> Result<Entry, Fault> {
 
 /// Fails on a full disk, where a broker would wait.
 fn commit(tables: &mut GroupTables, index: u64) -> Result<(), Fault> {
-    if tables.handle().is_short() {
+    if tables.handle().is_low_on_space() {
         return Err(disk_full());
     }
     tables.commit(index);

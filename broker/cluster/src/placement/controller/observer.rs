@@ -362,7 +362,7 @@ async fn stored_bytes(route: &Arc<Route>) -> u64 {
         // The statistics lack rewind history, parked events and outboxes.
         if let Some(group) = route.replica() {
             let tables = group.applier().tables();
-            bytes = bytes.max(tables.referred_bytes() + tables.outside().bytes);
+            bytes = bytes.max(tables.referred_bytes() + tables.spilled_totals().bytes);
         }
         *cached = Some((bytes, Instant::now() + COUNT_REST * queues));
         bytes

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::Unavailable;
 use millrace_model::log::outcome::Lease;
-use millrace_transport::{NoAnswer, Sent};
+use millrace_transport::{PendingRequest, RequestError};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,18 +21,18 @@ type Asked<E> = Result<(Reply, Bytes), E>;
 /// Sends a request to node `leader`.
 ///
 /// # Errors
-/// [`NoAnswer`], which shows whether the request was sent.
+/// [`RequestError`], which shows whether the request was sent.
 pub(crate) async fn ask(
     peers: &Peers,
     leader: u64,
     request: &Request,
     follows: Vec<Bytes>,
     deadline: Instant,
-) -> Asked<NoAnswer> {
+) -> Asked<RequestError> {
     let answer = async {
-        let _place = peers.place().map_err(|_| NoAnswer::Overloaded)?;
+        let _place = peers.place().map_err(|_| RequestError::Overloaded)?;
         let mut sent = send(peers, leader, request, follows, deadline).await?;
-        sent.answer(deadline).await
+        sent.response(deadline).await
     };
     decode(peers, leader, answer.await)
 }
@@ -45,14 +45,14 @@ pub(crate) async fn ask_for_leases(
     request: &Request,
     deadline: Instant,
     unread: impl FnOnce(Vec<Lease>) + Send + 'static,
-) -> Asked<NoAnswer> {
+) -> Asked<RequestError> {
     let answer = async {
-        let _place = peers.place().map_err(|_| NoAnswer::Overloaded)?;
+        let _place = peers.place().map_err(|_| RequestError::Overloaded)?;
         let sent = send(peers, leader, request, Vec::new(), deadline).await?;
         let mut pending = PendingReceive(None);
-        let answer = pending.0.insert((sent, unread)).0.answer(deadline).await;
+        let answer = pending.0.insert((sent, unread)).0.response(deadline).await;
         // After the deadline, the response may still come.
-        if answer != Err(NoAnswer::Lost) || Instant::now() < deadline {
+        if answer != Err(RequestError::Lost) || Instant::now() < deadline {
             pending.0 = None;
         }
         answer
@@ -61,7 +61,7 @@ pub(crate) async fn ask_for_leases(
 }
 
 /// A receive without a response so far, and the recipient of its leases if this is dropped.
-struct PendingReceive<F: FnOnce(Vec<Lease>) + Send + 'static>(Option<(Sent, F)>);
+struct PendingReceive<F: FnOnce(Vec<Lease>) + Send + 'static>(Option<(PendingRequest, F)>);
 
 impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for PendingReceive<F> {
     fn drop(&mut self) {
@@ -72,7 +72,7 @@ impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for PendingReceive<F> {
         runtime.spawn(async move {
             let deadline = Instant::now() + CANCEL_MAX;
             let _ = timeout_at(deadline, sent.cancel()).await;
-            if let Ok(answer) = sent.answer(deadline).await
+            if let Ok(answer) = sent.response(deadline).await
                 && let Ok((reply, _)) = message::open(&answer)
                 && let Reply::Received(leases, _) | Reply::SettledAndReceived(_, leases, _) = reply
             {
@@ -113,9 +113,9 @@ pub(crate) async fn ask_safely(
 ///
 /// # Errors
 /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
-pub(crate) fn of_change(asked: Asked<NoAnswer>) -> Asked<Unavailable> {
+pub(crate) fn of_change(asked: Asked<RequestError>) -> Asked<Unavailable> {
     match asked {
-        Err(NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::OutcomeUnknown),
+        Err(RequestError::Lost | RequestError::Failed(_)) => Err(Unavailable::OutcomeUnknown),
         asked => of_read(asked),
     }
 }
@@ -124,12 +124,14 @@ pub(crate) fn of_change(asked: Asked<NoAnswer>) -> Asked<Unavailable> {
 ///
 /// # Errors
 /// [`Unavailable`].
-pub(crate) fn of_read(asked: Asked<NoAnswer>) -> Asked<Unavailable> {
+pub(crate) fn of_read(asked: Asked<RequestError>) -> Asked<Unavailable> {
     match asked {
         Ok((Reply::Unavailable(form), _)) => Err(form.into()),
         Ok(answered) => Ok(answered),
-        Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
-        Err(NoAnswer::Unsent | NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::NoQuorum),
+        Err(RequestError::Overloaded) => Err(Unavailable::Overloaded),
+        Err(RequestError::Unsent | RequestError::Lost | RequestError::Failed(_)) => {
+            Err(Unavailable::NoQuorum)
+        }
     }
 }
 
@@ -139,20 +141,20 @@ async fn send(
     request: &Request,
     follows: Vec<Bytes>,
     deadline: Instant,
-) -> Result<Sent, NoAnswer> {
-    let links = peers.member(leader).ok_or(NoAnswer::Unsent)?;
+) -> Result<PendingRequest, RequestError> {
+    let links = peers.member(leader).ok_or(RequestError::Unsent)?;
     let mut parts = vec![message::head(request)];
     parts.extend(follows);
     let verb = Verb::Request as u8;
     links.requests.send(verb, parts, deadline).await
 }
 
-fn decode(peers: &Peers, leader: u64, answer: Result<Bytes, NoAnswer>) -> Asked<NoAnswer> {
+fn decode(peers: &Peers, leader: u64, answer: Result<Bytes, RequestError>) -> Asked<RequestError> {
     let asked = answer.and_then(|answer| {
         message::open(&answer).map_err(|error| {
             let reason = format!("cannot decode a response: {error}");
             peers.membership.object(leader, &reason);
-            NoAnswer::Lost
+            RequestError::Lost
         })
     });
     count(&peers.counters.requests, asked.is_ok());
