@@ -65,7 +65,7 @@ pub(crate) struct Client {
     pub(crate) budget: Budget,
 }
 
-/// The response that a request can have. No request is made without it.
+/// The size and wait limits of a response. Every request must state them.
 #[derive(Clone, Copy)]
 pub(crate) struct Expect {
     pub(crate) bytes_max: usize,
@@ -84,7 +84,7 @@ impl Expect {
     }
 }
 
-/// The body of a 2xx response, with the memory for it and for what is made of it.
+/// The body of a 2xx response. `charge` covers the body and the values parsed from it.
 pub(crate) struct Reply {
     pub(crate) text: Bytes,
     pub(crate) charge: Arc<Charge>,
@@ -102,6 +102,10 @@ struct ErrorBody {
 impl Client {
     pub(crate) fn url(&self) -> &Uri {
         &self.urls[self.turn.load(Ordering::Relaxed) % self.urls.len()]
+    }
+
+    pub(crate) fn credential(&self, name: &str) -> Option<&str> {
+        self.credentials.get(name).map(String::as_str)
     }
 
     /// Makes later requests use the next URL.
@@ -125,15 +129,15 @@ impl Client {
             })
             .uri(url)
             .header(CONTENT_TYPE, "application/json");
-        if let Some(token) = self.credentials.get("token") {
+        if let Some(token) = self.credential("token") {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
         self.send(request, body, expect).await
     }
 
-    /// A failure with a code and a text that the other end has chosen. Neither keeps a credential,
-    /// which AWS quotes, and the text stays out of logs.
-    pub(crate) fn told(&self, code: &str, detail: &str, text: &str) -> Failure {
+    /// Builds a failure from the remote side's error code and text. Credentials are redacted from
+    /// both, because AWS quotes them, and the text stays out of logs.
+    pub(crate) fn failure(&self, code: &str, detail: &str, text: &str) -> Failure {
         // A code is shown without `peek` and is logged, so it is a name or a small number.
         let is_word = |it: char| it.is_ascii_alphabetic() || "._-".contains(it);
         let code = self.redact(code.rsplit('#').next().unwrap_or_default());
@@ -225,14 +229,14 @@ impl Client {
             text.truncate(text.rfind(' ').unwrap_or(0));
         }
         let status = head.status.as_u16();
-        let mut failure = self.told(&code, &format!("{server} responded {status}"), &text);
+        let mut failure = self.failure(&code, &format!("{server} responded {status}"), &text);
         let seconds = head.headers.get(RETRY_AFTER);
         let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
         failure.retry_after = Duration::from_secs(seconds.unwrap_or(0));
         failure
     }
 
-    /// Makes something of a response, off the threads that serve requests if it is large.
+    /// Parses a response. A large one is parsed off the threads that serve requests.
     pub(crate) async fn parse<T: Send + 'static>(
         &self,
         reply: Reply,
@@ -242,7 +246,7 @@ impl Client {
         let parsed = self.budget.compute(bytes, || parse(reply)).await?;
         parsed.map_err(|error| {
             let detail = "unexpected response: check the link's URLs and kind";
-            self.told("invalid_response", detail, &error.to_string())
+            self.failure("invalid_response", detail, &error.to_string())
         })
     }
 

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
-use crate::source::{Ask, Limits};
+use crate::source::{Limits, Poll};
 use crate::status::Part;
 use crate::worker::Worker;
 use pull::{Pull, Puller};
@@ -33,7 +33,7 @@ const DOUBT_MAX: Duration = Duration::from_secs(300);
 
 struct Driver {
     puller: Arc<Puller>,
-    flights: JoinSet<(Ask, Result<Pull, Failure>)>,
+    flights: JoinSet<(Poll, Result<Pull, Failure>)>,
     /// The messages that the receives in flight have asked for.
     asked: u32,
     /// The size of the next receive. It starts at one, and grows while all can be stored.
@@ -41,7 +41,7 @@ struct Driver {
     /// The average size of the last messages.
     message_bytes: u64,
     /// A receive whose response was lost.
-    lost: Option<Ask>,
+    lost: Option<Poll>,
     /// When a full queue last refused a message.
     refused_at: Option<Instant>,
     pace: Pace,
@@ -81,7 +81,7 @@ impl Driver {
             sleep(worker.failed(Part::Remote, &failure, &mut self.backoff)).await;
             // The other requests of that time must not count as further failures.
             while let Some(done) = self.flights.try_join_next() {
-                self.asked -= done.map_or(0, |(ask, _)| ask.max);
+                self.asked -= done.map_or(0, |(poll, _)| poll.max);
             }
         }
     }
@@ -98,13 +98,13 @@ impl Driver {
         loop {
             while self.flights.len() < window
                 && let Some(permit) = worker.client.budget.permit(self.flights.len())
-                && let Some(ask) = self.next_ask(worker, &limits, wait_seconds).await
+                && let Some(poll) = self.next_ask(worker, &limits, wait_seconds).await
             {
-                self.asked += ask.max;
+                self.asked += poll.max;
                 let puller = Arc::clone(&self.puller);
                 self.flights.spawn(async move {
                     let _permit = permit;
-                    (ask, puller.pull(remote, ask).await)
+                    (poll, puller.pull(remote, poll).await)
                 });
             }
             let Some(done) = self.flights.join_next().await else {
@@ -112,8 +112,8 @@ impl Driver {
                 sleep(EMPTY_PAUSE).await;
                 continue;
             };
-            let (ask, pulled) = done.map_err(|it| Failure::new("internal", it.to_string()))?;
-            let pull = self.landed(ask, pulled)?;
+            let (poll, pulled) = done.map_err(|it| Failure::new("internal", it.to_string()))?;
+            let pull = self.landed(poll, pulled)?;
             worker.status.set(Part::Remote, None);
             if let Some(failure) = &pull.blocked {
                 self.refused_at = (failure.cause.code == "queue_full").then(Instant::now);
@@ -138,10 +138,10 @@ impl Driver {
     }
 
     /// Learns from the end of a pull how large the next may be.
-    fn landed(&mut self, ask: Ask, pulled: Result<Pull, Failure>) -> Result<Pull, Failure> {
-        self.asked -= ask.max;
+    fn landed(&mut self, poll: Poll, pulled: Result<Pull, Failure>) -> Result<Pull, Failure> {
+        self.asked -= poll.max;
         let pull = pulled.inspect_err(|failure| match failure.cause.code.as_str() {
-            "unreachable" => self.lost = Some(ask),
+            "unreachable" => self.lost = Some(poll),
             "response_too_large" | "overloaded" => self.batch = 1,
             _ => {}
         })?;
@@ -161,7 +161,7 @@ impl Driver {
         worker: &Worker,
         limits: &Limits,
         wait_seconds: u32,
-    ) -> Option<Ask> {
+    ) -> Option<Poll> {
         self.pace.ready().await;
         let wanted = demand(worker).await;
         let capacity = self.capacity(worker).await;
@@ -188,7 +188,7 @@ impl Driver {
             return None;
         }
         self.pace.spend(max);
-        Some(self.lost.take().unwrap_or_else(|| Ask {
+        Some(self.lost.take().unwrap_or_else(|| Poll {
             max,
             wait_seconds,
             attempt: worker.service.context().entropy().number(),

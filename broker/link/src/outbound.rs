@@ -371,7 +371,7 @@ impl Connection<'_, '_> {
                 refusal.sequence, self.buffer.name
             );
             let client = &self.sender.worker.client;
-            let failure = client.told(&refusal.code, &detail, &refusal.detail);
+            let failure = client.failure(&refusal.code, &detail, &refusal.detail);
             if !refusal.permanent {
                 return Err(failure.into());
             }

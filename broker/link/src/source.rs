@@ -33,7 +33,7 @@ const ESCAPED_BYTES_MAX: usize = 7 * limit::EVENT_BYTES_MAX;
 /// The largest response with such messages. After a larger one, the link asks for one at a time.
 const RESPONSE_BYTES_MAX: usize = 24 << 20;
 
-pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 
 /// A message that is leased at its source.
 pub(crate) struct Message {
@@ -51,7 +51,8 @@ pub(crate) struct Message {
     pub(crate) charge: Arc<Charge>,
 }
 
-/// What the messages of one response have in common. It can go to another thread.
+/// The context that all messages of one response share. It is owned, so that parsing can move to
+/// another thread.
 pub(crate) struct Arrival {
     queue: String,
     format: FormatVersion,
@@ -75,7 +76,8 @@ impl Arrival {
     /// A message with an event in JSON. An invalid one becomes the data of a valid one.
     fn message(
         &self,
-        (id, receipt): (String, String),
+        id: String,
+        receipt: String,
         text: Bytes,
         past: Past,
     ) -> serde_json::Result<Message> {
@@ -110,7 +112,7 @@ impl Arrival {
         })
     }
 
-    /// Converts a message of SQS or CMQ that has been received so often, this time included.
+    /// Converts a message of SQS or CMQ. `receives` includes this delivery.
     fn converted(
         &self,
         message: PulledMessage,
@@ -126,7 +128,7 @@ impl Arrival {
         let digest = digest::of(message.body.as_bytes()).to_string();
         let id = format!("{}/{}/{digest:.16}", message.queue, message.id);
         let event = message.into_event(self.format);
-        let mut message = self.message((id, receipt), event.stored(), past)?;
+        let mut message = self.message(id, receipt, event.stored(), past)?;
         // Lets the service choose a shorter encoding for large text.
         message.event.text = None;
         Ok(message)
@@ -164,17 +166,17 @@ pub(crate) struct Limits {
     pub(crate) wait_seconds_max: u32,
 }
 
-/// A receive.
+/// The parameters of a receive.
 #[derive(Clone, Copy)]
-pub(crate) struct Ask {
+pub(crate) struct Poll {
     pub(crate) max: u32,
     pub(crate) wait_seconds: u32,
     /// Repeated after a lost response, so that a FIFO source returns the same messages.
     pub(crate) attempt: u64,
 }
 
-impl Ask {
-    /// The response of SQS or CMQ.
+impl Poll {
+    /// Returns the limits for a response of SQS or CMQ.
     fn expect(self) -> Expect {
         Expect {
             bytes_max: RESPONSE_BYTES_MAX.min(self.max as usize * ESCAPED_BYTES_MAX),
@@ -188,18 +190,18 @@ pub(crate) trait Source: Sync {
     fn limits(&self, worker: &Worker) -> Limits;
 
     /// The remote cluster, if it is Millrace and has links.
-    fn identify<'a>(&self, _worker: &'a Worker) -> Answer<'a, Option<ClusterTag>> {
+    fn identify<'a>(&self, _worker: &'a Worker) -> Pending<'a, Option<ClusterTag>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>>;
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>>;
 
-    /// Returns false if the source calls a receipt invalid. Its message comes again, and is
-    /// recognized.
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool>;
+    /// Returns false if the source rejects a receipt. That message is delivered again, and
+    /// deduplicated.
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, bool>;
 
     /// Renews leases, and returns for each whether it was still there.
-    fn extend<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+    fn extend<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Pending<'a, Vec<bool>> {
         Box::pin(async {
             Err(Failure::new(
                 "unsupported",
@@ -209,7 +211,7 @@ pub(crate) trait Source: Sync {
     }
 
     /// Returns messages without using up one of their attempts.
-    fn release<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Answer<'a, ()> {
+    fn release<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Pending<'a, ()> {
         Box::pin(async {
             Err(Failure::new(
                 "unsupported",
@@ -219,7 +221,7 @@ pub(crate) trait Source: Sync {
     }
 
     /// The number of messages in any state.
-    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64>;
+    fn backlog<'a>(&self, worker: &'a Worker) -> Pending<'a, u64>;
 }
 
 pub(crate) fn of(kind: RemoteKind) -> &'static dyn Source {

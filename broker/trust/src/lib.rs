@@ -7,6 +7,7 @@ mod authority;
 mod cause;
 mod certificate;
 mod client;
+pub mod cloud;
 mod fetch;
 mod files;
 mod guard;

@@ -1,8 +1,10 @@
 //! Turns the queues, topics and subscriptions of a cloud into a configuration file.
 //!
 //! [`sqs`], [`sns`] and [`cmq`] read definitions from the vendor, and create them through the same
-//! API in a [`scratch`] broker, whose export becomes the file. So only the protocol adapters map
-//! the vendors' settings, and what they reject is what has no equivalent.
+//! API in a [`scratch`] broker, whose export becomes the file. The mapping of the vendors' settings
+//! thus exists only in the protocol adapters. Settings that they reject become [`findings`].
+//!
+//! The source is only read, and the links in the file are paused.
 
 mod api;
 mod aws;
@@ -17,6 +19,7 @@ mod sqs;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
+use millrace_trust::cloud::Service;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -24,7 +27,6 @@ pub(super) use options::{Cloud, CloudArgs, Options};
 
 use crate::config::Things;
 use crate::output::{self, count};
-use api::Service;
 use findings::Findings;
 use scratch::Scratch;
 
@@ -34,11 +36,17 @@ const LINKS_MAX: usize = 1_000;
 /// The `remote` of each link, by the name of its queue.
 type Remotes = BTreeMap<String, Value>;
 
+/// The converted resources, and the source queues that need a link.
+struct Conversion {
+    file: Things,
+    remotes: Remotes,
+}
+
 /// Prints the file on standard output, and the findings on standard error.
 pub(super) async fn run(options: &Options<'_>) -> Result<()> {
     let mut findings = Findings::default();
     let mut terminate = signal(SignalKind::terminate())?;
-    // Returning, unlike dying of the signal, removes the scratch broker and its directory.
+    // Signals are caught so that destructors stop the scratch broker and delete its directory.
     let mut file = tokio::select! {
         file = Box::pin(convert(options, &mut findings)) => file?,
         _ = tokio::signal::ctrl_c() => bail!("the import was interrupted"),
@@ -65,7 +73,7 @@ pub(super) async fn run(options: &Options<'_>) -> Result<()> {
 
 async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Things> {
     let ca = options.link_ca()?;
-    let (kind, (mut file, remotes)) = match options.cloud {
+    let (kind, Conversion { mut file, remotes }) = match options.cloud {
         Cloud::Cmq => ("cmq", convert_cmq(options, findings).await?),
         _ => ("sqs", convert_aws(options, findings).await?),
     };
@@ -94,7 +102,7 @@ async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Thing
     Ok(file)
 }
 
-async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<(Things, Remotes)> {
+async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<Conversion> {
     let (source, prefix) = (options.api(Service::Sqs)?, options.prefix());
     let (mut queues, mut topics) = (sqs::Queues::default(), sns::Topics::default());
     if options.cloud != Cloud::Sns {
@@ -122,15 +130,16 @@ async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<(
     let ids = topics.create(&scratch.api(Service::Sns)?, findings).await?;
     let mut file = scratch.export().await?;
     sns::relocate(&mut file, &ids, scratch.url(), &options.broker_url);
-    Ok((file, remotes))
+    Ok(Conversion { file, remotes })
 }
 
-async fn convert_cmq(options: &Options<'_>, findings: &mut Findings) -> Result<(Things, Remotes)> {
+async fn convert_cmq(options: &Options<'_>, findings: &mut Findings) -> Result<Conversion> {
     let (source, data_url) = (options.api(Service::Tdmq)?, options.data_url()?);
     let resources = cmq::Resources::read(&source, options.prefix(), findings).await?;
     let scratch = Scratch::start(None, &source.region).await?;
     let target = scratch.api(Service::Tdmq)?;
     resources.create(&target, findings).await?;
     let remotes = resources.remotes(options.prefix(), &data_url);
-    Ok((scratch.export().await?, remotes))
+    let file = scratch.export().await?;
+    Ok(Conversion { file, remotes })
 }

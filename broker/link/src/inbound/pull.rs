@@ -13,7 +13,7 @@ use millrace_service::{BatchResult, ServiceError, Stopped};
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
-use crate::source::{self, Ask, Message, Source, VISIBILITY_SECONDS};
+use crate::source::{self, Message, Poll, Source, VISIBILITY_SECONDS};
 use crate::status::Part;
 use crate::worker::Worker;
 
@@ -106,9 +106,13 @@ impl Puller {
         !self.can_keep.load(Relaxed) && self.failed_at().is_some()
     }
 
-    pub(super) async fn pull(&self, remote: Option<ClusterTag>, ask: Ask) -> Result<Pull, Failure> {
+    pub(super) async fn pull(
+        &self,
+        remote: Option<ClusterTag>,
+        poll: Poll,
+    ) -> Result<Pull, Failure> {
         let worker = &*self.worker;
-        let received = worker.unless_stopped(self.source.receive(worker, ask));
+        let received = worker.unless_stopped(self.source.receive(worker, poll));
         let Some(received) = received.await else {
             return Ok(Pull::default());
         };

@@ -10,7 +10,7 @@ use millrace_model::Timestamp;
 use millrace_trust::qcloud;
 use serde::Deserialize;
 
-use super::{Answer, Arrival, Ask, Limits, Message, Source, bounded, queue_name};
+use super::{Arrival, Limits, Message, Pending, Poll, Source, bounded, queue_name};
 use crate::client::{Expect, Reply, host, origin};
 use crate::failure::Failure;
 use crate::worker::Worker;
@@ -63,20 +63,20 @@ impl Source for Cmq {
         }
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
         let input = [
-            ("numOfMsg", ask.max),
-            ("pollingWaitSeconds", ask.wait_seconds),
+            ("numOfMsg", poll.max),
+            ("pollingWaitSeconds", poll.wait_seconds),
         ]
         .map(|(name, value)| (name.to_owned(), value.to_string()));
         Box::pin(async move {
-            let reply = call(worker, "BatchReceiveMessage", input.into(), ask.expect()).await?;
+            let reply = call(worker, "BatchReceiveMessage", input.into(), poll.expect()).await?;
             let arrival = Arrival::new(worker, queue_name(worker), &reply.charge);
             let parse = move |Reply { text, .. }| {
                 let mut response: Response = bounded(&text)?;
                 let messages = response.msg_info_list.take().into_iter().flatten();
                 let messages = messages
-                    .take(ask.max as usize)
+                    .take(poll.max as usize)
                     .map(|it| it.convert(&arrival));
                 Ok((response, messages.collect::<Result<_, _>>()?))
             };
@@ -85,24 +85,26 @@ impl Source for Cmq {
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, bool> {
         let input = (1..)
             .zip(receipts)
             .map(|(at, it)| (format!("receiptHandle.{at}"), (*it).to_owned()))
             .collect();
         Box::pin(async move {
-            let response = small(worker, "BatchDeleteMessage", input).await?;
+            let response = call_small(worker, "BatchDeleteMessage", input).await?;
             Ok(response.error_list.is_none_or(|it| it.is_empty()))
         })
     }
 
-    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
+    fn backlog<'a>(&self, worker: &'a Worker) -> Pending<'a, u64> {
         Box::pin(async {
-            let it = small(worker, "GetQueueAttributes", BTreeMap::new()).await?;
-            Ok([it.active_msg_num, it.inactive_msg_num, it.delay_msg_num]
-                .into_iter()
-                .flatten()
-                .fold(0, u64::saturating_add))
+            let stats = call_small(worker, "GetQueueAttributes", BTreeMap::new()).await?;
+            let counts = [
+                stats.active_msg_num,
+                stats.inactive_msg_num,
+                stats.delay_msg_num,
+            ];
+            Ok(counts.into_iter().flatten().fold(0, u64::saturating_add))
         })
     }
 }
@@ -115,8 +117,8 @@ impl Response {
             return Ok(self);
         }
         let detail = format!("{} responded with an error", origin(worker.client.url()));
-        let text = self.message.unwrap_or_default();
-        Err(worker.client.told(&self.code.to_string(), &detail, &text))
+        let (code, text) = (self.code.to_string(), self.message.unwrap_or_default());
+        Err(worker.client.failure(&code, &detail, &text))
     }
 }
 
@@ -145,7 +147,7 @@ impl Leased {
 }
 
 /// Calls an action that returns no messages.
-async fn small(
+async fn call_small(
     worker: &Worker,
     action: &str,
     parameters: BTreeMap<String, String>,
@@ -161,32 +163,22 @@ async fn call(
     mut parameters: BTreeMap<String, String>,
     expect: Expect,
 ) -> Result<Reply, Failure> {
-    let (url, credentials, context) = (
-        worker.client.url(),
-        &worker.client.credentials,
-        worker.service.context(),
-    );
-    let common = [
-        ("Action", Some(action.to_owned())),
-        ("queueName", Some(queue_name(worker).to_owned())),
-        (
-            "Timestamp",
-            Some((context.clock().now().0 / 1_000).to_string()),
-        ),
-        (
-            "Nonce",
-            Some((context.entropy().number() >> 33).max(1).to_string()),
-        ),
-        ("SignatureMethod", Some("HmacSHA256".to_owned())),
-        ("SecretId", credentials.get("key_id").cloned()),
-        ("Token", credentials.get("session_token").cloned()),
-    ];
-    parameters.extend(
-        common
-            .into_iter()
-            .filter_map(|(name, value)| Some((name.to_owned(), value?))),
-    );
-    if let Some(secret) = credentials.get("secret") {
+    let (client, context) = (&worker.client, worker.service.context());
+    let url = client.url();
+    let timestamp = (context.clock().now().0 / 1_000).to_string();
+    let nonce = (context.entropy().number() >> 33).max(1).to_string();
+    for (name, value) in [
+        ("Action", Some(action)),
+        ("queueName", Some(queue_name(worker))),
+        ("Timestamp", Some(&timestamp)),
+        ("Nonce", Some(&nonce)),
+        ("SignatureMethod", Some("HmacSHA256")),
+        ("SecretId", client.credential("key_id")),
+        ("Token", client.credential("session_token")),
+    ] {
+        parameters.extend(value.map(|it| (name.to_owned(), it.to_owned())));
+    }
+    if let Some(secret) = client.credential("secret") {
         let signature = qcloud::Request {
             method: "POST",
             host: host(url),
@@ -202,5 +194,5 @@ async fn call(
     let request = Request::post(origin(url) + PATH)
         .header(HOST, host(url))
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    worker.client.send(request, body.into(), expect).await
+    client.send(request, body.into(), expect).await
 }

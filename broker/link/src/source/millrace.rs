@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{Answer, Arrival, Ask, Limits, Message, Source, VISIBILITY_SECONDS, queue_name};
+use super::{Arrival, Limits, Message, Pending, Poll, Source, VISIBILITY_SECONDS, queue_name};
 use crate::client::{Expect, Reply};
 use crate::failure::Failure;
 use crate::worker::Worker;
@@ -89,24 +89,24 @@ impl Source for Millrace {
         }
     }
 
-    fn identify<'a>(&self, worker: &'a Worker) -> Answer<'a, Option<ClusterTag>> {
+    fn identify<'a>(&self, worker: &'a Worker) -> Pending<'a, Option<ClusterTag>> {
         Box::pin(async {
             let reply = worker.client.native("/v1/me", Vec::new(), DOCUMENT).await?;
             Ok(worker.client.json::<Me>(reply).await?.cluster)
         })
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
-        let mut request = json!({"max": ask.max, "wait_seconds": ask.wait_seconds,
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
+        let mut request = json!({"max": poll.max, "wait_seconds": poll.wait_seconds,
             "visibility_seconds": VISIBILITY_SECONDS});
         if worker.has_fifo_queue() {
-            request["attempt"] = format!("link-{:x}", ask.attempt).into();
+            request["attempt"] = format!("link-{:x}", poll.attempt).into();
         }
-        let (max, largest) = (ask.max as usize, limit::STORED_EVENT_BYTES_MAX);
+        let (max, largest) = (poll.max as usize, limit::STORED_EVENT_BYTES_MAX);
         let events = (max * largest).min(limit::RECEIVE_BYTES_MAX as usize);
         let expect = Expect {
             bytes_max: events + (max + 1) * FRAME_BYTES_MAX,
-            wait_seconds: ask.wait_seconds,
+            wait_seconds: poll.wait_seconds,
         };
         Box::pin(async move {
             let reply = post(worker, "receive", &request, expect).await?;
@@ -120,12 +120,12 @@ impl Source for Millrace {
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, bool> {
         let request = json!({"receipts": receipts, "late": true});
         Box::pin(async move { post(worker, "ack", &request, DOCUMENT).await.map(|_| true) })
     }
 
-    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, Vec<bool>> {
         let request = json!({"receipts": receipts, "visibility_seconds": VISIBILITY_SECONDS});
         Box::pin(async move {
             let reply = post(worker, "extend", &request, DOCUMENT).await?;
@@ -138,12 +138,12 @@ impl Source for Millrace {
         })
     }
 
-    fn release<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+    fn release<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, ()> {
         let request = json!({ "receipts": receipts });
         Box::pin(async move { post(worker, "release", &request, DOCUMENT).await.map(drop) })
     }
 
-    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
+    fn backlog<'a>(&self, worker: &'a Worker) -> Pending<'a, u64> {
         let path = format!("/v1/queues/{}", queue_name(worker));
         Box::pin(async move {
             let reply = worker.client.native(&path, Vec::new(), DOCUMENT).await?;
@@ -171,7 +171,7 @@ impl Leased<'_> {
             sent_at: Some(at.min(arrival.now)),
             letter: self.dead_letter.map(|it| it.into_letter(arrival.now)),
         };
-        arrival.message((id, self.receipt), text, past)
+        arrival.message(id, self.receipt, text, past)
     }
 }
 

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use http::header::AUTHORIZATION;
-use http::{Request, Uri};
+use http::Uri;
 use millrace_compat::{MessageAttributes, PulledMessage};
 use millrace_model::event::message::{SQS_ID, SQS_SOURCE};
 use millrace_model::{Feature, Timestamp};
-use millrace_trust::sigv4;
+use millrace_trust::cloud::{Service, Signer};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, Arrival, Ask, Limits, Message, Source, VISIBILITY_SECONDS, bounded};
-use crate::client::{Expect, Reply, host, origin};
+use super::{Arrival, Limits, Message, Pending, Poll, Source, VISIBILITY_SECONDS, bounded};
+use crate::client::{Expect, Reply};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -23,7 +22,7 @@ const KEPT: [(&str, &str); 3] = [
     ("AWSTraceHeader", "awstraceheader"),
 ];
 
-/// Those that are kept where all nodes know their extensions.
+/// System attributes that are kept only if all nodes know their extensions.
 const KEPT_LATER: [(&str, &str); 2] = [
     ("SenderId", "authid"),
     ("DeadLetterQueueSourceArn", SQS_SOURCE),
@@ -84,38 +83,38 @@ impl Source for Sqs {
         }
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
         let mut request = json!({
-            "MaxNumberOfMessages": ask.max,
-            "WaitTimeSeconds": ask.wait_seconds,
+            "MaxNumberOfMessages": poll.max,
+            "WaitTimeSeconds": poll.wait_seconds,
             "VisibilityTimeout": VISIBILITY_SECONDS,
             "MessageAttributeNames": ["All"],
             "MessageSystemAttributeNames": ["All"],
         });
         if is_fifo(worker) {
-            request["ReceiveRequestAttemptId"] = format!("link-{:x}", ask.attempt).into();
+            request["ReceiveRequestAttemptId"] = format!("link-{:x}", poll.attempt).into();
         }
         Box::pin(async move {
-            let reply = call(worker, "ReceiveMessage", request, ask.expect()).await?;
+            let reply = call(worker, "ReceiveMessage", request, poll.expect()).await?;
             let queue = worker.client.url().path().rsplit('/').next();
             let arrival = Arrival::new(worker, queue.unwrap_or_default(), &reply.charge);
             let parse = move |reply| {
                 let messages = response(&reply)?.messages.into_iter().flatten();
-                let messages = messages.take(ask.max as usize);
+                let messages = messages.take(poll.max as usize);
                 messages.map(|it| it.convert(&arrival)).collect()
             };
             worker.client.parse(reply, parse).await
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, bool> {
         Box::pin(async {
             let deleted = settle(worker, "DeleteMessageBatch", receipts, json!({}));
             Ok(!deleted.await?.contains(&false))
         })
     }
 
-    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, Vec<bool>> {
         let entry = json!({ "VisibilityTimeout": VISIBILITY_SECONDS });
         Box::pin(settle(
             worker,
@@ -125,10 +124,10 @@ impl Source for Sqs {
         ))
     }
 
-    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
+    fn backlog<'a>(&self, worker: &'a Worker) -> Pending<'a, u64> {
         Box::pin(async {
             let request = json!({ "AttributeNames": COUNTS });
-            let attributes = small(worker, "GetQueueAttributes", request)
+            let attributes = call_small(worker, "GetQueueAttributes", request)
                 .await?
                 .attributes;
             let counts = COUNTS
@@ -155,7 +154,7 @@ async fn settle(
         entry.clone()
     });
     let request = json!({ "Entries": Value::from_iter(entries) });
-    let failed = small(worker, action, request)
+    let failed = call_small(worker, action, request)
         .await?
         .failed
         .unwrap_or_default();
@@ -163,10 +162,9 @@ async fn settle(
         .iter()
         .find(|it| !EXPIRED.contains(&it.code.as_str()))
     {
-        let (detail, text) = (format!("{action} has failed"), failed.message.as_deref());
-        return Err(worker
-            .client
-            .told(&failed.code, &detail, text.unwrap_or_default()));
+        let detail = format!("{action} has failed");
+        let text = failed.message.as_deref().unwrap_or_default();
+        return Err(worker.client.failure(&failed.code, &detail, text));
     }
     let is_valid = |at: usize| failed.iter().all(|it| it.id.parse() != Ok(at));
     Ok((0..receipts.len()).map(is_valid).collect())
@@ -197,14 +195,14 @@ impl Leased {
 }
 
 fn response(reply: &Reply) -> serde_json::Result<Response> {
-    match reply.text.is_empty() {
-        true => Ok(Response::default()),
-        false => bounded(&reply.text),
+    if reply.text.is_empty() {
+        return Ok(Response::default());
     }
+    bounded(&reply.text)
 }
 
 /// Calls an action that returns no messages.
-async fn small(worker: &Worker, action: &str, input: Value) -> Result<Response, Failure> {
+async fn call_small(worker: &Worker, action: &str, input: Value) -> Result<Response, Failure> {
     let reply = call(worker, action, input, Expect::SMALL).await?;
     worker.client.parse(reply, |it| response(&it)).await
 }
@@ -215,53 +213,24 @@ async fn call(
     mut input: Value,
     expect: Expect,
 ) -> Result<Reply, Failure> {
-    let (queue, credentials) = (worker.client.url(), &worker.client.credentials);
+    let (client, remote) = (&worker.client, &worker.config().remote);
+    let queue = client.url();
     input["QueueUrl"] = queue.to_string().into();
-    let endpoint = worker
-        .config()
-        .remote
+    let endpoint = remote
         .endpoint
         .as_deref()
-        .map(str::parse::<Uri>);
-    let endpoint = endpoint
-        .transpose()
-        .map_err(|it| Failure::new("invalid_url", it.to_string()))?;
+        .map(str::parse::<Uri>)
+        .transpose();
+    let endpoint = endpoint.map_err(|it| Failure::new("invalid_url", it.to_string()))?;
     let (url, path) = endpoint.as_ref().map_or((queue, "/"), |it| (it, it.path()));
-    let (body, target) = (
-        input.to_string().into_bytes(),
-        format!("AmazonSQS.{action}"),
-    );
-    let date = jiff::Timestamp::now()
-        .strftime("%Y%m%dT%H%M%SZ")
-        .to_string();
-    let mut headers = vec![
-        ("host", host(url)),
-        ("content-type", "application/x-amz-json-1.0"),
-        ("x-amz-date", &date),
-        ("x-amz-target", &target),
-    ];
-    headers.extend(
-        credentials
-            .get("session_token")
-            .map(|it| ("x-amz-security-token", it.as_str())),
-    );
-    let mut request = headers.iter().fold(
-        Request::post(origin(url) + path),
-        |request, (name, value)| request.header(*name, *value),
-    );
-    if let Some((key, secret)) = credentials.get("key_id").zip(credentials.get("secret")) {
-        let signed = sigv4::Request {
-            method: "POST",
-            path,
-            query: "",
-            headers: &headers,
-            body: &body,
-        };
-        let region = worker.config().remote.region.as_deref().unwrap_or_default();
-        request = request.header(
-            AUTHORIZATION,
-            sigv4::authorization(key, secret, (region, "sqs"), signed),
-        );
-    }
-    worker.client.send(request, body, expect).await
+    let signer = Signer {
+        service: Service::Sqs,
+        region: remote.region.as_deref().unwrap_or_default(),
+        key_id: client.credential("key_id"),
+        secret: client.credential("secret"),
+        session_token: client.credential("session_token"),
+    };
+    let body = input.to_string().into_bytes();
+    let request = signer.post(url, path, action, &body);
+    client.send(request, body, expect).await
 }

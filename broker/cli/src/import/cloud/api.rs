@@ -1,4 +1,4 @@
-//! A client for the management APIs of SQS, SNS and TDMQ: signatures, retries and paging.
+//! A client for the management APIs of SQS, SNS and TDMQ, with retries and paging.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,8 +7,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::{Request, Uri};
-use jiff::Timestamp;
-use millrace_trust::{HttpClient, cause, sigv4, tc3};
+use millrace_trust::cloud::{Service, Signer};
+use millrace_trust::{HttpClient, cause};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -27,31 +27,12 @@ const UNREACHABLE_ATTEMPTS: u32 = 3;
 /// The longest wait after the first attempt. It doubles with each further one.
 const BACKOFF: Duration = Duration::from_millis(200);
 
-/// Limits of one listing, which end it if the source never does.
+/// The page and byte limits stop a listing that the source never ends.
 const PAGES_MAX: usize = 2_000;
 const LISTING_BYTES_MAX: usize = 32 << 20;
 
 /// The largest `Limit` of TDMQ's listings.
 const TDMQ_PAGE: usize = 50;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Service {
-    Sqs,
-    Sns,
-    /// The control plane of CMQ.
-    Tdmq,
-}
-
-impl Service {
-    /// The name in signatures and host names.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Sqs => "sqs",
-            Self::Sns => "sns",
-            Self::Tdmq => "tdmq",
-        }
-    }
-}
 
 pub(super) struct Api {
     pub(super) service: Service,
@@ -108,7 +89,7 @@ impl Api {
             Err(error) => return Err(Unreachable(cause(&*error)).into()),
         };
         let mut document = response::parse(&body);
-        if let Some(fault) = Fault::of(head.status, &document) {
+        if let Some(fault) = Fault::from_response(head.status, &document) {
             // A signature error of AWS quotes the signed headers.
             let token = self.credentials.session_token.as_deref();
             return Err(fault.printable(token).into());
@@ -129,72 +110,29 @@ impl Api {
     }
 
     fn request(&self, action: &str, input: &Value) -> Result<Request<Full<Bytes>>> {
-        let now = Timestamp::now();
         let body = match self.service {
-            Service::Sns => form(action, input),
+            Service::Sns => encode_form(action, input),
             _ => input.to_string(),
         };
-        let headers = self.headers(action, now);
-        let headers: Vec<_> = headers.iter().map(|it| (it.0, it.1.as_str())).collect();
-        let signed = sigv4::Request {
-            method: "POST",
-            path: self.url.path(),
-            query: "",
-            headers: &headers,
-            body: body.as_bytes(),
+        let signer = Signer {
+            service: self.service,
+            region: &self.region,
+            key_id: Some(&self.credentials.key_id),
+            secret: Some(&self.credentials.secret),
+            session_token: self.credentials.session_token.as_deref(),
         };
-        let Credentials { key_id, secret, .. } = &self.credentials;
-        let service = self.service.name();
-        let authorization = if self.service == Service::Tdmq {
-            let day = now.strftime("%Y-%m-%d").to_string();
-            tc3::authorization(key_id, secret, (&day, service), signed)
-        } else {
-            sigv4::authorization(key_id, secret, (&self.region, service), signed)
-        };
-        let mut request = Request::post(&self.url).header("authorization", authorization);
-        for (name, value) in headers {
-            request = request.header(name, value);
-        }
+        let request = signer.post(&self.url, self.url.path(), action, body.as_bytes());
         Ok(request.body(body.into())?)
     }
 
-    fn headers(&self, action: &str, now: Timestamp) -> Vec<(&'static str, String)> {
-        let date = ("x-amz-date", now.strftime("%Y%m%dT%H%M%SZ").to_string());
-        let (media_type, mut headers) = match self.service {
-            Service::Sqs => (
-                "application/x-amz-json-1.0",
-                vec![date, ("x-amz-target", format!("AmazonSQS.{action}"))],
-            ),
-            Service::Sns => ("application/x-www-form-urlencoded", vec![date]),
-            Service::Tdmq => (
-                "application/json",
-                vec![
-                    ("x-tc-action", action.to_owned()),
-                    ("x-tc-language", "en-US".to_owned()),
-                    ("x-tc-region", self.region.clone()),
-                    ("x-tc-timestamp", now.as_second().to_string()),
-                    ("x-tc-version", "2020-02-17".to_owned()),
-                ],
-            ),
-        };
-        let token = match self.service {
-            Service::Tdmq => "x-tc-token",
-            _ => "x-amz-security-token",
-        };
-        headers.push(("content-type", media_type.to_owned()));
-        headers.extend(self.url.authority().map(|it| ("host", it.to_string())));
-        headers.extend(self.credentials.session_token.clone().map(|it| (token, it)));
-        headers
-    }
-
-    /// All items of an AWS listing. An empty page is not the end: only a missing token is.
+    /// Returns all items of an AWS listing. Only a missing token ends it, not an empty page.
     pub(super) async fn list_by_token(
         &self,
         action: &str,
         mut input: Value,
         list: &str,
     ) -> Result<Vec<Value>> {
-        let (mut all, mut tokens, mut size) = (Vec::new(), BTreeSet::new(), Size::default());
+        let (mut all, mut tokens, mut size) = (Vec::new(), BTreeSet::new(), ListingSize::default());
         loop {
             let page = self.call(action, &input).await?;
             size.add(action, &page)?;
@@ -208,7 +146,7 @@ impl Api {
         }
     }
 
-    /// All items of a TDMQ listing, by their field `key`.
+    /// Returns all items of a TDMQ listing, indexed by their field `key`.
     pub(super) async fn list_by_offset(
         &self,
         action: &str,
@@ -216,7 +154,7 @@ impl Api {
         list: &str,
         key: &str,
     ) -> Result<BTreeMap<String, Value>> {
-        let (mut all, mut first_total, mut size) = (BTreeMap::new(), None, Size::default());
+        let (mut all, mut first_total, mut size) = (BTreeMap::new(), None, ListingSize::default());
         input["Limit"] = json!(TDMQ_PAGE);
         loop {
             let offset = all.len();
@@ -246,14 +184,14 @@ impl Api {
     }
 }
 
-/// How much of a listing has been read.
+/// The pages and bytes of a listing that have been read so far.
 #[derive(Default)]
-struct Size {
+struct ListingSize {
     pages: usize,
     bytes: usize,
 }
 
-impl Size {
+impl ListingSize {
     fn add(&mut self, action: &str, page: &Value) -> Result<()> {
         self.pages += 1;
         self.bytes += page.to_string().len();
@@ -265,8 +203,8 @@ impl Size {
     }
 }
 
-/// The body of an SNS request.
-fn form(action: &str, input: &Value) -> String {
+/// Encodes the body of an SNS request.
+fn encode_form(action: &str, input: &Value) -> String {
     let mut pairs = vec![format!("Action={action}&Version=2010-03-31")];
     for (name, value) in response::fields(input) {
         let value = utf8_percent_encode(text(value), NON_ALPHANUMERIC);

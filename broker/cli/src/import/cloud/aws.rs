@@ -15,7 +15,7 @@ pub(super) struct Arn<'a> {
 }
 
 impl<'a> Arn<'a> {
-    pub(super) fn of(arn: &'a Value) -> Self {
+    pub(super) fn parse(arn: &'a Value) -> Self {
         let mut parts = text(arn).split(':').skip(3);
         let [region, account, name, id] = std::array::from_fn(|_| parts.next().unwrap_or(""));
         Self {
@@ -27,8 +27,8 @@ impl<'a> Arn<'a> {
     }
 }
 
-/// The attributes that have a value, without those whose names start with one of `skipped`.
-/// Unknown attributes are included, so that the broker rejects them and the user learns of them.
+/// Returns the attributes that have a value, except those with a prefix in `skipped`. Unknown
+/// attributes are included, so that the broker rejects them and they appear in the findings.
 pub(super) fn settings<'a>(
     attributes: &'a Value,
     skipped: &'a [&str],
@@ -38,14 +38,15 @@ pub(super) fn settings<'a>(
     })
 }
 
-/// The queue in the `RedrivePolicy` of a queue or subscription.
+/// Returns the queue in the `RedrivePolicy` of a queue or subscription.
 pub(super) fn dead_letter_queue(attributes: &Value) -> Option<String> {
     let policy: Value = serde_json::from_str(text(&attributes["RedrivePolicy"])).ok()?;
-    let name = Arn::of(&policy["deadLetterTargetArn"]).name;
+    let name = Arn::parse(&policy["deadLetterTargetArn"]).name;
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// A tag's name in findings. AWS puts its own tags on many resources, so each gets only one line.
+/// Returns a tag's name in findings. AWS puts its own tags on many resources, so these are named
+/// without the resource and are reported once.
 pub(super) fn tag_name(resource: &str, key: &str) -> String {
     if key.starts_with("aws:") {
         format!("tag {key}")

@@ -9,7 +9,8 @@ use super::api::Api;
 use super::findings::Findings;
 use super::response::{fields, items, text};
 
-/// Fields that descriptions and requests share. The retention limits the rewind, so it is earlier.
+/// Fields that descriptions and requests share. The retention is set before the rewind period,
+/// which it limits.
 const SETTINGS: [&str; 7] = [
     "MaxMsgHeapNum",
     "MaxMsgSize",
@@ -40,14 +41,14 @@ const SUBSCRIPTION: [&str; 6] = [
 ];
 
 /// Descriptions by name.
-type Described = BTreeMap<String, Value>;
+type Descriptions = BTreeMap<String, Value>;
 
 #[derive(Default)]
 pub(super) struct Resources {
-    queues: Described,
-    topics: Described,
+    queues: Descriptions,
+    topics: Descriptions,
     /// By topic.
-    subscriptions: BTreeMap<String, Described>,
+    subscriptions: BTreeMap<String, Descriptions>,
 }
 
 impl Resources {
@@ -65,15 +66,15 @@ impl Resources {
                 "SubscriptionSet",
                 "SubscriptionName",
             );
-            if let Some(listed) = findings.read(&format!("topic {name}"), listed.await)? {
+            if let Some(listed) = findings.check_read(&format!("topic {name}"), listed.await)? {
                 all.subscriptions.insert(name.clone(), listed);
                 all.topics.insert(name, topic);
             }
         }
         let subscriptions = all.subscriptions.values().flat_map(BTreeMap::values);
         let mut names: Vec<_> = subscriptions.map(|it| text(&it["Endpoint"])).collect();
-        let own = queues.keys().map(String::as_str);
-        names.extend(own.filter(|name| name.starts_with(prefix)));
+        let queue_names = queues.keys().map(String::as_str);
+        names.extend(queue_names.filter(|name| name.starts_with(prefix)));
         while let Some(name) = names.pop() {
             if let Some(queue) = queues.get(name)
                 && all.queues.insert(name.to_owned(), queue.clone()).is_none()
@@ -87,7 +88,7 @@ impl Resources {
         Ok(all)
     }
 
-    /// The `remote` of a link from each queue whose name starts with `prefix`.
+    /// Returns the link `remote` for each queue whose name starts with `prefix`.
     pub(super) fn remotes(&self, prefix: &str, url: &str) -> BTreeMap<String, Value> {
         let names = self.queues.keys().filter(|name| name.starts_with(prefix));
         names
@@ -100,30 +101,30 @@ impl Resources {
             let (key, action) = (format!("{kind}Name"), format!("CreateCmq{kind}"));
             // All queues must exist before dead-letter policies refer to them.
             let mut created = Vec::new();
-            for (name, described) in all {
+            for (name, description) in all {
                 let resource = format!("{} {name}", kind.to_lowercase());
-                let input = pick(described, &[&key, "FilterType"]);
+                let input = pick(description, &[&key, "FilterType"]);
                 let result = target.call(&action, &input).await;
-                if findings.created(&resource, result)?.is_some() {
-                    created.push((resource, described));
+                if findings.check_write(&resource, result)?.is_some() {
+                    created.push((resource, description));
                 }
             }
             let action = format!("ModifyCmq{kind}Attribute");
-            for (resource, described) in created {
-                if let Some(seconds) = needed_retention(described).filter(|_| kind == "Queue") {
+            for (resource, description) in created {
+                if let Some(seconds) = needed_retention(description).filter(|_| kind == "Queue") {
                     let why =
                         format!("its retention is raised to {seconds} s, the least that fits");
                     findings.omit(&format!("{resource}, MsgRetentionSeconds"), why);
                 }
-                for (setting, mut input) in self.changes(described) {
-                    input[&key] = described[&key].clone();
+                for (setting, mut input) in self.changes(description) {
+                    input[&key] = description[&key].clone();
                     let result = target.call(&action, &input).await;
-                    findings.created(&format!("{resource}, {setting}"), result)?;
+                    findings.check_write(&format!("{resource}, {setting}"), result)?;
                 }
-                for quota in QUOTAS.iter().filter(|it| is_set(&described[it])) {
+                for quota in QUOTAS.iter().filter(|it| is_set(&description[it])) {
                     findings.omit(quota, "this limit of CMQ is not enforced");
                 }
-                if is_set(&described["Transaction"]) {
+                if is_set(&description["Transaction"]) {
                     let why = "TCP SDKs are not supported; send transactions with the native API";
                     findings.omit(&format!("{resource}, Transaction"), why);
                 }
@@ -132,18 +133,19 @@ impl Resources {
         self.subscribe(target, findings).await
     }
 
-    /// One request per setting, so that a rejected one does not take the others with it.
-    fn changes(&self, described: &Value) -> Vec<(String, Value)> {
-        let (mut changes, mut described) = (Vec::new(), described.clone());
-        if let Some(seconds) = needed_retention(&described) {
-            described["MsgRetentionSeconds"] = seconds.into();
+    /// Returns one request per setting, by the setting's name, so that a rejected setting does not
+    /// fail the others.
+    fn changes(&self, description: &Value) -> Vec<(String, Value)> {
+        let (mut changes, mut description) = (Vec::new(), description.clone());
+        if let Some(seconds) = needed_retention(&description) {
+            description["MsgRetentionSeconds"] = seconds.into();
         }
-        let described = &described;
-        for name in SETTINGS.into_iter().filter(|it| is_set(&described[it])) {
-            changes.push((name.to_owned(), pick(described, &[name])));
+        let description = &description;
+        for name in SETTINGS.into_iter().filter(|it| is_set(&description[it])) {
+            changes.push((name.to_owned(), pick(description, &[name])));
         }
-        if let Some(queue) = dead_letter_queue(described, &self.queues) {
-            let policy = &described["DeadLetterPolicy"];
+        if let Some(queue) = dead_letter_queue(description, &self.queues) {
+            let policy = &description["DeadLetterPolicy"];
             let limit = if policy["Policy"] == 1 {
                 "MaxTimeToLive"
             } else {
@@ -153,13 +155,13 @@ impl Resources {
             input["DeadLetterQueueName"] = json!(queue);
             changes.push(("DeadLetterPolicy".to_owned(), input));
         }
-        if is_set(&described["Transaction"]) {
-            let policy = &described["TransactionPolicy"];
+        if is_set(&description["Transaction"]) {
+            let policy = &description["TransactionPolicy"];
             let mut input = pick(policy, &["FirstQueryInterval", "MaxQueryCount"]);
             input["Transaction"] = json!(1);
             changes.push(("TransactionPolicy".to_owned(), input));
         }
-        for tag in items(&described["Tags"]) {
+        for tag in items(&description["Tags"]) {
             let name = format!("tag {}", text(&tag["TagKey"]));
             changes.push((name, json!({ "Tags": [tag] })));
         }
@@ -168,12 +170,13 @@ impl Resources {
 
     async fn subscribe(&self, target: &Api, findings: &mut Findings) -> Result<()> {
         for (topic, subscriptions) in &self.subscriptions {
-            for (name, described) in subscriptions {
-                let mut input = pick(described, &SUBSCRIPTION);
+            for (name, description) in subscriptions {
+                let mut input = pick(description, &SUBSCRIPTION);
                 input["TopicName"] = json!(topic);
-                input["Protocol"] = json!(text(&described["Protocol"]).to_lowercase());
+                input["Protocol"] = json!(text(&description["Protocol"]).to_lowercase());
                 let result = target.call("CreateCmqSubscribe", &input).await;
-                let created = findings.created(&format!("subscription {topic}/{name}"), result)?;
+                let created =
+                    findings.check_write(&format!("subscription {topic}/{name}"), result)?;
                 if created.is_some() && input["Protocol"] != "queue" {
                     findings.advise("allow private HTTP endpoints with `serve --push-allow`");
                 }
@@ -183,18 +186,18 @@ impl Resources {
     }
 }
 
-/// The retention that a queue needs here, if TDMQ's is too short: it allows 30 seconds, and less
-/// than the rewind period.
+/// Returns a longer retention if the queue's own is invalid here. TDMQ allows a retention of 30
+/// seconds, or one below the rewind period.
 fn needed_retention(queue: &Value) -> Option<u64> {
     let number = |name: &str| queue[name].as_u64().filter(|it| *it > 0);
-    let least = number("RewindSeconds").unwrap_or(0).max(60);
+    let minimum = number("RewindSeconds").unwrap_or(0).max(60);
     let retention = number("MsgRetentionSeconds").unwrap_or(4 * 86_400);
-    (retention < least).then_some(least)
+    (retention < minimum).then_some(minimum)
 }
 
-/// The name of a queue's dead-letter queue. TDMQ does not document whether it returns a name or an
-/// id.
-fn dead_letter_queue<'a>(queue: &'a Value, all: &'a Described) -> Option<&'a str> {
+/// Returns the name of a queue's dead-letter queue. TDMQ does not document whether it returns a
+/// name or an id, so both are accepted.
+fn dead_letter_queue<'a>(queue: &'a Value, all: &'a Descriptions) -> Option<&'a str> {
     let given = queue["DeadLetterPolicy"]["DeadLetterQueue"].as_str();
     let given = given.filter(|it| !it.is_empty())?;
     let by_id = || all.iter().find(|(_, it)| it["QueueId"] == given);
@@ -202,13 +205,13 @@ fn dead_letter_queue<'a>(queue: &'a Value, all: &'a Described) -> Option<&'a str
     Some(found.map_or(given, |(name, _)| name))
 }
 
-/// An object with those of the named fields that are set.
-fn pick(described: &Value, names: &[&str]) -> Value {
-    let set = fields(described).filter(|(name, value)| names.contains(name) && is_set(value));
+/// Copies the fields in `names` that are set.
+fn pick(description: &Value, names: &[&str]) -> Value {
+    let set = fields(description).filter(|(name, value)| names.contains(name) && is_set(value));
     set.map(|(name, value)| (name, value.clone())).collect()
 }
 
-/// Wherever zero, false or an empty text is valid, it is also the default.
+/// Treats zero, false and `""` as unset. Wherever they are valid, they are the default.
 fn is_set(value: &Value) -> bool {
     !(value.is_null() || *value == 0 || *value == false || *value == "")
 }

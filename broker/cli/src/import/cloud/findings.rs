@@ -1,4 +1,4 @@
-//! What the file lacks, and what the user has to do next.
+//! Collects what an import has left out, and the user's next steps.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -30,17 +30,18 @@ impl Findings {
         self.advice.insert(advice.into());
     }
 
-    /// Notes a queue that was not selected. Its consumers may be staying, so it gets no link.
+    /// Records a queue that was not selected. It gets no link, because its consumers may stay at
+    /// the source.
     pub(super) fn add_referenced(&mut self, queue: &str) {
         let why = "no link: it is in the file only because a selected resource refers to it";
         self.omit(&format!("queue {queue}"), why);
     }
 
-    /// The result of reading a resource from the source; `None` if it is missing or forbidden.
+    /// Records a missing or forbidden resource of the source, and returns `None` for it.
     ///
     /// # Errors
-    /// Those that concern all resources, such as expired credentials.
-    pub(super) fn read<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
+    /// Passes on errors that affect all resources, such as expired credentials.
+    pub(super) fn check_read<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
         match fault(&result) {
             Some(fault) if fault.is_missing() => self.omit(resource, "it no longer exists"),
             Some(fault) if fault.is_denied() => self.fail(resource, fault),
@@ -49,11 +50,15 @@ impl Findings {
         Ok(None)
     }
 
-    /// The result of a change in the scratch broker; `None` if the change was rejected.
+    /// Records a change that the scratch broker has rejected, and returns `None` for it.
     ///
     /// # Errors
-    /// When that broker fails.
-    pub(super) fn created<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
+    /// Passes on failures of the scratch broker itself.
+    pub(super) fn check_write<T>(
+        &mut self,
+        resource: &str,
+        result: Result<T>,
+    ) -> Result<Option<T>> {
         match fault(&result) {
             Some(fault) if !fault.is_transient() => self.omit(resource, &fault.message),
             _ => return result.map(Some),

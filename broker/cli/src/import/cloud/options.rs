@@ -1,13 +1,14 @@
-//! Where a cloud's APIs are and how to sign for them: from flags, else from the vendor's variables.
+//! Resolves the endpoint, region and credentials of a cloud from flags and the vendor's variables.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Args;
 use hyper::Uri;
+use millrace_trust::cloud::Service;
 use millrace_trust::{ClientTls, Guard, HttpClient, Proxy, Route};
 
-use super::api::{Api, Service};
+use super::api::Api;
 use crate::credentials::{self, variable};
 use crate::failure::Usage;
 
@@ -66,7 +67,7 @@ impl Options<'_> {
         self.args.prefix.as_deref().unwrap_or_default()
     }
 
-    /// A client for one service of the source.
+    /// Creates a client for one service of the source.
     pub(super) fn api(&self, service: Service) -> Result<Api, Usage> {
         if self.cloud != Cloud::Cmq && self.args.data_endpoint.is_some() {
             return Err(Usage::new("--data-endpoint requires --from cmq"));
@@ -93,7 +94,8 @@ impl Options<'_> {
         })
     }
 
-    /// The source's CA certificate for the links. A private key must not get into the file.
+    /// Reads the source's CA certificate for the links. It is validated, so that no private key
+    /// gets into the file.
     pub(super) fn link_ca(&self) -> Result<Option<String>> {
         let pem = self.ca.map(millrace_trust::text::read).transpose()?;
         if let Some(pem) = &pem {
@@ -102,7 +104,8 @@ impl Options<'_> {
         Ok(pem)
     }
 
-    /// CMQ's data endpoint. It depends on the network and the cluster, so it has no default.
+    /// Returns CMQ's data endpoint. It depends on the network and the cluster, so it has no
+    /// default.
     pub(super) fn data_url(&self) -> Result<String, Usage> {
         let missing = "--from cmq requires --data-endpoint: the URL that your consumers use, \
                        such as https://cmq-gz.public.tencenttdmq.com";
@@ -121,7 +124,7 @@ impl Options<'_> {
         };
         let inherited = || names.iter().copied().find_map(variable);
         let given = self.args.region.clone().or_else(inherited);
-        let Some(region) = given.or_else(|| self.of_profile("region")) else {
+        let Some(region) = given.or_else(|| self.profile_setting("region")) else {
             let why = format!("no region: pass --region, or set {}", names[0]);
             return Err(Usage::new(why));
         };
@@ -149,18 +152,18 @@ impl Options<'_> {
         }
     }
 
-    /// `--from-ca`, or else the CA that the tools of AWS would trust.
+    /// Returns `--from-ca`, or else the CA that the AWS tools would trust.
     fn ca(&self) -> Option<PathBuf> {
-        let of_aws = || variable("AWS_CA_BUNDLE").or_else(|| self.of_profile("ca_bundle"));
+        let aws_bundle = || variable("AWS_CA_BUNDLE").or_else(|| self.profile_setting("ca_bundle"));
         let inherited = || {
-            of_aws()
+            aws_bundle()
                 .filter(|_| self.cloud != Cloud::Cmq)
                 .map(PathBuf::from)
         };
         self.ca.map(Path::to_owned).or_else(inherited)
     }
 
-    fn of_profile(&self, setting: &str) -> Option<String> {
+    fn profile_setting(&self, setting: &str) -> Option<String> {
         let profile = (self.cloud != Cloud::Cmq).then(credentials::aws_profile)?;
         profile.ok()?.remove(setting)
     }
@@ -184,7 +187,7 @@ fn public_url(service: Service, region: &str) -> String {
     format!("https://{}.{region}.{domain}", service.name())
 }
 
-/// The error does not quote the URL, which may have a password.
+/// Parses an endpoint URL. The error does not quote it, because it may contain a password.
 fn parse_url(origin: &str, text: &str) -> Result<Uri, Usage> {
     let url = text.parse::<Uri>().ok().filter(|url| {
         matches!(url.scheme_str(), Some("http" | "https"))

@@ -22,8 +22,8 @@ pub(super) struct Fault {
 }
 
 impl Fault {
-    /// The error in a response, if it has one. TDMQ sends errors with the status 200.
-    pub(super) fn of(status: StatusCode, document: &Value) -> Option<Self> {
+    /// Extracts the error from a response, if there is one. TDMQ sends errors with status 200.
+    pub(super) fn from_response(status: StatusCode, document: &Value) -> Option<Self> {
         let nested = ["/Response/Error", "/ErrorResponse/Error"];
         let nested = nested.iter().find_map(|it| document.pointer(it));
         let error = nested.filter(|it| it.is_object());
@@ -38,7 +38,7 @@ impl Fault {
         })
     }
 
-    /// The error as a short line without control characters, and without `secret`.
+    /// Shortens the error to one line without control characters, and masks `secret`.
     pub(super) fn printable(mut self, secret: Option<&str>) -> Self {
         if let Some(secret) = secret {
             self.message = self.message.replace(secret, "****");
@@ -52,30 +52,30 @@ impl Fault {
     /// Whether the request was throttled, or met a server error.
     pub(super) fn is_transient(&self) -> bool {
         matches!(self.status.as_u16(), 408 | 429 | 500 | 502..=504)
-            || self.has(&["Throttl", "RequestLimitExceeded", "TryLater"])
-            || self.has(&["InternalError", "ServiceUnavailable"])
+            || self.code_contains(&["Throttl", "RequestLimitExceeded", "TryLater"])
+            || self.code_contains(&["InternalError", "ServiceUnavailable"])
     }
 
     pub(super) fn is_missing(&self) -> bool {
         self.code == "NotFound"
-            || self.has(&["QueueDoesNotExist", "NonExistentQueue", "ResourceNotFound"])
+            || self.code_contains(&["QueueDoesNotExist", "NonExistentQueue", "ResourceNotFound"])
     }
 
     /// Whether valid credentials lack a permission.
     pub(super) fn is_denied(&self) -> bool {
-        self.has(&[
+        self.code_contains(&[
             "AccessDenied",
             "AuthorizationError",
             "UnauthorizedOperation",
         ])
     }
 
-    fn has(&self, parts: &[&str]) -> bool {
+    fn code_contains(&self, parts: &[&str]) -> bool {
         parts.iter().any(|part| self.code.contains(part))
     }
 }
 
-/// A JSON or XML body as JSON; null if it is neither.
+/// Parses a JSON or XML body. Returns null if it is neither.
 pub(super) fn parse(body: &[u8]) -> Value {
     let xml = || {
         let document = Document::parse(str::from_utf8(body).ok()?.trim_start()).ok()?;
@@ -85,7 +85,8 @@ pub(super) fn parse(body: &[u8]) -> Value {
     json.or_else(xml).unwrap_or_default()
 }
 
-/// In AWS's query protocol, `member` elements form a list and `entry` elements a map.
+/// Converts XML of the query protocol, in which `member` elements form a list and `entry` elements
+/// a map.
 fn from_xml(node: Node<'_, '_>, depth: usize) -> Value {
     let Some(first) = node.first_element_child().filter(|_| depth > 0) else {
         return json!(node.text().unwrap_or_default());
@@ -101,7 +102,7 @@ fn from_xml(node: Node<'_, '_>, depth: usize) -> Value {
     }
 }
 
-/// A string. The vendors omit empty strings, lists and maps, or send null.
+/// Returns a string, or `""`. The vendors omit empty strings, lists and maps, or send null.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

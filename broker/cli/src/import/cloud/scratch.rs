@@ -1,14 +1,16 @@
 //! A temporary broker that translates definitions.
 //!
-//! It contacts no endpoint: it gets no message to push, and no SNS subscription to confirm.
+//! The broker never contacts an endpoint, because it gets no messages to push and no SNS
+//! subscriptions to confirm.
 
 use std::ffi::OsStr;
 
 use anyhow::{Context, Result};
+use millrace_trust::cloud::Service;
 use millrace_trust::{ClientTls, Guard, HttpClient, Proxy, Route};
 use tempfile::TempDir;
 
-use super::api::{Api, Service};
+use super::api::Api;
 use crate::client::Client;
 use crate::config::{self, Things};
 use crate::credentials::Credentials;
@@ -23,7 +25,7 @@ const KINDS: [&str; 5] = [
     "subscriptions",
 ];
 
-/// Dropping it kills the broker, and then deletes its data.
+/// A running scratch broker. Dropping it kills the process, and then deletes the data.
 pub(super) struct Scratch {
     process: Process,
     region: String,

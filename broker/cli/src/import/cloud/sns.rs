@@ -23,7 +23,7 @@ const TOPIC_SKIPPED: [&str; 6] = [
     "TopicArn",
 ];
 
-/// The same for subscriptions.
+/// Prefixes of the subscription attributes that are read-only, or set at creation.
 const SUBSCRIPTION_SKIPPED: [&str; 11] = [
     "ConfirmationWasAuthenticated",
     "EffectiveDeliveryPolicy",
@@ -54,7 +54,7 @@ struct Subscription {
     attributes: Value,
 }
 
-/// The source's subscription ids, by those of the scratch broker.
+/// Maps the scratch broker's subscription ids to the source's.
 pub(super) type Ids = BTreeMap<String, String>;
 
 /// Topics by name.
@@ -70,12 +70,12 @@ impl Topics {
     ) -> Result<()> {
         let listed = source.list_by_token("ListTopics", json!({}), "Topics");
         let mut listed = listed.await?;
-        listed.retain(|it| Arn::of(&it["TopicArn"]).name.starts_with(prefix));
+        listed.retain(|it| Arn::parse(&it["TopicArn"]).name.starts_with(prefix));
         let progress = output::progress(listed.len() as u64, "topics", "reading topics");
         for item in progress.wrap_iter(listed.iter()) {
-            let name = Arn::of(&item["TopicArn"]).name;
+            let name = Arn::parse(&item["TopicArn"]).name;
             let topic = Topic::read(source, &item["TopicArn"], findings).await;
-            if let Some(topic) = findings.read(&format!("topic {name}"), topic)? {
+            if let Some(topic) = findings.check_read(&format!("topic {name}"), topic)? {
                 self.0.insert(name.to_owned(), topic);
             }
         }
@@ -83,14 +83,14 @@ impl Topics {
     }
 
     pub(super) fn account(&self) -> Option<&str> {
-        Some(Arn::of(&self.0.values().next()?.arn).account)
+        Some(Arn::parse(&self.0.values().next()?.arn).account)
     }
 
-    /// The queues that subscriptions refer to.
+    /// Returns the queues that subscriptions refer to.
     pub(super) fn queue_names(&self) -> Vec<String> {
         let mut names = Vec::new();
         for subscription in self.0.values().flat_map(|it| &it.subscriptions) {
-            names.push(Arn::of(&subscription.endpoint).name.to_owned());
+            names.push(Arn::parse(&subscription.endpoint).name.to_owned());
             names.extend(aws::dead_letter_queue(&subscription.attributes));
         }
         names
@@ -103,13 +103,13 @@ impl Topics {
             add_attributes(&mut input, &topic.attributes, "FifoTopic");
             let resource = format!("topic {name}");
             let result = target.call("CreateTopic", &input).await;
-            if findings.created(&resource, result)?.is_none() {
+            if findings.check_write(&resource, result)?.is_none() {
                 continue;
             }
             topic.configure(target, &resource, findings).await?;
             for subscription in &topic.subscriptions {
                 let created = subscription.create(target, &topic.arn, findings).await?;
-                let id = Arn::of(&subscription.arn).id;
+                let id = Arn::parse(&subscription.arn).id;
                 if let (Some(created), Ok(id)) = (created, Uuid::try_parse(id)) {
                     ids.insert(created, id.to_string());
                 }
@@ -121,20 +121,24 @@ impl Topics {
 
 impl Topic {
     async fn read(source: &Api, arn: &Value, findings: &mut Findings) -> Result<Self> {
-        let (topic, input) = (Arn::of(arn), json!({ "TopicArn": arn }));
+        let (topic, input) = (Arn::parse(arn), json!({ "TopicArn": arn }));
         let attributes = read_attributes(source, "GetTopicAttributes", &input).await?;
         let listed = source.list_by_token("ListSubscriptionsByTopic", input, "Subscriptions");
         let mut subscriptions = Vec::new();
         for item in listed.await? {
             let (arn, endpoint) = (item["SubscriptionArn"].clone(), item["Endpoint"].clone());
-            let resource = format!("subscription of {} to {}", shown(&endpoint), topic.name);
-            if let Some(why) = obstacle(&topic, &item) {
+            let resource = format!(
+                "subscription of {} to {}",
+                without_query(&endpoint),
+                topic.name
+            );
+            if let Some(why) = skip_reason(&topic, &item) {
                 findings.omit(&resource, why);
                 continue;
             }
             let input = json!({ "SubscriptionArn": arn });
             let found = read_attributes(source, "GetSubscriptionAttributes", &input).await;
-            if let Some(attributes) = findings.read(&resource, found)? {
+            if let Some(attributes) = findings.check_read(&resource, found)? {
                 subscriptions.push(Subscription {
                     resource,
                     arn,
@@ -145,7 +149,7 @@ impl Topic {
         }
         let input = json!({ "ResourceArn": arn });
         let tags = source.call("ListTagsForResource", &input).await;
-        let tags = findings.read(&format!("topic {}, tags", topic.name), tags)?;
+        let tags = findings.check_read(&format!("topic {}, tags", topic.name), tags)?;
         Ok(Self {
             arn: arn.clone(),
             attributes,
@@ -167,7 +171,7 @@ impl Topic {
             input["AttributeName"] = json!(name);
             input["AttributeValue"] = value.clone();
             let result = target.call("SetTopicAttributes", &input).await;
-            findings.created(&format!("{resource}, {name}"), result)?;
+            findings.check_write(&format!("{resource}, {name}"), result)?;
         }
         for tag in items(&self.tags) {
             let input = json!({
@@ -176,7 +180,7 @@ impl Topic {
                 "Tags.member.1.Value": tag["Value"],
             });
             let result = target.call("TagResource", &input).await;
-            findings.created(&aws::tag_name(resource, text(&tag["Key"])), result)?;
+            findings.check_write(&aws::tag_name(resource, text(&tag["Key"])), result)?;
         }
         Ok(())
     }
@@ -194,7 +198,7 @@ impl Subscription {
         // A rejected filter must reject the subscription, which would otherwise get every message.
         add_attributes(&mut input, &self.attributes, "FilterPolicy");
         let result = target.call("Subscribe", &input).await;
-        let Some(output) = findings.created(&self.resource, result)? else {
+        let Some(output) = findings.check_write(&self.resource, result)? else {
             return Ok(None);
         };
         let arn = &output["SubscriptionArn"];
@@ -202,9 +206,9 @@ impl Subscription {
             let input =
                 json!({ "SubscriptionArn": arn, "AttributeName": name, "AttributeValue": value });
             let result = target.call("SetSubscriptionAttributes", &input).await;
-            findings.created(&format!("{}, {name}", self.resource), result)?;
+            findings.check_write(&format!("{}, {name}", self.resource), result)?;
         }
-        Ok(Some(Arn::of(arn).id.to_owned()))
+        Ok(Some(Arn::parse(arn).id.to_owned()))
     }
 }
 
@@ -223,12 +227,12 @@ fn add_attributes(input: &mut Value, attributes: &Value, prefix: &str) {
     }
 }
 
-/// Why a listed subscription cannot be in the file.
-fn obstacle(topic: &Arn<'_>, item: &Value) -> Option<String> {
-    let queue = Arn::of(&item["Endpoint"]);
+/// Returns the reason why a subscription cannot be imported, if there is one.
+fn skip_reason(topic: &Arn<'_>, item: &Value) -> Option<String> {
+    let queue = Arn::parse(&item["Endpoint"]);
     let why = match text(&item["Protocol"]) {
         "http" | "https" => "the endpoint must confirm a new subscription: subscribe it again",
-        "sqs" if Arn::of(&item["SubscriptionArn"]).id.is_empty() => "it is not confirmed",
+        "sqs" if Arn::parse(&item["SubscriptionArn"]).id.is_empty() => "it is not confirmed",
         "sqs" if queue.account != topic.account => "the queue is in another account",
         // The broker ignores regions, so it would deliver to a local queue of the same name.
         "sqs" if queue.region != topic.region => "the queue is in another region",
@@ -238,13 +242,13 @@ fn obstacle(topic: &Arn<'_>, item: &Value) -> Option<String> {
     Some(why.to_owned())
 }
 
-/// An endpoint without its query, which may hold a token. SNS itself masks passwords.
-fn shown(endpoint: &Value) -> &str {
+/// Removes the query of an endpoint, which may hold a token. SNS itself masks passwords.
+fn without_query(endpoint: &Value) -> &str {
     text(endpoint).split('?').next().unwrap_or_default()
 }
 
-/// Replaces what the scratch broker put into subscriptions: its URL, its unsubscribe tokens and its
-/// ids. With the source's ids, ARNs stay valid and every import gives the same names.
+/// Removes the scratch broker's URL, unsubscribe tokens and ids from the subscriptions. They get
+/// the source's ids, so that ARNs stay valid and every import gives the same names.
 pub(super) fn relocate(file: &mut Things, ids: &Ids, scratch_url: &str, broker_url: &str) {
     let subscriptions = file.entry("subscriptions".to_owned()).or_default();
     for (key, mut config) in std::mem::take(subscriptions) {

@@ -11,7 +11,8 @@ use super::findings::Findings;
 use super::response::{fields, text};
 use crate::output;
 
-/// Set last: it may exclude a queue whose earlier redrive policy still works.
+/// This attribute is set last, because it may exclude a queue whose redrive policy was set earlier
+/// and still works.
 const ALLOW: &str = "RedriveAllowPolicy";
 
 /// Prefixes of the attributes that are read-only, or set in a step of their own.
@@ -71,7 +72,7 @@ impl Queues {
             }
             let input = json!({ "QueueName": name });
             let found = source.call("GetQueueUrl", &input).await;
-            if let Some(found) = findings.read(&format!("queue {name}"), found)? {
+            if let Some(found) = findings.check_read(&format!("queue {name}"), found)? {
                 let url = text(&found["QueueUrl"]);
                 self.read_one(source, url, findings).await?;
             }
@@ -87,14 +88,14 @@ impl Queues {
         let name = url.rsplit('/').next().unwrap_or_default();
         let input = json!({ "QueueUrl": url, "AttributeNames": ["All"] });
         let found = source.call("GetQueueAttributes", &input).await;
-        let Some(found) = findings.read(&format!("queue {name}"), found)? else {
+        let Some(found) = findings.check_read(&format!("queue {name}"), found)? else {
             return Ok(());
         };
         let attributes = found["Attributes"].clone();
         ensure!(attributes.is_object(), "queue {name:?} has no attributes");
         let input = json!({ "QueueUrl": url });
         let tags = source.call("ListQueueTags", &input).await;
-        let tags = findings.read(&format!("queue {name}, tags"), tags)?;
+        let tags = findings.check_read(&format!("queue {name}, tags"), tags)?;
         let queue = Queue {
             url: url.to_owned(),
             attributes,
@@ -105,10 +106,10 @@ impl Queues {
     }
 
     pub(super) fn account(&self) -> Option<&str> {
-        Some(Arn::of(&self.0.values().next()?.attributes["QueueArn"]).account)
+        Some(Arn::parse(&self.0.values().next()?.attributes["QueueArn"]).account)
     }
 
-    /// The `remote` of a link from each queue.
+    /// Returns the link `remote` for each queue.
     pub(super) fn remotes(&self, source: &Api) -> BTreeMap<String, Value> {
         let endpoint = source.url.to_string();
         let remote = |queue: &Queue| {
@@ -134,7 +135,7 @@ impl Queues {
             }
             let resource = format!("queue {name}");
             let result = target.call("CreateQueue", &input).await;
-            if let Some(output) = findings.created(&resource, result)? {
+            if let Some(output) = findings.check_write(&resource, result)? {
                 created.push((resource, output["QueueUrl"].clone(), queue));
             }
         }
@@ -148,22 +149,22 @@ impl Queues {
             let settings = || aws::settings(&queue.attributes, &SKIPPED);
             let all = settings().map(|(name, value)| (name, value.clone()));
             if set(url, all.collect()).await.is_err() {
-                // One at a time, so that a rejected one does not take the others with it.
+                // Retry each attribute alone, so that a rejected one does not fail the others.
                 for (name, value) in settings() {
                     let result = set(url, json!({ name: value })).await;
-                    findings.created(&format!("{resource}, {name}"), result)?;
+                    findings.check_write(&format!("{resource}, {name}"), result)?;
                 }
             }
             for (key, value) in fields(&queue.tags) {
                 let input = json!({ "QueueUrl": url, "Tags": { key: value } });
                 let result = target.call("TagQueue", &input).await;
-                findings.created(&aws::tag_name(resource, key), result)?;
+                findings.check_write(&aws::tag_name(resource, key), result)?;
             }
         }
         for (resource, url, queue) in &created {
             if let Some(policy) = queue.attributes[ALLOW].as_str() {
                 let result = set(url, json!({ ALLOW: policy })).await;
-                findings.created(&format!("{resource}, {ALLOW}"), result)?;
+                findings.check_write(&format!("{resource}, {ALLOW}"), result)?;
             }
         }
         Ok(())
