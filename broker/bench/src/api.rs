@@ -2,28 +2,27 @@
 
 use millrace_cli::failure::Usage;
 
-use crate::args::Door;
+use crate::args::CompatApi;
 
-/// The API in which a consumer asks.
+/// The API that a consumer uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Api {
-    /// The broker's own.
-    Own,
+    Native,
     Sqs,
     Cmq,
 }
 
 impl Api {
-    /// The API that `--door` names, or else the broker's own.
+    /// Returns the API that `--door` selects, or else the native API.
     ///
     /// # Errors
     /// [`Usage`] for SNS, which has nothing to receive.
-    pub(crate) fn of(door: Option<Door>) -> Result<Self, Usage> {
-        match door {
-            None => Ok(Self::Own),
-            Some(Door::Sqs) => Ok(Self::Sqs),
-            Some(Door::Cmq) => Ok(Self::Cmq),
-            Some(Door::Sns) => {
+    pub(crate) fn for_consumers(compat_api: Option<CompatApi>) -> Result<Self, Usage> {
+        match compat_api {
+            None => Ok(Self::Native),
+            Some(CompatApi::Sqs) => Ok(Self::Sqs),
+            Some(CompatApi::Cmq) => Ok(Self::Cmq),
+            Some(CompatApi::Sns) => {
                 let why = "SNS has no receive operation: use --door sqs";
                 Err(Usage::new(why))
             }

@@ -1,4 +1,4 @@
-//! What `bench` can be told.
+//! The command-line arguments of `millrace bench`, and their defaults.
 
 use std::path::PathBuf;
 
@@ -8,20 +8,18 @@ use serde::Serialize;
 use millrace_cli::JsonArg;
 use millrace_cli::output::OutputForm;
 
-use crate::request::{Events, Wanted};
+use crate::request::{Events, ReceiveOptions};
 
-/// Threads that make the load: two keep a two-core machine busy, and a fixed number keeps figures
-/// comparable across machines.
+/// Two threads keep a two-core machine busy, and a fixed number keeps results comparable across
+/// machines.
 const THREADS: u16 = 2;
-/// Connections of a scenario that does not say otherwise.
 const CONNECTIONS: usize = 64;
-/// Waiting receivers of `idle`.
 const IDLE_CONNECTIONS: usize = 2000;
-/// Entries of `backlog`, and keys of `expiry`.
+/// The default of `--entries` for `backlog` and `expiry`.
 const BACKLOG_ENTRIES: u64 = 1_000_000;
-/// Entries that `receive` finds in its queue, and `backtest` in its topic.
-const USUAL_ENTRIES: u64 = 200_000;
-/// Events of one receive, when publishing is not in larger batches.
+/// The default of `--entries` for the other scenarios.
+const DEFAULT_ENTRIES: u64 = 200_000;
+/// The default of `--max`, unless `--batch` is larger.
 const RECEIVE_MAX: usize = 64;
 
 /// A load to measure.
@@ -50,13 +48,13 @@ pub(crate) enum Scenario {
     Floor,
 }
 
-/// Most messages of one request of SQS or SNS; CMQ takes a few more.
+/// The batch limit of SQS and SNS. CMQ's limit is higher.
 const MESSAGES_MAX: usize = 10;
 
-/// An API of another service.
+/// A compatible API, selected with `--door`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Door {
+pub(crate) enum CompatApi {
     /// Amazon SQS: SendMessage and SendMessageBatch, ReceiveMessage with DeleteMessageBatch
     Sqs,
     /// Amazon SNS: Publish and PublishBatch
@@ -152,8 +150,8 @@ pub struct BenchArgs {
     ///
     /// All three support `publish`. SQS and CMQ also support `receive` and `idle`; `idle` has no
     /// comparison. Requests carry at most 10 messages.
-    #[arg(long, value_name = "API", value_enum)]
-    pub(crate) door: Option<Door>,
+    #[arg(id = "door", long = "door", value_name = "API", value_enum)]
+    pub(crate) compat_api: Option<CompatApi>,
     /// Sign publish requests like an AWS SDK, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     ///
     /// Only for `publish` with --server. The run must end within the 15 minutes that a signature is
@@ -188,11 +186,17 @@ impl BenchArgs {
         self.batch as usize
     }
 
+    /// Converts `--rate`, which counts events, to requests per second.
+    #[expect(clippy::cast_precision_loss, reason = "rates stay far below 2^52")]
+    pub(crate) fn requests_per_second(&self) -> Option<f64> {
+        self.rate.map(|rate| rate as f64 / f64::from(self.batch))
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes as usize
     }
 
-    /// The events of one publish with so many of them.
+    /// Describes a publish request with `batch` events.
     pub(crate) fn events(&self, batch: usize) -> Events {
         Events {
             batch,
@@ -204,7 +208,7 @@ impl BenchArgs {
         }
     }
 
-    /// Queues behind the topic.
+    /// Returns the number of queues to subscribe to the topic.
     pub(crate) fn queues(&self) -> usize {
         if self.scenario == Scenario::FanOut {
             self.queues as usize
@@ -217,23 +221,23 @@ impl BenchArgs {
         let default = if matches!(self.scenario, Scenario::Backlog | Scenario::Expiry) {
             BACKLOG_ENTRIES
         } else {
-            USUAL_ENTRIES
+            DEFAULT_ENTRIES
         };
         self.entries.unwrap_or(default)
     }
 
-    /// Most events of one receive.
+    /// Returns the maximum number of events per receive.
     pub(crate) fn max(&self) -> usize {
-        let most = match self.door {
+        let api_limit = match self.compat_api {
             Some(_) => MESSAGES_MAX,
             None => usize::MAX,
         };
         let max = self.max.map(|max| max as usize);
-        max.unwrap_or(RECEIVE_MAX.max(self.batch())).min(most)
+        max.unwrap_or(RECEIVE_MAX.max(self.batch())).min(api_limit)
     }
 
-    pub(crate) fn wanted(&self, wait_seconds: u64) -> Wanted {
-        Wanted {
+    pub(crate) fn receive_options(&self, wait_seconds: u64) -> ReceiveOptions {
+        ReceiveOptions {
             max: self.max(),
             max_per_key: self.max_per_key,
             wait_seconds,
@@ -241,7 +245,7 @@ impl BenchArgs {
         }
     }
 
-    /// The same arguments with half the duration.
+    /// Returns the same arguments with half the duration.
     pub(crate) fn half(&self) -> Self {
         Self {
             seconds: (self.seconds / 2).max(1),

@@ -1,4 +1,4 @@
-//! A backtest: what the broker takes for each stored event.
+//! The `backtest` scenario: the broker's cost per retained event in a backtest.
 
 use std::time::Duration;
 
@@ -8,33 +8,32 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::args::BenchArgs;
+use crate::fixture::Fixture;
 use crate::measure::Meter;
 use crate::receive::fill;
-use crate::report::{Report, per};
-use crate::stage::Stage;
+use crate::report::{Report, per_second};
 use crate::tally::Tally;
 use crate::target::Target;
 use millrace_cli::client::Client;
 use millrace_cli::job::{Progress, Wait, wait_for_job};
 use millrace_cli::response::decode;
 
-/// Pause between filling the broker and measuring it, in which it writes to the disk.
-const CALM: Duration = Duration::from_secs(3);
+/// Lets the broker finish writing after the topic is filled.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Fills a topic whose events go through the plugin, and compares the plugin with itself on them.
+/// Fills a topic through the plugin, and backtests the plugin against itself on those events.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let stage = target.stage(args, 1, true).await?;
-    let filled = fill(args, target, &stage, args.entries()).await?;
-    sleep(CALM).await;
-    let meter = Meter::start(&target.probe).await?;
-    let (requests, events) = compare(&mut target.client, &stage).await?;
-    let spent = meter.stop(&target.probe).await?;
+    let fixture = target.create_fixture(args, 1, true).await?;
+    let filled = fill(args, target, &fixture, args.entries()).await?;
+    sleep(SETTLE_TIME).await;
     let mut tally = Tally::new()?;
-    (tally.requests, tally.events) = (requests, events);
+    let meter = Meter::start(&target.probe).await?;
+    run_backtest(&mut target.client, &fixture, &mut tally).await?;
+    let measurement = meter.stop(&target.probe).await?;
     (tally.errors, tally.first_error) = (filled.errors, filled.first_error);
-    let mut report = Report::new(args, &tally, &spent);
-    if let Some(cpu) = spent.cpu_seconds {
-        report.put("events_per_second_of_a_core", per(events, cpu));
+    let mut report = Report::new(args, &tally, &measurement);
+    if let Some(cpu) = measurement.cpu_seconds {
+        report.add("events_per_second_of_a_core", per_second(tally.events, cpu));
     }
     Ok(report)
 }
@@ -51,20 +50,23 @@ struct Totals {
     events: u64,
 }
 
-/// Compares on all events of the topic, and gives the number of requests and events.
-async fn compare(client: &mut Client, stage: &Stage) -> Result<(u64, u64)> {
-    let mut asked = stage.version();
-    asked["from_sequence"] = json!(0);
-    let Backtest { id, .. } = decode(&client.post(stage.backtests(), &asked).await?)?;
-    let mut requests = 1;
+/// Runs a backtest on all events of the topic, and counts its requests and events.
+async fn run_backtest(client: &mut Client, fixture: &Fixture, tally: &mut Tally) -> Result<()> {
+    let mut body = fixture.version();
+    body["from_sequence"] = json!(0);
+    let Backtest { id, .. } = decode(&client.post(fixture.backtests(), &body).await?)?;
+    tally.requests += 1;
     let poll = async || {
-        requests += 1;
-        let json = client.get(stage.backtests().then(&id.to_string())).await?;
+        tally.requests += 1;
+        let json = client
+            .get(fixture.backtests().then(&id.to_string()))
+            .await?;
         let is_running = decode::<Backtest>(&json)?.state == "running";
         Ok((json, is_running.then(Progress::default)))
     };
     let json = wait_for_job(Wait::default(), poll).await?;
     let Backtest { state, report, .. } = decode(&json)?;
     ensure!(state == "done", "the backtest did not complete: {json}");
-    Ok((requests, report.events))
+    tally.events += report.events;
+    Ok(())
 }

@@ -1,105 +1,125 @@
-//! One connection that receives from a queue and acknowledges what it got.
+//! Receives from a queue and acknowledges the received events, in the native, SQS or CMQ API.
 
 use std::io::{self, Write as _};
 use std::time::Instant;
 
-use crate::answer;
 use crate::api::Api;
-use crate::door;
-use crate::request::{Wanted, add_header, write_post};
+use crate::compat;
+use crate::connection::Connection;
+use crate::request::{ReceiveOptions, add_header, write_post};
+use crate::response;
 use crate::tally::Tally;
-use crate::wire::Wire;
 
-/// The media type of the broker's own API.
+/// The media type of the native API.
 const JSON: &str = "application/json";
 
-/// How events are acknowledged in one API.
+/// The fixed parts of an ack request.
 #[derive(Debug)]
-struct Acks {
+struct AckTemplate {
     api: Api,
-    path: String,
-    content_type: String,
-    /// The parts of the body before and behind the receipts.
-    around: (String, &'static str),
+    route: Route,
+    /// The body text before the receipts.
+    prefix: String,
+    /// The body text after the receipts.
+    suffix: &'static str,
 }
 
-impl Acks {
+impl AckTemplate {
     fn new(api: Api, authority: &str, queue_path: &str) -> Self {
-        let queue = name(queue_path);
-        let (path, content_type) = route(api, queue_path, ("ack", "DeleteMessageBatch"));
-        let around = match api {
-            Api::Own => ("{\"receipts\":[".to_owned(), "]}"),
+        let queue = queue_name(queue_path);
+        let route = Route::new(api, queue_path, "ack", "DeleteMessageBatch");
+        let (prefix, suffix) = match api {
+            Api::Native => ("{\"receipts\":[".to_owned(), "]}"),
             Api::Sqs => {
-                let url = door::queue_url(authority, queue);
+                let url = compat::queue_url(authority, queue);
                 (format!("{{\"QueueUrl\":\"{url}\",\"Entries\":["), "]}")
             }
-            Api::Cmq => (door::cmq_form(authority, "BatchDeleteMessage", queue), ""),
+            Api::Cmq => (compat::cmq_form(authority, "BatchDeleteMessage", queue), ""),
         };
         Self {
             api,
-            path,
-            content_type,
-            around,
+            route,
+            prefix,
+            suffix,
         }
     }
 
-    fn push(&self, body: &mut Vec<u8>, at: u64, receipt: &[u8]) {
-        let comma = if at == 0 { "" } else { "," };
-        let (written, behind) = match self.api {
-            Api::Own => (write!(body, "{comma}\""), "\""),
+    fn push(&self, body: &mut Vec<u8>, index: u64, receipt: &[u8]) {
+        let comma = if index == 0 { "" } else { "," };
+        let (written, closing) = match self.api {
+            Api::Native => (write!(body, "{comma}\""), "\""),
             Api::Sqs => {
-                let entry = write!(body, "{comma}{{\"Id\":\"{at}\",\"ReceiptHandle\":\"");
+                let entry = write!(body, "{comma}{{\"Id\":\"{index}\",\"ReceiptHandle\":\"");
                 (entry, "\"}")
             }
-            Api::Cmq => (write!(body, "&receiptHandle.{}=", at + 1), ""),
+            Api::Cmq => (write!(body, "&receiptHandle.{}=", index + 1), ""),
         };
-        written.expect("memory takes all");
+        written.expect("writing to a Vec cannot fail");
         body.extend_from_slice(receipt);
-        body.extend_from_slice(behind.as_bytes());
+        body.extend_from_slice(closing.as_bytes());
     }
 }
 
-/// The path and content type of an operation, given its names in the native API and in SQS.
-fn route(api: Api, queue_path: &str, (own, sqs): (&str, &str)) -> (String, String) {
-    match api {
-        Api::Own => (format!("{queue_path}/{own}"), JSON.to_owned()),
-        Api::Sqs => ("/".to_owned(), door::sqs_type(sqs)),
-        Api::Cmq => (door::CMQ_PATH.to_owned(), door::FORM.to_owned()),
+/// The path and content type of an operation.
+#[derive(Debug)]
+struct Route {
+    path: String,
+    content_type: String,
+}
+
+impl Route {
+    fn new(api: Api, queue_path: &str, native_verb: &str, sqs_action: &str) -> Self {
+        let (path, content_type) = match api {
+            Api::Native => (format!("{queue_path}/{native_verb}"), JSON.to_owned()),
+            Api::Sqs => ("/".to_owned(), compat::sqs_headers(sqs_action)),
+            Api::Cmq => (compat::CMQ_PATH.to_owned(), compat::FORM.to_owned()),
+        };
+        Self { path, content_type }
     }
 }
 
-/// The name of the queue at a path.
-fn name(queue_path: &str) -> &str {
+fn queue_name(queue_path: &str) -> &str {
     queue_path.rsplit('/').next().unwrap_or_default()
 }
 
-fn receive(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Vec<u8> {
-    let (max, wait_seconds) = (wanted.max, wanted.wait_seconds);
-    let queue = name(queue_path);
-    let (path, kind) = route(api, queue_path, ("receive", "ReceiveMessage"));
+fn receive_request(
+    api: Api,
+    authority: &str,
+    queue_path: &str,
+    options: ReceiveOptions,
+) -> Vec<u8> {
+    let (max, wait_seconds) = (options.max, options.wait_seconds);
+    let queue = queue_name(queue_path);
+    let Route { path, content_type } = Route::new(api, queue_path, "receive", "ReceiveMessage");
     let body = match api {
-        Api::Own => {
-            let per_key = wanted
+        Api::Native => {
+            let per_key = options
                 .max_per_key
                 .map(|it| format!(",\"max_per_key\":{it}"));
             let per_key = per_key.unwrap_or_default();
             format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}{per_key}}}")
         }
         Api::Sqs => {
-            let url = door::queue_url(authority, queue);
+            let url = compat::queue_url(authority, queue);
             format!(
                 "{{\"QueueUrl\":\"{url}\",\"MaxNumberOfMessages\":{max},\
                  \"WaitTimeSeconds\":{wait_seconds}}}"
             )
         }
         Api::Cmq => {
-            let form = door::cmq_form(authority, "BatchReceiveMessage", queue);
+            let form = compat::cmq_form(authority, "BatchReceiveMessage", queue);
             format!("{form}&numOfMsg={max}&pollingWaitSeconds={wait_seconds}")
         }
     };
     let mut request = Vec::new();
-    write_post(&mut request, authority, &path, &kind, body.as_bytes());
-    if wanted.accepts_gzip {
+    write_post(
+        &mut request,
+        authority,
+        &path,
+        &content_type,
+        body.as_bytes(),
+    );
+    if options.accepts_gzip {
         add_header(&mut request, "\r\naccept-encoding: gzip");
     }
     request
@@ -108,106 +128,116 @@ fn receive(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Vec<u
 /// A receiver of one queue.
 #[derive(Debug)]
 pub(crate) struct Consumer {
-    receive: Vec<u8>,
+    receive_request: Vec<u8>,
     authority: String,
-    acks: Acks,
-    /// The body, then the whole request, of the ack under way; kept to be filled again.
+    acks: AckTemplate,
+    /// Reused buffers for the body and the whole request of an ack.
     ack_body: Vec<u8>,
-    ack: Vec<u8>,
-    /// Stamps of the events of the last answer.
+    ack_request: Vec<u8>,
+    /// The publish timestamps of the events in the last response.
     stamps: Vec<u64>,
 }
 
 impl Consumer {
-    /// A receiver of the queue at this path.
-    pub(crate) fn new(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Self {
+    pub(crate) fn new(
+        api: Api,
+        authority: &str,
+        queue_path: &str,
+        options: ReceiveOptions,
+    ) -> Self {
         Self {
-            receive: receive(api, authority, queue_path, wanted),
+            receive_request: receive_request(api, authority, queue_path, options),
             authority: authority.to_owned(),
-            acks: Acks::new(api, authority, queue_path),
+            acks: AckTemplate::new(api, authority, queue_path),
             ack_body: Vec::new(),
-            ack: Vec::new(),
+            ack_request: Vec::new(),
             stamps: Vec::new(),
         }
     }
 
-    /// Receives once, and acknowledges what came; gives how many events were acknowledged. Both
-    /// requests are counted, their latency is not.
+    /// Receives once, acknowledges the events, and returns how many were acknowledged. Counts both
+    /// requests, but records no latency.
     ///
     /// # Errors
-    /// When the connection breaks. Refusals are counted, and give 0.
-    pub(crate) async fn take(&mut self, wire: &mut Wire, tally: &mut Tally) -> io::Result<u64> {
-        let received = self.receive(wire, tally).await?;
+    /// Fails if the connection breaks. An error response is counted in `tally`, and returns 0.
+    pub(crate) async fn take(
+        &mut self,
+        conn: &mut Connection,
+        tally: &mut Tally,
+    ) -> io::Result<u64> {
+        let received = self.receive(conn, tally).await?;
         if received == 0 {
             return Ok(0);
         }
-        self.acknowledge(wire, tally, received).await
+        self.acknowledge(conn, tally, received).await
     }
 
-    /// Stamps of the events that the last [`Consumer::take`] or [`Consumer::receive`] got.
+    /// Returns the publish timestamps of the events from the last receive.
     pub(crate) fn stamps(&self) -> &[u64] {
         &self.stamps
     }
 
-    /// Receives once; gives how many events came.
+    /// Receives once, prepares the ack's body, and returns the number of events.
     ///
     /// # Errors
     /// As [`Consumer::take`].
-    pub(crate) async fn receive(&mut self, wire: &mut Wire, tally: &mut Tally) -> io::Result<u64> {
+    pub(crate) async fn receive(
+        &mut self,
+        conn: &mut Connection,
+        tally: &mut Tally,
+    ) -> io::Result<u64> {
         self.stamps.clear();
-        let reply = wire.exchange(&self.receive).await?;
-        if !tally.judge(reply) {
+        let response = conn.exchange(&self.receive_request).await?;
+        if !tally.check_status(response) {
             return Ok(0);
         }
         self.ack_body.clear();
-        let (before, behind) = &self.acks.around;
-        self.ack_body.extend_from_slice(before.as_bytes());
+        self.ack_body.extend_from_slice(self.acks.prefix.as_bytes());
         let mut count = 0;
-        for receipt in answer::receipts(reply.body, self.acks.api) {
+        for receipt in response::receipts(response.body, self.acks.api) {
             self.acks.push(&mut self.ack_body, count, receipt);
             count += 1;
         }
-        self.ack_body.extend_from_slice(behind.as_bytes());
-        self.stamps.extend(answer::stamps(reply.body));
-        // An empty answer is not counted, so that idle polls do not raise the request rate.
+        self.ack_body.extend_from_slice(self.acks.suffix.as_bytes());
+        self.stamps.extend(response::stamps(response.body));
+        // An empty response is not counted, so that idle polls do not raise the request rate.
         tally.requests += u64::from(count > 0);
         Ok(count)
     }
 
-    /// Acknowledges what the last [`Consumer::receive`] got, which was `received` events; gives how
-    /// many were.
+    /// Acknowledges the `received` events of the last receive, and returns how many succeeded.
     ///
     /// # Errors
     /// As [`Consumer::take`].
     pub(crate) async fn acknowledge(
         &mut self,
-        wire: &mut Wire,
+        conn: &mut Connection,
         tally: &mut Tally,
         received: u64,
     ) -> io::Result<u64> {
-        self.ack.clear();
+        self.ack_request.clear();
         write_post(
-            &mut self.ack,
+            &mut self.ack_request,
             &self.authority,
-            &self.acks.path,
-            &self.acks.content_type,
+            &self.acks.route.path,
+            &self.acks.route.content_type,
             &self.ack_body,
         );
-        let reply = wire.exchange(&self.ack).await?;
-        if !tally.judge(reply) {
+        let response = conn.exchange(&self.ack_request).await?;
+        if !tally.check_status(response) {
             return Ok(0);
         }
         let acked = match self.acks.api {
-            Api::Own => answer::acked(reply.body),
-            Api::Sqs => answer::deleted(reply.body),
-            Api::Cmq if answer::is_done(reply.body) => received,
+            Api::Native => response::acked(response.body),
+            Api::Sqs => response::deleted(response.body),
+            Api::Cmq if response::is_cmq_success(response.body) => received,
             Api::Cmq => 0,
         };
         if acked != received {
-            tally.error(|| {
+            tally.record_error(|| {
                 format!(
                     "{received} receipts, {acked} acknowledged: {}",
-                    answer::quote(reply.body)
+                    response::excerpt(response.body)
                 )
             });
         }
@@ -217,16 +247,16 @@ impl Consumer {
     }
 }
 
-/// [`Consumer::take`], with its latency counted: from asking to the confirmed ack.
+/// Calls [`Consumer::take`], and records the latency from the receive to the confirmed ack.
 pub(crate) async fn take_timed(
     consumer: &mut Consumer,
-    wire: &mut Wire,
+    conn: &mut Connection,
     tally: &mut Tally,
 ) -> io::Result<u64> {
     let began = Instant::now();
-    let acked = consumer.take(wire, tally).await?;
+    let acked = consumer.take(conn, tally).await?;
     if acked > 0 {
-        tally.latency(began.elapsed());
+        tally.record_latency(began.elapsed());
     }
     Ok(acked)
 }

@@ -1,5 +1,4 @@
-//! Receiving and acknowledging a known number of waiting entries, from one queue or from one after
-//! the other.
+//! Receives and acknowledges a known number of entries from one queue after another.
 
 use std::io;
 use std::sync::Arc;
@@ -11,97 +10,106 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
 use crate::api::Api;
+use crate::connection::Connection;
 use crate::consumer::{Consumer, take_timed};
-use crate::request::Wanted;
+use crate::request::ReceiveOptions;
 use crate::tally::Tally;
-use crate::wire::Wire;
 
-/// Pause after an empty answer, which is not expected while entries are left.
+/// The pause after an empty response, which is unexpected while entries remain.
 const EMPTY_PAUSE: Duration = Duration::from_millis(1);
-/// Empty answers in a row after which a connection believes that the rest is lost.
+/// After this many empty responses in a row, the remaining entries count as lost.
 const EMPTY_MAX: u32 = 2000;
 
-/// How to drain queues.
+/// The parameters of a drain.
 #[derive(Debug, Clone)]
 pub(crate) struct Drain {
     pub(crate) authority: String,
     /// Drained in this order.
     pub(crate) queue_paths: Vec<String>,
     pub(crate) connections: usize,
-    pub(crate) wanted: Wanted,
-    /// In which API to ask.
+    pub(crate) options: ReceiveOptions,
     pub(crate) api: Api,
-    /// When to stop, entries left or not.
+    /// A deadline at which the drain stops even if entries remain.
     pub(crate) until: Option<Instant>,
     pub(crate) progress: ProgressBar,
 }
 
+/// The result of a drain.
+pub(crate) struct Drained {
+    pub(crate) tally: Tally,
+    /// The duration, without the time to connect.
+    pub(crate) elapsed: Duration,
+}
+
 impl Drain {
-    /// Receives and acknowledges so many entries of each queue, over all connections at once; gives
-    /// how long that took, connecting not counted. Latencies are from asking to the confirmed ack.
+    /// Receives and acknowledges `entries` entries of each queue, on all connections at once.
+    /// Latencies are from the receive to the confirmed ack.
     ///
     /// # Errors
-    /// When nobody listens.
-    pub(crate) async fn run(&self, entries: u64) -> Result<(Tally, Duration)> {
+    /// Fails if a connection cannot be opened.
+    pub(crate) async fn run(&self, entries: u64) -> Result<Drained> {
         let entries = i64::try_from(entries)?;
-        let left: Arc<[AtomicI64]> = self
+        let remaining: Arc<[AtomicI64]> = self
             .queue_paths
             .iter()
             .map(|_| AtomicI64::new(entries))
             .collect();
-        let mut wires = Vec::new();
+        let mut connections = Vec::new();
         for _ in 0..self.connections {
-            wires.push(Wire::connect(&self.authority).await?);
+            connections.push(Connection::connect(&self.authority).await?);
         }
         let began = Instant::now();
         let mut tasks = JoinSet::new();
-        for wire in wires {
-            tasks.spawn(self.clone().consume(wire, left.clone()));
+        for conn in connections {
+            tasks.spawn(self.clone().consume(conn, remaining.clone()));
         }
         let mut tally = Tally::sum(tasks).await?;
         let elapsed = began.elapsed();
-        let missing: i64 = left.iter().map(|left| left.load(Ordering::Relaxed)).sum();
+        let missing: i64 = remaining
+            .iter()
+            .map(|remaining| remaining.load(Ordering::Relaxed))
+            .sum();
         if missing > 0 && self.until.is_none() {
-            tally.error(|| format!("{missing} entries were not delivered"));
+            tally.record_error(|| format!("{missing} entries were not delivered"));
         }
-        Ok((tally, elapsed))
+        Ok(Drained { tally, elapsed })
     }
 
-    async fn consume(self, mut wire: Wire, left: Arc<[AtomicI64]>) -> Result<Tally> {
+    async fn consume(self, mut conn: Connection, remaining: Arc<[AtomicI64]>) -> Result<Tally> {
         let mut tally = Tally::new()?;
-        for (queue_path, left) in self.queue_paths.iter().zip(left.iter()) {
-            let consumer = Consumer::new(self.api, &self.authority, queue_path, self.wanted);
+        for (queue_path, remaining) in self.queue_paths.iter().zip(remaining.iter()) {
+            let consumer = Consumer::new(self.api, &self.authority, queue_path, self.options);
             if let Err(error) = self
-                .consume_one(&mut wire, consumer, left, &mut tally)
+                .consume_queue(&mut conn, consumer, remaining, &mut tally)
                 .await
             {
-                tally.error(|| error.to_string());
+                tally.record_error(|| error.to_string());
                 break;
             }
         }
         Ok(tally)
     }
 
-    /// Each connection claims entries before it asks for them, so that none asks an empty queue at
-    /// the end: that would make a short drain look slower than a long one.
-    async fn consume_one(
+    /// Drains one queue. Entries are claimed from `remaining` before each receive, so that no
+    /// connection polls an empty queue at the end, which would make short drains look slower.
+    async fn consume_queue(
         &self,
-        wire: &mut Wire,
+        conn: &mut Connection,
         mut consumer: Consumer,
-        left: &AtomicI64,
+        remaining: &AtomicI64,
         tally: &mut Tally,
     ) -> io::Result<()> {
-        let max = i64::try_from(self.wanted.max).unwrap_or(i64::MAX);
-        let mut empty = 0;
-        while self.until.is_none_or(|until| Instant::now() < until) && empty < EMPTY_MAX {
-            if left.fetch_sub(max, Ordering::Relaxed) <= 0 {
-                left.fetch_add(max, Ordering::Relaxed);
+        let max = i64::try_from(self.options.max).unwrap_or(i64::MAX);
+        let mut empty_responses = 0;
+        while self.until.is_none_or(|until| Instant::now() < until) && empty_responses < EMPTY_MAX {
+            if remaining.fetch_sub(max, Ordering::Relaxed) <= 0 {
+                remaining.fetch_add(max, Ordering::Relaxed);
                 return Ok(());
             }
-            let acked = take_timed(&mut consumer, wire, tally).await?;
-            left.fetch_add(max - i64::try_from(acked).unwrap_or(max), Ordering::Relaxed);
+            let acked = take_timed(&mut consumer, conn, tally).await?;
+            remaining.fetch_add(max - i64::try_from(acked).unwrap_or(max), Ordering::Relaxed);
             self.progress.inc(acked);
-            empty = if acked == 0 { empty + 1 } else { 0 };
+            empty_responses = if acked == 0 { empty_responses + 1 } else { 0 };
             if acked == 0 {
                 tokio::time::sleep(EMPTY_PAUSE).await;
             }

@@ -1,4 +1,5 @@
-//! The cost of a deduplicating plugin on a fresh state, and after many of its keys have expired.
+//! The `expiry` scenario: the cost of a deduplicating plugin on a fresh state, and after many of
+//! its keys have expired.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::args::BenchArgs;
+use crate::connection::Connection;
+use crate::fixture::Fixture;
 use crate::measure::Meter;
-use crate::report::{Report, per};
+use crate::report::{Report, to_f64};
 use crate::request::Request;
-use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;
-use crate::wire::Wire;
 use millrace_cli::client::{Client, Endpoint};
 use millrace_cli::failure::Usage;
 use millrace_cli::output::progress;
@@ -28,7 +29,7 @@ use millrace_cli::response::decode;
 /// Bytes of events that are published before the subscription has to catch up.
 const ROUND_BYTES: usize = 8 << 20;
 
-/// What an event takes in its topic besides its data, in bytes.
+/// The stored size of an event apart from its data.
 const ENVELOPE_BYTES: usize = 256;
 
 /// Retention of the topic. It is reached early, so both measurements include dropping events.
@@ -38,7 +39,7 @@ const RETENTION_BYTES: usize = 2 * ROUND_BYTES;
 const QUEUE_ENTRIES: u64 = 1_000;
 
 /// The lifetime of a key.
-const LIFETIME: Duration = Duration::from_secs(1);
+const KEY_LIFETIME: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -49,11 +50,11 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
             "--plugin, --keys and --retention-bytes do not apply to expiry"
         ));
     }
-    let stage = target.stage(args, 1, false).await?;
+    let fixture = target.create_fixture(args, 1, false).await?;
     let mut load = UniqueEvents {
         args,
-        subscription: deduplicate(&mut target.client, &stage).await?,
-        path: stage.publish_path(),
+        subscription: deduplicate(&mut target.client, &fixture).await?,
+        path: fixture.publish_path(),
         published: 0,
     };
     let measured = args.entries().div_ceil(10);
@@ -63,31 +64,31 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     let rest = args.entries().saturating_sub(load.published);
     unmeasured.add(&load.publish(target, rest).await?)?;
     ensure!(unmeasured.errors == 0, "{:?}", unmeasured.first_error);
-    sleep(LIFETIME).await;
+    sleep(KEY_LIFETIME).await;
     let expired = load.published;
     let mut report = load.measure(target, measured).await?;
     report.add_errors_of(&fresh);
-    report.put("expired_keys", per(expired, 1.0));
+    report.add("expired_keys", to_f64(expired));
     let (before, after) = (
         fresh.server_cpu_us_per_event,
         report.server_cpu_us_per_event,
     );
-    report.put_some("server_cpu_us_per_event_fresh", before);
+    report.add_if_some("server_cpu_us_per_event_fresh", before);
     let ratio = after.zip(before).map(|(after, before)| after / before);
-    report.put_some("cpu_ratio", ratio);
+    report.add_if_some("cpu_ratio", ratio);
     Ok(report)
 }
 
-/// Makes the subscription of the stage drop repeated ids, and returns its endpoint.
-async fn deduplicate(client: &mut Client, stage: &Stage) -> Result<Endpoint> {
-    let queue = &stage.queue_names()[0];
-    let topic = Endpoint::of(["v1", "topics", stage.topic()]);
+/// Makes the fixture's subscription drop repeated ids, and returns its endpoint.
+async fn deduplicate(client: &mut Client, fixture: &Fixture) -> Result<Endpoint> {
+    let queue = &fixture.queue_names()[0];
+    let topic = Endpoint::of(["v1", "topics", fixture.topic()]);
     let retention = json!({"retention_bytes": RETENTION_BYTES});
     client.put(topic.clone(), &retention, None).await?;
     let bounded = json!({"max_entries": QUEUE_ENTRIES, "overflow": "drop_oldest"});
     let endpoint = Endpoint::of(["v1", "queues", queue]);
     client.put(endpoint, &bounded, None).await?;
-    let once = json!({"by": "id", "at_most": 1, "within_seconds": LIFETIME.as_secs()});
+    let once = json!({"by": "id", "at_most": 1, "within_seconds": KEY_LIFETIME.as_secs()});
     let config = json!({
         "run": "from_events",
         "on_failure": "retry",
@@ -117,11 +118,12 @@ impl UniqueEvents<'_> {
     async fn measure(&mut self, target: &mut Target, events: u64) -> Result<Report> {
         let meter = Meter::start(&target.probe).await?;
         let tally = self.publish(target, events).await?;
-        let spent = meter.stop(&target.probe).await?;
-        Ok(Report::new(self.args, &tally, &spent))
+        let measurement = meter.stop(&target.probe).await?;
+        Ok(Report::new(self.args, &tally, &measurement))
     }
 
-    /// Publishes `events`, rounded up to whole batches, and waits until the plugin has had them.
+    /// Publishes `events`, rounded up to whole batches, and waits until the plugin has processed
+    /// them.
     async fn publish(&mut self, target: &mut Target, events: u64) -> Result<Tally> {
         let batch = self.args.batch() as u64;
         let round = (ROUND_BYTES / (self.args.bytes() + ENVELOPE_BYTES)) as u64;
@@ -143,20 +145,23 @@ impl UniqueEvents<'_> {
         let next = Arc::new(AtomicU64::new(self.published));
         let mut tasks = JoinSet::new();
         for _ in 0..self.args.connections() {
-            let mut wire = Wire::connect(authority).await?;
+            let mut conn = Connection::connect(authority).await?;
             let (authority, path) = (authority.to_owned(), self.path.clone());
             let (next, data) = (Arc::clone(&next), self.args.events(1).data());
             tasks.spawn(async move {
                 let mut tally = Tally::new()?;
-                while let Some(first) = Some(next.fetch_add(batch, Relaxed)).filter(|it| *it < end)
-                {
+                loop {
+                    let first = next.fetch_add(batch, Relaxed);
+                    if first >= end {
+                        break;
+                    }
                     let body = batch_body(first..first + batch, &data);
                     let media_type = "application/cloudevents-batch+json";
                     let mut request = Request::post(&authority, &path, media_type, body.as_bytes());
                     let began = Instant::now();
-                    let reply = wire.exchange(request.keyed()).await?;
-                    if tally.judge(reply) {
-                        tally.published(reply, batch, began);
+                    let response = conn.exchange(request.with_next_keys()).await?;
+                    if tally.check_status(response) {
+                        tally.record_published(response, batch, began);
                     }
                 }
                 Ok(tally)
@@ -178,7 +183,7 @@ impl UniqueEvents<'_> {
     }
 }
 
-/// A batch with an event for each number. The ids are scattered over the key space, as UUIDs are.
+/// Builds a batch with one event per number. The ids are scattered over the key space, like UUIDs.
 fn batch_body(numbers: std::ops::Range<u64>, data: &str) -> String {
     let mut body = String::new();
     for number in numbers {

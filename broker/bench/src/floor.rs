@@ -1,9 +1,9 @@
-//! The floor: what HTTP alone costs on this machine.
+//! The `floor` scenario: the cost of HTTP alone on this machine.
 //!
-//! A bare hyper server in a process and on a runtime like the broker's reads each body whole and
-//! answers with the same bytes. It is loaded by the code that loads the broker, with bodies of the
-//! same size, so that the ratio of the two rates says how much of what is physically possible the
-//! broker reaches. Echoing 1 KiB rather than the broker's shorter answer costs the floor about 1 %.
+//! A bare hyper server echoes each request body. It runs in its own process on the broker's
+//! runtime, and gets the same load as the broker, so the ratio of the two rates shows how close the
+//! broker comes to the machine's limit. Echoing 1 KiB instead of the broker's shorter response
+//! costs the floor about 1 %.
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ use millrace_cli::process::Process;
 
 use crate::args::BenchArgs;
 use crate::probe::Probe;
-use crate::publish::{hammer, load};
+use crate::publish::measure_request;
 use crate::report::{Report, mean};
 use crate::request::Request;
 
@@ -35,53 +35,56 @@ pub(crate) async fn run(args: &BenchArgs) -> Result<Report> {
     let authority = url.trim_start_matches("http://").to_owned();
     let request = Request::publish(&authority, "/", args.events(args.batch()));
     let probe = Probe::Process(server.id()?);
-    let (tally, spent) = hammer(&load(args, authority, request), args.seconds, &probe).await?;
+    let mut report = measure_request(args, authority, request, &probe).await?;
     server.stop().await?;
-    let mut report = Report::new(args, &tally, &spent);
     report.nodes = 0;
     Ok(report)
 }
 
-/// Measures the floor for half of the time of a scenario, under its connections, bodies and pace:
-/// once before it and once after, since machines that are shared change from one minute to the
-/// next.
+/// Measures the floor for half of a scenario's duration. It is called before and after the
+/// scenario, because the speed of a shared machine varies from minute to minute.
 pub(crate) async fn half(args: &BenchArgs) -> Result<Report> {
     run(&args.half()).await
 }
 
-/// Adds the mean of the floor's two halves to the report of the scenario that ran between them: the
-/// highest possible rate or, with `--rate`, the lowest possible latency.
-pub(crate) fn put_beside(args: &BenchArgs, report: &mut Report, halves: &[Report; 2]) {
+/// Adds the mean of the two floor runs to `report`: the highest possible rate or, with `--rate`,
+/// the lowest possible latency.
+pub(crate) fn add_comparison(
+    args: &BenchArgs,
+    report: &mut Report,
+    before: &Report,
+    after: &Report,
+) {
     if args.rate.is_some() {
-        put_latency(report, halves);
+        add_latency(report, before, after);
     } else {
-        put_rate(args, report, halves);
+        add_rate(args, report, before, after);
     }
 }
 
-fn put_latency(report: &mut Report, [before, after]: &[Report; 2]) {
-    report.put_some("floor_p50_ms", mean(before.p50_ms, after.p50_ms));
-    report.put_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
+fn add_latency(report: &mut Report, before: &Report, after: &Report) {
+    report.add_if_some("floor_p50_ms", mean(before.p50_ms, after.p50_ms));
+    report.add_if_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
 }
 
-fn put_rate(args: &BenchArgs, report: &mut Report, [before, after]: &[Report; 2]) {
+fn add_rate(args: &BenchArgs, report: &mut Report, before: &Report, after: &Report) {
     let floor = f64::midpoint(before.requests_per_second, after.requests_per_second);
-    report.put("floor_requests_per_second", floor);
+    report.add("floor_requests_per_second", floor);
     let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);
     #[expect(clippy::cast_precision_loss, reason = "a batch is at most 1000")]
     let batch = args.batch() as f64;
     let cpu = mean(before, after).map(|cpu| cpu * batch);
-    report.put_some("floor_cpu_us_per_request", cpu);
+    report.add_if_some("floor_cpu_us_per_request", cpu);
     if floor > 0.0 {
-        report.put("ratio", report.requests_per_second / floor);
+        report.add("ratio", report.requests_per_second / floor);
     }
 }
 
-/// Serves the echo until it is told to stop: the command [`FLOOR_SERVER`](crate::FLOOR_SERVER). The
-/// caller runs it on the runtime of the broker, or the comparison would not be fair.
+/// Runs the echo server until SIGTERM, for the command [`FLOOR_SERVER`](crate::FLOOR_SERVER). The
+/// caller must use the broker's runtime, or the comparison would be unfair.
 ///
 /// # Errors
-/// When it cannot listen.
+/// Fails if it cannot listen on a local port.
 pub async fn serve() -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
@@ -105,7 +108,7 @@ async fn accept(listener: TcpListener) -> Result<()> {
 async fn serve_connection(stream: TcpStream) {
     let mut server = hyper::server::conn::http1::Builder::new();
     server.timer(TokioTimer::new());
-    // A connection that breaks is the client's to notice.
+    // The client reports broken connections.
     let _ = server
         .serve_connection(TokioIo::new(stream), service_fn(echo))
         .await;

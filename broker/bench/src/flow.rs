@@ -1,5 +1,8 @@
-//! Publishing, receiving and acknowledging at once: `end-to-end` over one queue, `fan-out` over
-//! many.
+//! The `end-to-end` (one queue) and `fan-out` (many queues) scenarios, which publish, receive and
+//! acknowledge concurrently.
+//!
+//! Publishers pause while `--in-flight` deliveries are unacknowledged. A run ends when every
+//! delivery is acknowledged, and reports an error for any that never arrive.
 
 mod progress;
 
@@ -13,45 +16,44 @@ use tokio::time::sleep;
 
 use crate::api::Api;
 use crate::args::BenchArgs;
+use crate::connection::Connection;
 use crate::consumer::Consumer;
-use crate::load::{Pace, Window};
+use crate::fixture::Fixture;
+use crate::load::{Schedule, Window};
 use crate::measure::Meter;
-use crate::report::{Report, per};
+use crate::report::{Report, per_second, to_f64};
 use crate::request::Request;
-use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;
-use crate::wire::Wire;
 use progress::Progress;
 
-/// How long a receiver with one queue waits for an event: long polling, but short enough to end
-/// soon after the run.
+/// The long poll of a receiver with one queue. It is short, so that receivers end soon after the
+/// run.
 const WAIT_SECONDS: u64 = 1;
-/// Pause of a receiver that found each of its several queues empty, and of a publisher that is too
-/// far ahead.
+/// The pause of a receiver whose queues are all empty, and of a publisher at the in-flight limit.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How often the run is looked at.
-const LOOK: Duration = Duration::from_millis(20);
-/// Missing events count as lost when nothing was acknowledged for so long.
+/// The interval between checks of the run's progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// After this time without an ack, the missing deliveries count as lost.
 const STALL_MAX: Duration = Duration::from_secs(15);
 
-/// Publishes for the time asked with half of the connections, receives and acknowledges with the
-/// other half, until every delivery is acknowledged. The rate is of acknowledged deliveries, from
-/// the first publish to the last ack; latencies are from the beginning of a publish to the
-/// confirmed ack of each of its deliveries.
+/// Publishes for `--seconds` on half of the connections, and consumes on the other half. The rate
+/// counts acknowledged deliveries from the first publish to the last ack. Latencies are from the
+/// start of a publish to the confirmed ack of each of its deliveries.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let stage = target
-        .stage(args, args.queues(), !args.plugin.is_empty())
+    let fixture = target
+        .create_fixture(args, args.queues(), !args.plugin.is_empty())
         .await?;
     let publishers = (args.connections() / 2).max(1);
     let window = Window::starting_now(args.seconds);
     let progress = Arc::new(Progress::new(publishers, args.in_flight));
     let meter = Meter::start(&target.probe).await?;
-    let receiving = start_receivers(args, target, &stage, &progress, window).await?;
-    let publishing = start_publishers(args, target, &stage, &progress, window, publishers).await?;
-    let missing = wait(&progress).await;
-    let mut spent = meter.stop(&target.probe).await?;
-    spent.elapsed = progress.last_ack();
+    let receiving = start_receivers(args, target, &fixture, &progress, window).await?;
+    let publishing =
+        start_publishers(args, target, &fixture, &progress, window, publishers).await?;
+    let missing = wait_for_acks(&progress).await;
+    let mut measurement = meter.stop(&target.probe).await?;
+    measurement.elapsed = progress.last_ack();
     progress.stop();
 
     let published = Tally::sum(publishing).await?;
@@ -60,44 +62,45 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     tally.errors += published.errors;
     tally.first_error = published.first_error.clone().or(tally.first_error);
     if missing > 0 {
-        tally.error(|| format!("{missing} deliveries were not received within {STALL_MAX:?}"));
+        tally.record_error(|| {
+            format!("{missing} deliveries were not received within {STALL_MAX:?}")
+        });
     }
-    let mut report = Report::new(args, &tally, &spent);
+    let mut report = Report::new(args, &tally, &measurement);
     for (name, percent) in [("received_p50_ms", 50.0), ("received_p99_ms", 99.0)] {
-        report.put_some(name, tally.received_percentile_ms(percent));
+        report.add_if_some(name, tally.received_percentile_ms(percent));
     }
-    put_extras(args, &mut report, &published, spent.elapsed);
+    add_publish_stats(args, &mut report, &published, measurement.elapsed);
     Ok(report)
 }
 
-fn put_extras(args: &BenchArgs, report: &mut Report, published: &Tally, elapsed: Duration) {
-    report.put(
+fn add_publish_stats(args: &BenchArgs, report: &mut Report, published: &Tally, elapsed: Duration) {
+    report.add(
         "published_per_second",
-        per(published.events, elapsed.as_secs_f64()),
+        per_second(published.events, elapsed.as_secs_f64()),
     );
     if args.queues() > 1 {
-        report.put("queues", per(args.queues() as u64, 1.0));
+        report.add("queues", to_f64(args.queues() as u64));
     }
     for (name, percent) in [("publish_p50_ms", 50.0), ("publish_p99_ms", 99.0)] {
-        report.put_some(name, published.percentile_ms(percent));
+        report.add_if_some(name, published.percentile_ms(percent));
     }
 }
 
-/// Waits until everything is acknowledged, or nothing moves any more; gives how many deliveries are
-/// missing.
-async fn wait(progress: &Progress) -> u64 {
-    let mut last = (0, Instant::now());
+/// Waits until all deliveries are acknowledged or the run stalls, and returns how many are missing.
+async fn wait_for_acks(progress: &Progress) -> u64 {
+    let (mut last_acked, mut last_change) = (0, Instant::now());
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let acked = progress.acked();
         if progress.is_complete() {
             return 0;
         }
-        if acked != last.0 {
-            last = (acked, Instant::now());
+        if acked != last_acked {
+            (last_acked, last_change) = (acked, Instant::now());
         }
-        if progress.is_published() && last.1.elapsed() > STALL_MAX {
-            return progress.open();
+        if progress.are_publishers_done() && last_change.elapsed() > STALL_MAX {
+            return progress.in_flight();
         }
     }
 }
@@ -105,21 +108,20 @@ async fn wait(progress: &Progress) -> u64 {
 async fn start_publishers(
     args: &BenchArgs,
     target: &Target,
-    stage: &Stage,
+    fixture: &Fixture,
     progress: &Arc<Progress>,
     window: Window,
     publishers: usize,
 ) -> Result<JoinSet<Result<Tally>>> {
     let authority = target.authority();
-    let request = Request::publish(&authority, &stage.publish_path(), args.events(args.batch()));
-    #[expect(clippy::cast_precision_loss, reason = "a batch is at most 1000")]
-    let rate = args.rate.map(|rate| per(rate, args.batch() as f64));
+    let request = fixture.publish_request(&authority, args);
+    let rate = args.requests_per_second();
     let mut tasks = JoinSet::new();
     for index in 0..publishers {
         let publisher = Publisher {
-            wire: Wire::connect(&authority).await?,
+            conn: Connection::connect(&authority).await?,
             request: request.clone(),
-            pace: Pace::new(rate, publishers, index),
+            schedule: Schedule::new(rate, publishers, index),
             events: args.batch() as u64,
             queues: args.queues() as u64,
             progress: progress.clone(),
@@ -131,12 +133,12 @@ async fn start_publishers(
 
 /// A connection that publishes.
 struct Publisher {
-    wire: Wire,
+    conn: Connection,
     request: Request,
-    pace: Pace,
-    /// Events of one request.
+    schedule: Schedule,
+    /// Events per request.
     events: u64,
-    /// Deliveries of one event.
+    /// The number of queues, each of which gets every event.
     queues: u64,
     progress: Arc<Progress>,
 }
@@ -145,7 +147,7 @@ impl Publisher {
     async fn run(mut self, window: Window) -> Result<Tally> {
         let mut tally = Tally::new()?;
         if let Err(error) = self.publish_until(window.until, &mut tally).await {
-            tally.error(|| error.to_string());
+            tally.record_error(|| error.to_string());
         }
         self.progress.publisher_ended();
         Ok(tally)
@@ -153,19 +155,19 @@ impl Publisher {
 
     async fn publish_until(&mut self, until: Instant, tally: &mut Tally) -> io::Result<()> {
         loop {
-            while self.progress.is_too_far_ahead() && Instant::now() < until {
+            while self.progress.is_at_in_flight_limit() && Instant::now() < until {
                 sleep(PAUSE).await;
             }
-            let began = self.pace.turn().await;
+            let began = self.schedule.wait_until_due().await;
             if began >= until {
                 return Ok(());
             }
-            let reply = self
-                .wire
-                .exchange(self.request.stamped(self.progress.stamp(began)))
+            let response = self
+                .conn
+                .exchange(self.request.with_timestamp(self.progress.stamp(began)))
                 .await?;
-            if tally.judge(reply) {
-                let accepted = tally.published(reply, self.events, began);
+            if tally.check_status(response) {
+                let accepted = tally.record_published(response, self.events, began);
                 self.progress.published(accepted * self.queues);
             }
         }
@@ -175,34 +177,41 @@ impl Publisher {
 async fn start_receivers(
     args: &BenchArgs,
     target: &Target,
-    stage: &Stage,
+    fixture: &Fixture,
     progress: &Arc<Progress>,
     window: Window,
 ) -> Result<JoinSet<Result<Tally>>> {
     let authority = target.authority();
-    let queues = stage.queue_paths();
+    let queues = fixture.queue_paths();
     let receivers = (args.connections() / 2).max(1);
     let mut tasks = JoinSet::new();
     for index in 0..receivers {
-        let mine = share(&queues, receivers, index);
-        let wait = if mine.len() == 1 { WAIT_SECONDS } else { 0 };
+        let assigned = assign_queues(&queues, receivers, index);
+        let wait_seconds = if assigned.len() == 1 { WAIT_SECONDS } else { 0 };
         let receiver = Receiver {
-            wire: Wire::connect(&authority).await?,
-            consumers: mine
+            conn: Connection::connect(&authority).await?,
+            consumers: assigned
                 .iter()
-                .map(|path| Consumer::new(Api::Own, &authority, path, args.wanted(wait)))
+                .map(|path| {
+                    Consumer::new(
+                        Api::Native,
+                        &authority,
+                        path,
+                        args.receive_options(wait_seconds),
+                    )
+                })
                 .collect(),
             progress: progress.clone(),
-            counts_from: progress.stamp(window.from),
+            measured_from: progress.stamp(window.from),
         };
         tasks.spawn(receiver.run());
     }
     Ok(tasks)
 }
 
-/// The queues of one receiver: several when there are more queues than receivers, else one that
-/// others share.
-fn share(queues: &[String], receivers: usize, index: usize) -> Vec<String> {
+/// Returns the queues of the receiver `index`. With fewer queues than receivers, several receivers
+/// share one queue.
+fn assign_queues(queues: &[String], receivers: usize, index: usize) -> Vec<String> {
     if queues.len() <= receivers {
         return vec![queues[index % queues.len()].clone()];
     }
@@ -216,18 +225,18 @@ fn share(queues: &[String], receivers: usize, index: usize) -> Vec<String> {
 
 /// A connection that receives and acknowledges.
 struct Receiver {
-    wire: Wire,
+    conn: Connection,
     consumers: Vec<Consumer>,
     progress: Arc<Progress>,
-    /// Stamps from which latencies count.
-    counts_from: u64,
+    /// Events with an earlier timestamp belong to the warm-up.
+    measured_from: u64,
 }
 
 impl Receiver {
     async fn run(mut self) -> Result<Tally> {
         let mut tally = Tally::new()?;
         if let Err(error) = self.receive(&mut tally).await {
-            tally.error(|| error.to_string());
+            tally.record_error(|| error.to_string());
         }
         Ok(tally)
     }
@@ -236,17 +245,17 @@ impl Receiver {
         while !self.progress.is_stopped() {
             let mut acked = 0;
             for consumer in &mut self.consumers {
-                let received = consumer.receive(&mut self.wire, tally).await?;
+                let received = consumer.receive(&mut self.conn, tally).await?;
                 if received == 0 {
                     continue;
                 }
-                let (progress, from) = (&*self.progress, self.counts_from);
-                ages(progress, from, consumer).for_each(|age| tally.received(age));
+                let (progress, from) = (&*self.progress, self.measured_from);
+                ages(progress, from, consumer).for_each(|age| tally.record_received(age));
                 let taken = consumer
-                    .acknowledge(&mut self.wire, tally, received)
+                    .acknowledge(&mut self.conn, tally, received)
                     .await?;
                 self.progress.acknowledged(taken);
-                ages(progress, from, consumer).for_each(|age| tally.latency(age));
+                ages(progress, from, consumer).for_each(|age| tally.record_latency(age));
                 acked += taken;
             }
             if acked == 0 && self.consumers.len() > 1 {
@@ -257,16 +266,16 @@ impl Receiver {
     }
 }
 
-/// The time since the publish of each event that the consumer got last, as far as they count.
+/// Returns the time since publishing for each event of the last receive, except warm-up events.
 fn ages(
     progress: &Progress,
-    counts_from: u64,
+    measured_from: u64,
     consumer: &Consumer,
 ) -> impl Iterator<Item = Duration> {
     let now = progress.stamp(Instant::now());
     let stamps = consumer.stamps().iter();
     stamps
-        .filter(move |stamp| **stamp >= counts_from)
+        .filter(move |stamp| **stamp >= measured_from)
         .map(move |stamp| Duration::from_nanos(now.saturating_sub(*stamp)))
 }
 
@@ -279,7 +288,7 @@ mod tests {
         for (queues, receivers) in [(1, 4), (4, 4), (3, 4), (100, 32), (5, 2)] {
             let queues: Vec<String> = (0..queues).map(|number| number.to_string()).collect();
             let shares: Vec<Vec<String>> = (0..receivers)
-                .map(|index| share(&queues, receivers, index))
+                .map(|index| assign_queues(&queues, receivers, index))
                 .collect();
             assert!(shares.iter().all(|share| !share.is_empty()));
             assert!(

@@ -1,4 +1,4 @@
-//! Long polls that wait for nothing, and what it takes to wake one.
+//! The `idle` scenario: the cost of waiting long polls, and the latency of waking one.
 
 use std::time::{Duration, Instant};
 
@@ -9,77 +9,80 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::Api;
 use crate::args::BenchArgs;
+use crate::connection::Connection;
 use crate::consumer::Consumer;
+use crate::fixture::Fixture;
 use crate::measure::Meter;
 use crate::report::Report;
-use crate::request::{Request, Wanted};
-use crate::stage::Stage;
+use crate::request::{ReceiveOptions, Request};
 use crate::tally::Tally;
 use crate::target::Target;
-use crate::wire::Wire;
 use millrace_cli::output::progress;
 
-/// The longest poll of the contract.
+/// The longest poll in the native and CMQ APIs.
 const WAIT_SECONDS: u64 = 30;
 /// The longest poll of SQS.
 const SQS_WAIT_SECONDS: u64 = 20;
 /// How long the broker gets to settle once all polls are open.
-const SETTLE: Duration = Duration::from_secs(2);
-/// How often a poll is woken.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The number of events that are published, each of which wakes one poll.
 const WAKES: usize = 50;
-/// How long an event may take to wake one.
+/// The timeout for a published event to wake a poll.
 const WAKE_MAX: Duration = Duration::from_secs(10);
 
-/// Opens long polls on an empty queue, measures the broker for the time asked, then publishes
-/// events one by one and measures how long each takes to be received and acknowledged.
+/// Opens long polls on an empty queue and measures the broker for `--seconds`. Then publishes
+/// single events, and measures how long each takes to be received and acknowledged.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let stage = target.stage(args, 1, false).await?;
+    let fixture = target.create_fixture(args, 1, false).await?;
     let (woken, mut wakes) = mpsc::unbounded_channel();
-    let polls = open_polls(args, target, &stage, &woken).await?;
-    sleep(SETTLE).await;
+    let polls = open_polls(args, target, &fixture, &woken).await?;
+    sleep(SETTLE_TIME).await;
     let meter = Meter::start(&target.probe).await?;
     sleep(Duration::from_secs(args.seconds)).await;
-    let spent = meter.stop(&target.probe).await?;
-    let mut tally = wake(args, target, &stage, &mut wakes).await?;
+    let measurement = meter.stop(&target.probe).await?;
+    let mut tally = wake(args, target, &fixture, &mut wakes).await?;
     drop(polls);
     // Neither the rate of a few single events nor the CPU time per event would mean anything.
     tally.events = 0;
     tally.requests = 0;
-    let mut report = Report::new(args, &tally, &spent);
-    if let Some(cpu) = spent.cpu_seconds {
-        report.put("cpu_percent", 100.0 * cpu / spent.elapsed.as_secs_f64());
+    let mut report = Report::new(args, &tally, &measurement);
+    if let Some(cpu) = measurement.cpu_seconds {
+        report.add(
+            "cpu_percent",
+            100.0 * cpu / measurement.elapsed.as_secs_f64(),
+        );
     }
     Ok(report)
 }
 
-/// What a poll tells: when it got its event acknowledged, or how it failed.
-type Woken = Result<Instant, String>;
+/// The time at which a poll acknowledged its event, or the poll's error.
+type PollResult = Result<Instant, String>;
 
 async fn open_polls(
     args: &BenchArgs,
     target: &Target,
-    stage: &Stage,
-    woken: &mpsc::UnboundedSender<Woken>,
+    fixture: &Fixture,
+    woken: &mpsc::UnboundedSender<PollResult>,
 ) -> Result<JoinSet<()>> {
     let bar = progress(args.connections() as u64, "polls", "opening");
-    let queue_path = stage.queue_paths().swap_remove(0);
+    let queue_path = fixture.queue_paths().swap_remove(0);
     let authority = target.authority();
-    let api = Api::of(args.door)?;
+    let api = Api::for_consumers(args.compat_api)?;
     let wait_seconds = match api {
         Api::Sqs => SQS_WAIT_SECONDS,
-        Api::Own | Api::Cmq => WAIT_SECONDS,
+        Api::Native | Api::Cmq => WAIT_SECONDS,
     };
     let mut polls = JoinSet::new();
     for _ in 0..args.connections() {
-        let wire = Wire::connect(&authority).await?;
-        let wanted = Wanted {
+        let conn = Connection::connect(&authority).await?;
+        let options = ReceiveOptions {
             max: 1,
             wait_seconds,
-            ..Wanted::default()
+            ..ReceiveOptions::default()
         };
         polls.spawn(poll(
-            wire,
-            Consumer::new(api, &authority, &queue_path, wanted),
+            conn,
+            Consumer::new(api, &authority, &queue_path, options),
             woken.clone(),
         ));
         bar.inc(1);
@@ -88,23 +91,27 @@ async fn open_polls(
     Ok(polls)
 }
 
-async fn poll(mut wire: Wire, mut consumer: Consumer, woken: mpsc::UnboundedSender<Woken>) {
+async fn poll(
+    mut conn: Connection,
+    mut consumer: Consumer,
+    woken: mpsc::UnboundedSender<PollResult>,
+) {
     loop {
-        let word = match poll_once(&mut wire, &mut consumer).await {
+        let result = match poll_once(&mut conn, &mut consumer).await {
             Ok(None) => continue,
             Ok(Some(at)) => Ok(at),
             Err(error) => Err(error.to_string()),
         };
-        let failed = word.is_err();
-        if woken.send(word).is_err() || failed {
+        let failed = result.is_err();
+        if woken.send(result).is_err() || failed {
             return;
         }
     }
 }
 
-async fn poll_once(wire: &mut Wire, consumer: &mut Consumer) -> Result<Option<Instant>> {
+async fn poll_once(conn: &mut Connection, consumer: &mut Consumer) -> Result<Option<Instant>> {
     let mut tally = Tally::new()?;
-    let acked = consumer.take(wire, &mut tally).await?;
+    let acked = consumer.take(conn, &mut tally).await?;
     match tally.first_error {
         Some(error) => anyhow::bail!(error),
         None => Ok((acked > 0).then(Instant::now)),
@@ -114,22 +121,22 @@ async fn poll_once(wire: &mut Wire, consumer: &mut Consumer) -> Result<Option<In
 async fn wake(
     args: &BenchArgs,
     target: &Target,
-    stage: &Stage,
-    wakes: &mut mpsc::UnboundedReceiver<Woken>,
+    fixture: &Fixture,
+    wakes: &mut mpsc::UnboundedReceiver<PollResult>,
 ) -> Result<Tally> {
     let authority = target.authority();
-    let mut wire = Wire::connect(&authority).await?;
-    let mut request = Request::publish(&authority, &stage.publish_path(), args.events(1));
+    let mut conn = Connection::connect(&authority).await?;
+    let mut request = Request::publish(&authority, &fixture.publish_path(), args.events(1));
     let mut tally = Tally::new()?;
     for _ in 0..WAKES {
         let began = Instant::now();
-        tally.judge(wire.exchange(request.stamped(0)).await?);
+        tally.check_status(conn.exchange(request.with_timestamp(0)).await?);
         let woken = timeout(WAKE_MAX, wakes.recv())
             .await
             .context("no long poll received the event in time")?;
         match woken.context("all long polls have ended")? {
-            Ok(at) => tally.latency(at.saturating_duration_since(began)),
-            Err(error) => tally.error(|| error),
+            Ok(at) => tally.record_latency(at.saturating_duration_since(began)),
+            Err(error) => tally.record_error(|| error),
         }
     }
     Ok(tally)

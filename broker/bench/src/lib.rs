@@ -1,22 +1,24 @@
-//! `millrace bench`: a load generator that speaks the public contract, and measures the physical
-//! floor beside it.
+//! `millrace bench`: a load generator that uses only the broker's public HTTP API.
 //!
-//! It shares the machine with the broker that it measures, so it must use little CPU: requests are
-//! built once, answers are searched rather than parsed, and each connection is one task over a bare
-//! socket. The floor (a hyper echo in a process like the broker's) is loaded by the very same code,
-//! which makes the ratio of the two a fair figure.
+//! The generator shares a machine with the broker, so it must use little CPU: requests are built
+//! once, responses are searched instead of parsed, and each connection is one task on a raw socket.
+//! It trusts the responses, and so does not test correctness.
 //!
-//! It is no test: it counts what was answered, and believes the answers.
+//! Each scenario has a module with a `run` function. It creates a `fixture` in the `target` broker,
+//! applies a load, and returns a `report`. The `floor` scenario applies the same load to a bare
+//! HTTP server, as a baseline for the machine.
 
-mod answer;
 mod api;
 mod args;
 mod backlog;
 mod backtest;
+mod compat;
+mod connection;
 mod consumer;
-mod door;
+mod credentials;
 mod drain;
 mod expiry;
+mod fixture;
 mod floor;
 mod flow;
 mod idle;
@@ -27,13 +29,11 @@ mod publish;
 mod receive;
 mod report;
 mod request;
+mod response;
 mod search;
-mod slowness;
-mod stage;
 mod tally;
 mod target;
-mod token;
-mod wire;
+mod throttling;
 
 use anyhow::{Result, bail};
 use millrace_cli::failure::Usage;
@@ -51,11 +51,12 @@ use target::Target;
 pub const UNOPTIMIZED: &str = "this build is not optimized, and is many times slower than a \
     release: build with --release for real use and for measurements";
 
-/// Runs a scenario and prints its report. Each connection is an open file, so the caller has raised
-/// the limit of open files.
+/// Runs a scenario and prints its report. The caller must raise the limit of open files, because
+/// each connection needs one.
 ///
 /// # Errors
-/// When the broker cannot be started or reached, or when requests failed (after the report).
+/// Fails if the broker cannot be started or reached, or, after printing the report, if any request
+/// has failed.
 pub fn run(args: BenchArgs) -> Result<()> {
     let runtime = Builder::new_multi_thread()
         .worker_threads(args.threads())
@@ -71,7 +72,7 @@ async fn run_scenario(args: BenchArgs) -> Result<()> {
     }
     let out = Output::new(args.output);
     let report = measure_scenario(&args).await?;
-    report.print(out)?;
+    out.object(&report)?;
     if let Some(warning) = report.warning() {
         eprintln!("warning: {warning}");
     }
@@ -82,11 +83,11 @@ async fn run_scenario(args: BenchArgs) -> Result<()> {
 }
 
 async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
-    let has_door = matches!(
+    let supports_compat_api = matches!(
         args.scenario,
         Scenario::Publish | Scenario::Receive | Scenario::Idle
     );
-    if args.door.is_some() && !has_door {
+    if args.compat_api.is_some() && !supports_compat_api {
         bail!(Usage::new(
             "--door applies only to publish, receive and idle"
         ));
@@ -95,7 +96,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         if args.scenario != Scenario::Publish {
             bail!(Usage::new("--sign applies only to publish"));
         }
-        token::sign()?;
+        credentials::enable_signing()?;
     }
     if args.scenario == Scenario::Floor {
         return floor::run(args).await;
@@ -124,7 +125,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
     let mut report = report?;
     if let Some(before) = before {
         let after = floor::half(args).await?;
-        floor::put_beside(args, &mut report, &[before, after]);
+        floor::add_comparison(args, &mut report, &before, &after);
     }
     Ok(report)
 }

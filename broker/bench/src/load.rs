@@ -1,4 +1,4 @@
-//! The same request over many connections, as fast as answers come or at a fixed rate.
+//! Sends one request repeatedly on many connections, at a fixed rate or as fast as possible.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -9,11 +9,14 @@ use anyhow::Result;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
+use crate::args::BenchArgs;
+use crate::connection::Connection;
+use crate::measure::Meter;
+use crate::probe::Probe;
+use crate::report::Report;
 use crate::request::Request;
 use crate::tally::Tally;
-use crate::wire::Wire;
 
-/// Longest time before a measurement that connections get to warm up.
 const WARM_UP_MAX: Duration = Duration::from_secs(1);
 
 /// The measured period. Requests that begin before it are warm-up.
@@ -24,7 +27,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// So many seconds, after a warm-up of a fifth of them.
+    /// Returns a window of `seconds` that starts after a warm-up of a fifth of that time.
     pub(crate) fn starting_now(seconds: u64) -> Self {
         let length = Duration::from_secs(seconds);
         let from = Instant::now() + WARM_UP_MAX.min(length / 5);
@@ -34,23 +37,22 @@ impl Window {
         }
     }
 
-    /// Whether what happens at this time counts.
     pub(crate) fn contains(&self, time: Instant) -> bool {
         self.from <= time && time < self.until
     }
 }
 
-/// When a connection sends its requests: at fixed times, or (with no period) as soon as the last
-/// was answered.
+/// The send schedule of one connection. Without a period, each request follows the previous
+/// response at once.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct Schedule {
     next: Instant,
     period: Option<Duration>,
 }
 
-impl Pace {
-    /// Of `connections`, the one numbered `index`; together they send so many requests a second,
-    /// evenly.
+impl Schedule {
+    /// Creates the schedule of connection `index`. All `connections` together send `rate` evenly
+    /// spaced requests per second.
     pub(crate) fn new(rate: Option<f64>, connections: usize, index: usize) -> Self {
         let now = Instant::now();
         #[expect(
@@ -64,10 +66,10 @@ impl Pace {
         }
     }
 
-    /// Waits for the next turn, and gives the time from which its latency counts: a turn that comes
-    /// late because the last answer did, counts from when it was due (else a slow server would be
-    /// asked less and look faster).
-    pub(crate) async fn turn(&mut self) -> Instant {
+    /// Waits until the next request is due, and returns the start time for its latency. A late
+    /// request counts from its due time, because otherwise a slow server would get fewer requests
+    /// and look faster (coordinated omission).
+    pub(crate) async fn wait_until_due(&mut self) -> Instant {
         let Some(period) = self.period else {
             return Instant::now();
         };
@@ -81,52 +83,58 @@ impl Pace {
     }
 }
 
-/// What to send, and how.
+/// A request, and the connections and rate at which to send it.
 #[derive(Debug, Clone)]
 pub(crate) struct Load {
     pub(crate) authority: String,
     pub(crate) request: Request,
     pub(crate) events_per_request: u64,
     pub(crate) connections: usize,
-    /// Requests a second over all connections; none for as fast as possible.
+    /// Requests per second on all connections together, or `None` for no limit.
     pub(crate) rate: Option<f64>,
 }
 
 impl Load {
-    /// Starts the load for so many seconds, once all of it is connected: with TLS that takes time.
-    pub(crate) async fn start(&self, seconds: u64) -> Result<(Window, JoinSet<Result<Tally>>)> {
-        let mut wires = Vec::with_capacity(self.connections);
+    /// Runs the load for `--seconds` and measures the server meanwhile. The window starts after all
+    /// connections are open, because TLS handshakes take time.
+    pub(crate) async fn measure(&self, args: &BenchArgs, probe: &Probe) -> Result<Report> {
+        let mut connections = Vec::with_capacity(self.connections);
         for _ in 0..self.connections {
-            wires.push(Wire::connect(&self.authority).await?);
+            connections.push(Connection::connect(&self.authority).await?);
         }
-        let window = Window::starting_now(seconds);
+        let window = Window::starting_now(args.seconds);
         let mut tasks = JoinSet::new();
-        for (index, wire) in wires.into_iter().enumerate() {
-            let pace = Pace::new(self.rate, self.connections, index);
-            tasks.spawn(self.sender(wire)?.repeat(pace, window));
+        for (index, conn) in connections.into_iter().enumerate() {
+            let schedule = Schedule::new(self.rate, self.connections, index);
+            tasks.spawn(self.sender(conn)?.repeat(schedule, window));
         }
-        Ok((window, tasks))
+        sleep_until(window.from.into()).await;
+        let meter = Meter::start(probe).await?;
+        sleep_until(window.until.into()).await;
+        let measurement = meter.stop(probe).await?;
+        Ok(Report::new(args, &Tally::sum(tasks).await?, &measurement))
     }
 
-    /// Sends so many requests in all, as fast as possible.
+    /// Sends `requests` requests as fast as possible. Calls `on_sent` with each one's number of
+    /// events.
     pub(crate) async fn send(
         &self,
         requests: u64,
-        sent: impl Fn(u64) + Send + Sync + 'static,
+        on_sent: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<Tally> {
-        let left = Arc::new(AtomicU64::new(requests));
-        let sent: Arc<dyn Fn(u64) + Send + Sync> = Arc::new(sent);
+        let remaining = Arc::new(AtomicU64::new(requests));
+        let on_sent: Arc<dyn Fn(u64) + Send + Sync> = Arc::new(on_sent);
         let mut tasks = JoinSet::new();
         for _ in 0..self.connections {
-            let wire = Wire::connect(&self.authority).await?;
-            tasks.spawn(self.sender(wire)?.use_up(left.clone(), sent.clone()));
+            let sender = self.sender(Connection::connect(&self.authority).await?)?;
+            tasks.spawn(sender.send_remaining(remaining.clone(), on_sent.clone()));
         }
         Tally::sum(tasks).await
     }
 
-    fn sender(&self, wire: Wire) -> Result<Sender> {
+    fn sender(&self, conn: Connection) -> Result<Sender> {
         Ok(Sender {
-            wire,
+            conn,
             request: self.request.clone(),
             events: self.events_per_request,
             tally: Tally::new()?,
@@ -136,47 +144,48 @@ impl Load {
 
 /// One connection of a load.
 struct Sender {
-    wire: Wire,
+    conn: Connection,
     request: Request,
     events: u64,
     tally: Tally,
 }
 
 impl Sender {
-    async fn repeat(mut self, mut pace: Pace, window: Window) -> Result<Tally> {
+    async fn repeat(mut self, mut schedule: Schedule, window: Window) -> Result<Tally> {
         loop {
-            let began = pace.turn().await;
-            if began >= window.until || !self.once(window.contains(began).then_some(began)).await {
+            let began = schedule.wait_until_due().await;
+            let counted_from = window.contains(began).then_some(began);
+            if began >= window.until || !self.send_once(counted_from).await {
                 return Ok(self.tally);
             }
         }
     }
 
-    async fn use_up(
+    async fn send_remaining(
         mut self,
-        left: Arc<AtomicU64>,
-        sent: Arc<dyn Fn(u64) + Send + Sync>,
+        remaining: Arc<AtomicU64>,
+        on_sent: Arc<dyn Fn(u64) + Send + Sync>,
     ) -> Result<Tally> {
-        let claim = || left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
-        while claim().is_ok() && self.once(Some(Instant::now())).await {
-            sent(self.events);
+        let claim = || remaining.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        while claim().is_ok() && self.send_once(Some(Instant::now())).await {
+            on_sent(self.events);
         }
         Ok(self.tally)
     }
 
     /// Sends one request, and counts it if `began` is set. Returns whether the connection works.
-    async fn once(&mut self, began: Option<Instant>) -> bool {
-        let reply = match self.wire.exchange(self.request.keyed()).await {
-            Ok(reply) => reply,
+    async fn send_once(&mut self, began: Option<Instant>) -> bool {
+        let response = match self.conn.exchange(self.request.with_next_keys()).await {
+            Ok(response) => response,
             Err(error) => {
-                self.tally.error(|| error.to_string());
+                self.tally.record_error(|| error.to_string());
                 return false;
             }
         };
-        if self.tally.judge(reply)
+        if self.tally.check_status(response)
             && let Some(began) = began
         {
-            self.tally.published(reply, self.events, began);
+            self.tally.record_published(response, self.events, began);
         }
         true
     }

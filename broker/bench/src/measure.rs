@@ -1,62 +1,54 @@
-//! What a server spent between two moments.
+//! Measures a server's resource usage over an interval.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use crate::probe::{Probe, Usage};
-use crate::slowness::Watch;
+use crate::throttling::ThrottleMonitor;
 
-/// A measurement that has begun.
+/// A measurement in progress.
 #[derive(Debug)]
 pub(crate) struct Meter {
     began: Instant,
     usage: Usage,
-    watch: Watch,
+    monitor: ThrottleMonitor,
 }
 
-/// A measurement.
+/// The result of a measurement.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Spent {
+pub(crate) struct Measurement {
     pub(crate) elapsed: Duration,
-    /// CPU seconds of the server meanwhile.
+    /// The server's CPU time during the interval.
     pub(crate) cpu_seconds: Option<f64>,
-    /// Memory of the server at the end.
+    /// The server's resident memory at the end.
     pub(crate) rss_bytes: Option<f64>,
-    /// Part of the time in which the processor was slow, from 0 to 1.
-    pub(crate) slow_part: Option<f64>,
+    /// The fraction of the interval in which the CPU was throttled.
+    pub(crate) throttled_fraction: Option<f64>,
 }
 
 impl Meter {
-    /// Begins now.
-    ///
-    /// # Errors
-    /// When the server cannot be asked.
     pub(crate) async fn start(probe: &Probe) -> Result<Self> {
         let usage = probe.read().await?;
         Ok(Self {
             began: Instant::now(),
             usage,
-            watch: Watch::start(),
+            monitor: ThrottleMonitor::start(),
         })
     }
 
-    /// Ends now.
-    ///
-    /// # Errors
-    /// As [`Meter::start`].
-    pub(crate) async fn stop(self, probe: &Probe) -> Result<Spent> {
+    pub(crate) async fn stop(self, probe: &Probe) -> Result<Measurement> {
         let elapsed = self.began.elapsed();
         let usage = probe.read().await?;
         let cpu_seconds = usage
             .cpu_seconds
             .zip(self.usage.cpu_seconds)
             .map(|(now, then)| now - then);
-        Ok(Spent {
+        Ok(Measurement {
             elapsed,
             cpu_seconds,
             rss_bytes: usage.rss_bytes,
-            slow_part: self.watch.stop(),
+            throttled_fraction: self.monitor.stop(),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Receiving and acknowledging alone.
+//! The `receive` scenario, and the fill and drain steps that other scenarios share.
 
 use std::time::{Duration, Instant};
 
@@ -6,50 +6,56 @@ use anyhow::Result;
 
 use crate::api::Api;
 use crate::args::BenchArgs;
-use crate::door;
-use crate::drain::Drain;
+use crate::compat;
+use crate::drain::{Drain, Drained};
+use crate::fixture::Fixture;
 use crate::load::Load;
 use crate::measure::Meter;
 use crate::report::Report;
 use crate::request::Request;
-use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;
 use millrace_cli::output::progress;
 
-/// Connections that fill a queue: enough to keep the broker busy, few enough to keep its memory
-/// calm.
+/// Enough connections to keep the broker busy while filling, without inflating its memory.
 const FILL_CONNECTIONS: usize = 16;
-/// Events of one publish while a queue is filled, if so many fit.
+/// The maximum number of events per publish while filling.
 const FILL_BATCH: usize = 100;
-/// Bytes of one publish while a queue is filled: well under the contract's 4 MiB.
+/// The maximum size of a publish while filling, well below the API's limit of 4 MiB.
 const FILL_BYTES_MAX: usize = 1024 * 1024;
-/// What the attributes of an event and its place in a batch take beside the data, in bytes.
+/// The size of an event in a batch apart from its data.
 const ENVELOPE_BYTES: usize = 256;
 
-/// Fills a queue, then receives and acknowledges for the time asked or until it is empty. With a
-/// door that is done through it, between two halves through the broker's own API.
+/// Fills a queue, and drains it for `--seconds` or until it is empty. A compatible API is measured
+/// between two half-length runs of the native API.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let stage = target.stage(args, 1, !args.plugin.is_empty()).await?;
-    let api = Api::of(args.door)?;
-    if api == Api::Own {
-        return drained(args, target, &stage, api).await;
+    let fixture = target
+        .create_fixture(args, 1, !args.plugin.is_empty())
+        .await?;
+    let api = Api::for_consumers(args.compat_api)?;
+    if api == Api::Native {
+        return fill_and_drain(args, target, &fixture, api).await;
     }
     let half = args.half();
-    let before = drained(&half, target, &stage, Api::Own).await?;
-    let mut report = drained(args, target, &stage, api).await?;
-    let after = drained(&half, target, &stage, Api::Own).await?;
-    door::put_beside(&mut report, &[before, after]);
+    let before = fill_and_drain(&half, target, &fixture, Api::Native).await?;
+    let mut report = fill_and_drain(args, target, &fixture, api).await?;
+    let after = fill_and_drain(&half, target, &fixture, Api::Native).await?;
+    compat::add_comparison(&mut report, &before, &after);
     Ok(report)
 }
 
-async fn drained(args: &BenchArgs, target: &Target, stage: &Stage, api: Api) -> Result<Report> {
-    let filled = fill(args, target, stage, args.entries()).await?;
+async fn fill_and_drain(
+    args: &BenchArgs,
+    target: &Target,
+    fixture: &Fixture,
+    api: Api,
+) -> Result<Report> {
+    let filled = fill(args, target, fixture, args.entries()).await?;
     let until = Instant::now() + Duration::from_secs(args.seconds);
     let drain = Drain {
         until: Some(until),
         api,
-        ..drain(args, target, stage, filled.events)
+        ..drain(args, target, fixture, filled.events)
     };
     measure(args, target, &drain, filled.events, &filled).await
 }
@@ -63,46 +69,47 @@ pub(crate) async fn measure(
     before: &Tally,
 ) -> Result<Report> {
     let meter = Meter::start(&target.probe).await?;
-    let (mut tally, elapsed) = drain.run(entries).await?;
-    let mut spent = meter.stop(&target.probe).await?;
+    let Drained { mut tally, elapsed } = drain.run(entries).await?;
+    let mut measurement = meter.stop(&target.probe).await?;
     drain.progress.finish_and_clear();
-    spent.elapsed = elapsed;
+    measurement.elapsed = elapsed;
     tally.errors += before.errors;
     tally.first_error = tally.first_error.or_else(|| before.first_error.clone());
-    Ok(Report::new(args, &tally, &spent))
+    Ok(Report::new(args, &tally, &measurement))
 }
 
-/// The drain of a stage's queues, as the arguments describe it; `entries` are those of all queues.
-pub(crate) fn drain(args: &BenchArgs, target: &Target, stage: &Stage, entries: u64) -> Drain {
+/// Prepares a drain of the fixture's queues. `entries` is the total of all queues.
+pub(crate) fn drain(args: &BenchArgs, target: &Target, fixture: &Fixture, entries: u64) -> Drain {
     Drain {
         authority: target.authority(),
-        queue_paths: stage.queue_paths(),
+        queue_paths: fixture.queue_paths(),
         connections: args.connections(),
-        wanted: args.wanted(0),
-        api: Api::Own,
+        options: args.receive_options(0),
+        api: Api::Native,
         until: None,
         progress: progress(entries, "events", "draining"),
     }
 }
 
-/// Publishes so many events (to the next whole batch) as fast as possible, and gives what was
-/// counted.
+/// Publishes `entries` events, rounded up to whole batches, as fast as possible.
 pub(crate) async fn fill(
     args: &BenchArgs,
     target: &Target,
-    stage: &Stage,
+    fixture: &Fixture,
     entries: u64,
 ) -> Result<Tally> {
     let bar = progress(entries, "events", "filling");
-    let moved = bar.clone();
-    let load = fill_load(args, target, &stage.publish_path());
+    let task_bar = bar.clone();
+    let load = fill_load(args, target, &fixture.publish_path());
     let requests = entries.div_ceil(load.events_per_request);
-    let tally = load.send(requests, move |events| moved.inc(events)).await?;
+    let tally = load
+        .send(requests, move |events| task_bar.inc(events))
+        .await?;
     bar.finish_and_clear();
     Ok(tally)
 }
 
-/// The load that fills what takes events at this path.
+/// Prepares the load that fills the topic or queue at `path`.
 pub(crate) fn fill_load(args: &BenchArgs, target: &Target, path: &str) -> Load {
     let event_bytes = args.bytes() + ENVELOPE_BYTES;
     let batch = FILL_BATCH.min(FILL_BYTES_MAX / event_bytes).max(1);

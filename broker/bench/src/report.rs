@@ -1,24 +1,22 @@
-//! The figures of a run.
+//! The results of a run, as printed.
 
-use anyhow::Result;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{BenchArgs, Scenario};
-use crate::measure::Spent;
+use crate::measure::Measurement;
 use crate::tally::Tally;
-use millrace_cli::output::Output;
 
 const MIB: f64 = 1024.0 * 1024.0;
-/// If the processor is slow for a larger share of the time, that decides the 99th percentile.
+/// Above this share of the time, CPU throttling determines the 99th percentile.
 const SLOW_PERCENT_MAX: f64 = 1.0;
 
-/// The object of the contract, and what a scenario adds to it. Figures that could not be had are
-/// `null`.
+/// The results of a run. The field names are released JSON output. A value that could not be
+/// measured is `null`.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Report {
     scenario: Scenario,
-    /// Nodes of the broker; 0 for the floor, which is none.
+    /// The broker's number of nodes, or 0 for the floor.
     pub(crate) nodes: usize,
     connections: usize,
     batch: usize,
@@ -33,11 +31,11 @@ pub(crate) struct Report {
     p999_ms: Option<f64>,
     pub(crate) server_cpu_us_per_event: Option<f64>,
     server_rss_mib: Option<f64>,
-    /// Of the time, how much the processor ran at less than a third of its usual speed: see
-    /// [`crate::slowness`].
+    /// The share of the time in which the CPU ran at less than a third of its usual speed. See
+    /// [`crate::throttling`].
     slow_processor_percent: Option<f64>,
     errors: u64,
-    /// Figures of this scenario alone.
+    /// Values that are specific to the scenario.
     #[serde(flatten)]
     extra: Map<String, Value>,
     #[serde(skip)]
@@ -45,10 +43,9 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// The figures of what was counted and of what it cost.
-    pub(crate) fn new(args: &BenchArgs, tally: &Tally, spent: &Spent) -> Self {
-        let seconds = spent.elapsed.as_secs_f64();
-        let cpu = spent.cpu_seconds.filter(|_| tally.events > 0);
+    pub(crate) fn new(args: &BenchArgs, tally: &Tally, measurement: &Measurement) -> Self {
+        let seconds = measurement.elapsed.as_secs_f64();
+        let cpu = measurement.cpu_seconds.filter(|_| tally.events > 0);
         Self {
             scenario: args.scenario,
             nodes: 1,
@@ -56,29 +53,31 @@ impl Report {
             batch: args.batch(),
             bytes: args.bytes(),
             seconds: rounded(seconds),
-            events_per_second: rounded(per(tally.events, seconds)),
-            requests_per_second: rounded(per(tally.requests, seconds)),
+            events_per_second: rounded(per_second(tally.events, seconds)),
+            requests_per_second: rounded(per_second(tally.requests, seconds)),
             p50_ms: tally.percentile_ms(50.0).map(rounded),
             p99_ms: tally.percentile_ms(99.0).map(rounded),
             p999_ms: tally.percentile_ms(99.9).map(rounded),
-            server_cpu_us_per_event: cpu.map(|cpu| rounded(1e6 / per(tally.events, cpu))),
-            server_rss_mib: spent.rss_bytes.map(|bytes| rounded(bytes / MIB)),
-            slow_processor_percent: spent.slow_part.map(|part| rounded(100.0 * part)),
+            server_cpu_us_per_event: cpu.map(|cpu| rounded(1e6 / per_second(tally.events, cpu))),
+            server_rss_mib: measurement.rss_bytes.map(|bytes| rounded(bytes / MIB)),
+            slow_processor_percent: measurement
+                .throttled_fraction
+                .map(|part| rounded(100.0 * part)),
             errors: tally.errors,
             extra: Map::new(),
             first_error: tally.first_error.clone(),
         }
     }
 
-    /// Adds a figure.
-    pub(crate) fn put(&mut self, name: &str, value: f64) {
+    /// Adds a scenario-specific value.
+    pub(crate) fn add(&mut self, name: &str, value: f64) {
         self.extra.insert(name.to_owned(), json!(rounded(value)));
     }
 
-    /// Adds a figure, if it could be measured.
-    pub(crate) fn put_some(&mut self, name: &str, value: Option<f64>) {
+    /// Adds a scenario-specific value if it could be measured.
+    pub(crate) fn add_if_some(&mut self, name: &str, value: Option<f64>) {
         if let Some(value) = value {
-            self.put(name, value);
+            self.add(name, value);
         }
     }
 
@@ -90,17 +89,12 @@ impl Report {
         }
     }
 
-    /// Prints it.
-    pub(crate) fn print(&self, out: Output) -> Result<()> {
-        out.object(self)
-    }
-
-    /// What to know of the machine before its figures are believed.
+    /// Returns a warning if CPU throttling has distorted the results.
     pub(crate) fn warning(&self) -> Option<String> {
         warning(self.slow_processor_percent?)
     }
 
-    /// Why the run is not to be believed, if so.
+    /// Returns an error message if any request or event failed.
     pub(crate) fn failure(&self) -> Option<String> {
         let first = self.first_error.as_deref().unwrap_or("unknown");
         (self.errors > 0).then(|| {
@@ -121,27 +115,31 @@ fn warning(slow_percent: f64) -> Option<String> {
     })
 }
 
-/// So many in a second.
 #[expect(clippy::cast_precision_loss, reason = "no run counts to 2^52")]
-pub(crate) fn per(count: u64, seconds: f64) -> f64 {
+pub(crate) fn to_f64(count: u64) -> f64 {
+    count as f64
+}
+
+/// Returns `count` per second, or 0 for an empty interval.
+pub(crate) fn per_second(count: u64, seconds: f64) -> f64 {
     if seconds > 0.0 {
-        count as f64 / seconds
+        to_f64(count) / seconds
     } else {
         0.0
     }
 }
 
-/// The mean of two figures, if both could be measured.
-pub(crate) fn mean(one: Option<f64>, other: Option<f64>) -> Option<f64> {
-    Some(f64::midpoint(one?, other?))
+/// Returns the mean of two values if both could be measured.
+pub(crate) fn mean(first: Option<f64>, second: Option<f64>) -> Option<f64> {
+    Some(f64::midpoint(first?, second?))
 }
 
-/// Memory in MiB.
+/// Converts bytes to MiB.
 pub(crate) fn mib(bytes: f64) -> f64 {
     bytes / MIB
 }
 
-/// Three digits behind the point: more would pretend to be exact.
+/// Rounds to three decimal places. More would overstate the precision.
 fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
@@ -151,9 +149,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_processor_that_was_slow_for_more_than_a_hundredth_is_told() {
+    fn throttling_above_one_percent_gives_a_warning() {
         assert_eq!(warning(SLOW_PERCENT_MAX), None);
-        let told = warning(4.25).expect("more than that");
-        assert!(told.contains("for 4.25 % of the time"), "{told}");
+        let message = warning(4.25).expect("more than that");
+        assert!(message.contains("for 4.25 % of the time"), "{message}");
     }
 }

@@ -1,4 +1,5 @@
-//! Requests that are built once and sent often.
+//! Builds HTTP requests as raw bytes. A request is built once, and only its timestamps and keys are
+//! overwritten before each send.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -7,16 +8,15 @@ use std::time::UNIX_EPOCH;
 
 use memchr::memmem;
 
-use crate::token;
+use crate::credentials;
 
-/// The text before the digits of a stamp in an event's data.
+/// The text before the publish timestamp in an event's data.
 pub(crate) const STAMP_MARK: &[u8] = b"\"at\":\"";
-/// Digits of a stamp: nanoseconds since the run began, with zeros in front.
+/// The width of a timestamp, which is zero-padded nanoseconds since the start of the run.
 pub(crate) const STAMP_DIGITS: usize = 20;
 
 /// The text before the digits of an event's key.
 const KEY_MARK: &[u8] = b"\"partitionkey\":\"";
-/// Digits of a key.
 const KEY_DIGITS: usize = 6;
 
 /// Starts at the time in nanoseconds, so that no earlier run has used a key.
@@ -28,74 +28,73 @@ static NEXT_IDEMPOTENCY_KEY: LazyLock<AtomicU64> = LazyLock::new(|| {
 /// The events of one publish.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Events {
-    /// How many.
+    /// The number of events.
     pub(crate) batch: usize,
-    /// Bytes of data of each.
+    /// The size of each event's data.
     pub(crate) bytes: usize,
     /// Whether the data has many small fields.
     pub(crate) is_structured: bool,
-    /// How many keys there are, if events have one.
+    /// The number of distinct keys, if the events have keys.
     pub(crate) keys: Option<u64>,
     /// Whether the request has an `Idempotency-Key`.
     pub(crate) has_idempotency_key: bool,
-    /// How many more attributes they have: `a1`, `a2` and so on.
+    /// The number of extension attributes, named `a1`, `a2` and so on.
     pub(crate) attributes: u32,
 }
 
-/// What each receive asks for.
+/// The parameters of each receive.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct ReceiveOptions {
     pub(crate) max: usize,
     pub(crate) max_per_key: Option<u32>,
     pub(crate) wait_seconds: u64,
     pub(crate) accepts_gzip: bool,
 }
 
-/// A whole request as bytes, in which the time of sending can be set.
+/// A complete HTTP request, with the offsets of the parts that change between sends.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     bytes: Vec<u8>,
-    /// Where the digits of each stamp begin.
-    stamps: Vec<usize>,
-    /// Where the digits of each key begin.
-    keyed: Vec<usize>,
-    /// How many keys there are; each event has the next one.
+    stamp_offsets: Vec<usize>,
+    key_offsets: Vec<usize>,
+    /// The number of distinct keys. Events take them in turn.
     keys: u64,
     next_key: u64,
-    /// Where the digits of the `Idempotency-Key` begin.
-    idempotency_key: Option<usize>,
+    idempotency_key_offset: Option<usize>,
 }
 
 impl Request {
-    /// A `POST` of this body.
     pub(crate) fn post(authority: &str, path: &str, content_type: &str, body: &[u8]) -> Self {
         let mut bytes = Vec::with_capacity(256 + body.len());
         write_post(&mut bytes, authority, path, content_type, body);
-        let behind = |mark: &[u8]| {
+        let offsets_after = |mark: &[u8]| {
             let found = memmem::find_iter(&bytes, mark);
             found.map(|at| at + mark.len()).collect()
         };
-        let (stamps, keyed) = (behind(STAMP_MARK), behind(KEY_MARK));
+        let (stamp_offsets, key_offsets) = (offsets_after(STAMP_MARK), offsets_after(KEY_MARK));
         Self {
             bytes,
-            stamps,
-            keyed,
+            stamp_offsets,
+            key_offsets,
             keys: 1,
             next_key: 0,
-            idempotency_key: None,
+            idempotency_key_offset: None,
         }
     }
 
-    /// The publish of a batch of events: one without further attributes as a plain body, others in
-    /// CloudEvents' batch mode.
+    /// Builds a publish request. A single event without extra attributes is sent as a plain body,
+    /// and all others in CloudEvents batch mode.
     pub(crate) fn publish(authority: &str, path: &str, events: Events) -> Self {
         let mut request = Self::with_events(authority, path, events);
         if events.has_idempotency_key {
             let header = format!("\r\nidempotency-key: {:0STAMP_DIGITS$}", 0);
             let at = add_header(&mut request.bytes, &header);
-            let places = request.stamps.iter_mut().chain(&mut request.keyed);
-            places.for_each(|it| *it += header.len());
-            request.idempotency_key = Some(at + header.len() - STAMP_DIGITS);
+            let offsets = request
+                .stamp_offsets
+                .iter_mut()
+                .chain(&mut request.key_offsets);
+            offsets.for_each(|it| *it += header.len());
+            request.idempotency_key_offset = Some(at + header.len() - STAMP_DIGITS);
         }
         request
     }
@@ -111,19 +110,20 @@ impl Request {
         if batch == 1 && keys.is_none() && attributes == 0 {
             return Self::post(authority, path, "application/json", data.as_bytes());
         }
-        let mut more = keys.map_or_else(String::new, |_| {
+        let mut extensions = keys.map_or_else(String::new, |_| {
             format!("\"partitionkey\":\"{:0KEY_DIGITS$}\",", 0)
         });
         for number in 1..=attributes {
-            let _ = write!(more, "\"a{number}\":\"value-{number}\",");
+            let _ = write!(extensions, "\"a{number}\":\"value-{number}\",");
         }
         let mut body = String::from("[");
         for ordinal in 0..batch {
             let comma = if ordinal == 0 { "" } else { "," };
             let _ = write!(
                 body,
-                "{comma}{{\"specversion\":\"1.0\",\"id\":\"{ordinal}\",\"source\":\"/millrace/bench\",\"type\":\"millrace.bench\",\
-                 {more}\"datacontenttype\":\"application/json\",\"data\":{data}}}"
+                "{comma}{{\"specversion\":\"1.0\",\"id\":\"{ordinal}\",\
+                 \"source\":\"/millrace/bench\",\"type\":\"millrace.bench\",\
+                 {extensions}\"datacontenttype\":\"application/json\",\"data\":{data}}}"
             );
         }
         body.push(']');
@@ -135,20 +135,20 @@ impl Request {
     }
 
     /// Writes the time and the next keys into the request, and returns its bytes.
-    pub(crate) fn stamped(&mut self, nanoseconds: u64) -> &[u8] {
-        for at in &self.stamps {
+    pub(crate) fn with_timestamp(&mut self, nanoseconds: u64) -> &[u8] {
+        for at in &self.stamp_offsets {
             write_digits(&mut self.bytes[*at..*at + STAMP_DIGITS], nanoseconds);
         }
-        self.keyed()
+        self.with_next_keys()
     }
 
-    /// Writes the next keys alone.
-    pub(crate) fn keyed(&mut self) -> &[u8] {
-        for at in &self.keyed {
+    /// Writes the next keys into the request, and returns its bytes.
+    pub(crate) fn with_next_keys(&mut self) -> &[u8] {
+        for at in &self.key_offsets {
             write_digits(&mut self.bytes[*at..*at + KEY_DIGITS], self.next_key);
             self.next_key = (self.next_key + 1) % self.keys;
         }
-        if let Some(at) = self.idempotency_key {
+        if let Some(at) = self.idempotency_key_offset {
             let key = NEXT_IDEMPOTENCY_KEY.fetch_add(1, Ordering::Relaxed);
             write_digits(&mut self.bytes[at..at + STAMP_DIGITS], key);
         }
@@ -172,8 +172,9 @@ pub(crate) fn write_post(
     body: &[u8],
 ) {
     let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: {authority}\r\n{}content-type: {content_type}\r\ncontent-length: {}\r\n\r\n",
-        token::lines(authority, path, content_type, body),
+        "POST {path} HTTP/1.1\r\nhost: {authority}\r\n{}content-type: {content_type}\r\n\
+         content-length: {}\r\n\r\n",
+        credentials::header_lines(authority, path, content_type, body),
         body.len()
     );
     bytes.extend_from_slice(head.as_bytes());
@@ -182,12 +183,12 @@ pub(crate) fn write_post(
 
 /// Inserts a header, which starts with a line break, after the request line. Returns its position.
 pub(crate) fn add_header(request: &mut Vec<u8>, header: &str) -> usize {
-    let at = memmem::find(request, b"\r\n").expect("a request line");
+    let at = memmem::find(request, b"\r\n").expect("every request starts with a request line");
     request.splice(at..at, header.bytes());
     at
 }
 
-/// The members of a structured event, as far as they fit.
+/// The members of a structured event. Those that fit its size are included.
 const ORDER_MEMBERS: [&str; 5] = [
     r#""id":10482,"total":249.9,"#,
     r#""status":"paid","currency":"EUR","gift":false,"tags":["web","returning"],"#,
@@ -201,7 +202,8 @@ const ORDER_ITEM: &str =
     r#"{"sku":"SKU-0042","name":"Example product","quantity":2,"price":19.99}"#;
 
 impl Events {
-    /// The data of an event: a JSON object of exactly `bytes` (at least 64), with a stamp of zeros.
+    /// Returns an event's data: a JSON object of exactly `bytes` (at least 64) bytes, with a zero
+    /// timestamp.
     pub(crate) fn data(self) -> String {
         let mut data = format!("{{\"at\":\"{:0STAMP_DIGITS$}\",", 0);
         let free = |data: &str| self.bytes.saturating_sub(data.len() + r#""pad":""}"#.len());
@@ -228,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_is_json_of_the_asked_size() {
+    fn data_is_json_of_the_requested_size() {
         for bytes in [64, 200, 1024, 100_000] {
             for is_structured in [false, true] {
                 let events = Events {
@@ -258,7 +260,7 @@ mod tests {
             attributes: 2,
         };
         let mut request = Request::publish("h:1", "/p", events);
-        let text = String::from_utf8(request.stamped(987_654_321).to_vec()).expect("text");
+        let text = String::from_utf8(request.with_timestamp(987_654_321).to_vec()).expect("text");
         let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
         assert!(
             head.contains(&format!("content-length: {}", body.len())),
@@ -266,7 +268,7 @@ mod tests {
         );
         let key = head.lines().nth(1).expect("a header");
         assert!(key.starts_with("idempotency-key: "), "{head}");
-        assert!(memmem::find(request.clone().keyed(), key.as_bytes()).is_none());
+        assert!(memmem::find(request.clone().with_next_keys(), key.as_bytes()).is_none());
         let events: Vec<Value> = serde_json::from_str(body).expect("a batch");
         assert_eq!(events.len(), 3);
         assert!(

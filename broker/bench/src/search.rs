@@ -1,12 +1,11 @@
-//! A search: its rate, and its effect on the latency of publishers.
+//! The `search` scenario: the rate of a search, and its effect on publish latency.
 
 use crate::args::BenchArgs;
+use crate::fixture::Fixture;
 use crate::measure::Meter;
-use crate::publish::{hammer, load};
+use crate::publish::measure_request;
 use crate::receive::fill;
-use crate::report::{Report, per};
-use crate::request::Request;
-use crate::stage::Stage;
+use crate::report::{Report, per_second};
 use crate::tally::Tally;
 use crate::target::Target;
 use anyhow::Result;
@@ -18,43 +17,35 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Lets the broker finish writing after it was filled.
-const CALM: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Searches a full topic for a value that no event has: in its data with `--structured`, and else
-/// in an attribute.
+/// Searches a full topic for a value that no event has. With `--structured` the search reads the
+/// data, and otherwise an attribute.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let (stage, live) = (
-        target.stage(args, 1, false).await?,
-        target.stage(args, 1, false).await?,
-    );
-    let filled = fill(args, target, &stage, args.entries()).await?;
-    sleep(CALM).await;
+    let fixture = target.create_fixture(args, 1, false).await?;
+    let live = target.create_fixture(args, 1, false).await?;
+    let filled = fill(args, target, &fixture, args.entries()).await?;
+    sleep(SETTLE_TIME).await;
     let mut tally = Tally::new()?;
     (tally.errors, tally.first_error) = (filled.errors, filled.first_error);
     let meter = Meter::start(&target.probe).await?;
-    scan(args, &mut target.client, &stage, &mut tally).await?;
-    let spent = meter.stop(&target.probe).await?;
-    let mut report = Report::new(args, &tally, &spent);
-    report.put_some(
+    scan(args, &mut target.client, &fixture, &mut tally).await?;
+    let measurement = meter.stop(&target.probe).await?;
+    let mut report = Report::new(args, &tally, &measurement);
+    report.add_if_some(
         "events_per_second_of_a_core",
-        spent.cpu_seconds.map(|cpu| per(tally.events, cpu)),
+        measurement
+            .cpu_seconds
+            .map(|cpu| per_second(tally.events, cpu)),
     );
 
-    let request = Request::publish(
-        &target.authority(),
-        &live.publish_path(),
-        args.events(args.batch()),
-    );
-    let (load, probe) = (load(args, target.authority(), request), &target.probe);
-    let publish = async || {
-        hammer(&load, args.seconds, probe)
-            .await
-            .map(|(tally, spent)| Report::new(args, &tally, &spent))
-    };
+    let (authority, probe) = (target.authority(), &target.probe);
+    let request = live.publish_request(&authority, args);
+    let publish = || measure_request(args, authority.clone(), request.clone(), probe);
     let before = publish().await?;
     let searching = async {
         loop {
-            scan(args, &mut target.client, &stage, &mut tally).await?;
+            scan(args, &mut target.client, &fixture, &mut tally).await?;
         }
     };
     let during = tokio::select! { report = publish() => report, failed = searching => failed }?;
@@ -64,7 +55,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         ("publish_p99_ms_after", publish().await?),
     ] {
         report.add_errors_of(&run);
-        report.put_some(name, run.p99_ms);
+        report.add_if_some(name, run.p99_ms);
     }
     Ok(report)
 }
@@ -78,7 +69,7 @@ struct Progress {
 async fn scan(
     args: &BenchArgs,
     client: &mut Client,
-    stage: &Stage,
+    fixture: &Fixture,
     tally: &mut Tally,
 ) -> Result<()> {
     let scope = if args.structured {
@@ -88,14 +79,8 @@ async fn scan(
     };
     let mut body = json!({"filter": {"match": {"id": ["absent"]}, "scope": scope}});
     loop {
-        let step: Progress = decode(
-            &client
-                .post(
-                    Endpoint::of(["v1", "topics", stage.topic(), "search"]),
-                    &body,
-                )
-                .await?,
-        )?;
+        let endpoint = Endpoint::of(["v1", "topics", fixture.topic(), "search"]);
+        let step: Progress = decode(&client.post(endpoint, &body).await?)?;
         tally.requests += 1;
         tally.events += step.scanned;
         let Some(next) = step.next else { return Ok(()) };

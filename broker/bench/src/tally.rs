@@ -1,4 +1,4 @@
-//! What one connection counted, and the sum of all.
+//! Counts events, requests, errors and latencies, per connection and in total.
 
 use std::time::{Duration, Instant};
 
@@ -6,10 +6,10 @@ use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
-use crate::answer;
-use crate::wire::Reply;
+use crate::connection::Response;
+use crate::response;
 
-/// Longest latency that is told apart, in microseconds: ten minutes.
+/// The histograms' upper bound: ten minutes.
 const LATENCY_US_MAX: u64 = 600_000_000;
 
 /// Counts and latencies.
@@ -21,16 +21,14 @@ pub(crate) struct Tally {
     received: Histogram<u32>,
     /// Events that were published or acknowledged.
     pub(crate) events: u64,
-    /// Requests that were answered with success.
+    /// Successful requests.
     pub(crate) requests: u64,
     /// Requests that failed, and events of batches that were refused.
     pub(crate) errors: u64,
-    /// The first error, in words.
     pub(crate) first_error: Option<String>,
 }
 
 impl Tally {
-    /// Nothing yet.
     pub(crate) fn new() -> Result<Self> {
         Ok(Self {
             latency: histogram()?,
@@ -42,56 +40,65 @@ impl Tally {
         })
     }
 
-    /// Counts a latency.
-    pub(crate) fn latency(&mut self, latency: Duration) {
+    pub(crate) fn record_latency(&mut self, latency: Duration) {
         self.latency.saturating_record(microseconds(latency));
     }
 
-    /// Counts an event that was received `latency` after it was published.
-    pub(crate) fn received(&mut self, latency: Duration) {
+    /// Records the time from the publish of an event to its receipt.
+    pub(crate) fn record_received(&mut self, latency: Duration) {
         self.received.saturating_record(microseconds(latency));
     }
 
-    /// Counts a failure.
-    pub(crate) fn error(&mut self, words: impl FnOnce() -> String) {
+    /// Counts an error. `message` is called only for the first one.
+    pub(crate) fn record_error(&mut self, message: impl FnOnce() -> String) {
         self.errors += 1;
         if self.first_error.is_none() {
-            self.first_error = Some(words());
+            self.first_error = Some(message());
         }
     }
 
-    /// Whether the answer is a success; if not, it is counted.
-    pub(crate) fn judge(&mut self, reply: Reply<'_>) -> bool {
-        if reply.status != 200 {
-            self.error(|| format!("status {}: {}", reply.status, answer::quote(reply.body)));
+    /// Returns whether the response has status 200, and counts an error if not.
+    pub(crate) fn check_status(&mut self, response: Response<'_>) -> bool {
+        if response.status != 200 {
+            self.record_error(|| {
+                format!(
+                    "status {}: {}",
+                    response.status,
+                    response::excerpt(response.body)
+                )
+            });
         }
-        reply.status == 200
+        response.status == 200
     }
 
     /// Counts a successful publish of `events` events, and returns how many were accepted.
-    pub(crate) fn published(&mut self, reply: Reply<'_>, events: u64, began: Instant) -> u64 {
-        let refused = answer::refused(reply.body, events);
+    pub(crate) fn record_published(
+        &mut self,
+        response: Response<'_>,
+        events: u64,
+        began: Instant,
+    ) -> u64 {
+        let refused = response::refused(response.body, events);
         for _ in 0..refused {
-            self.error(|| answer::quote(reply.body));
+            self.record_error(|| response::excerpt(response.body));
         }
         let accepted = events.saturating_sub(refused);
-        self.latency(began.elapsed());
+        self.record_latency(began.elapsed());
         self.requests += 1;
         self.events += accepted;
         accepted
     }
 
-    /// A latency that so many percent of all stay under, in milliseconds; none if there is none.
+    /// Returns a latency percentile in milliseconds, or `None` without samples.
     pub(crate) fn percentile_ms(&self, percent: f64) -> Option<f64> {
         percentile_ms(&self.latency, percent)
     }
 
-    /// The same, from publish to receipt.
+    /// Returns a percentile of the time from publish to receipt.
     pub(crate) fn received_percentile_ms(&self, percent: f64) -> Option<f64> {
         percentile_ms(&self.received, percent)
     }
 
-    /// Adds another's counts and latencies.
     pub(crate) fn add(&mut self, other: &Self) -> Result<()> {
         self.latency
             .add(&other.latency)
@@ -106,7 +113,7 @@ impl Tally {
         Ok(())
     }
 
-    /// The sum of what these tasks count, once all have ended.
+    /// Waits for all tasks, and returns the sum of their tallies.
     pub(crate) async fn sum(mut tasks: JoinSet<Result<Self>>) -> Result<Self> {
         let mut sum = Self::new()?;
         while let Some(tally) = tasks.join_next().await {

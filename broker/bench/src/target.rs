@@ -1,4 +1,4 @@
-//! The broker under load: one that is there, or one of our own.
+//! The broker under load: an external broker, or a temporary one that the run starts.
 
 use std::time::{Duration, Instant};
 
@@ -6,36 +6,40 @@ use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 
 use crate::args::BenchArgs;
+use crate::credentials;
+use crate::fixture::Fixture;
 use crate::probe::Probe;
-use crate::stage::Stage;
-use crate::token;
 use millrace_cli::client::{Client, Endpoint};
 use millrace_cli::process::{Process, wait_until_ready};
+
+/// A broker that this process has started.
+struct TemporaryBroker {
+    process: Process,
+    data: TempDir,
+}
 
 /// A broker under load.
 pub(crate) struct Target {
     pub(crate) client: Client,
     pub(crate) probe: Probe,
-    /// Our own broker with its data; none when it is another's.
-    own: Option<(Process, TempDir)>,
-    /// Queues and topics that were created in somebody's broker, and are deleted at the end.
-    stages: Vec<Stage>,
+    /// `None` for an external broker.
+    temporary: Option<TemporaryBroker>,
+    /// Deleted from an external broker at the end.
+    fixtures: Vec<Fixture>,
 }
 
 impl Target {
-    /// Reaches the broker that the user names, or starts one.
-    ///
-    /// # Errors
-    /// When there is none, or it does not start.
+    /// Connects to the broker of `--server`, or starts a temporary one, and waits until it is
+    /// ready.
     pub(crate) async fn open(args: &BenchArgs) -> Result<Self> {
         if let Some(url) = &args.server {
-            let mut client = token::client(url)?;
+            let mut client = credentials::client(url)?;
             wait_until_ready(&mut client).await?;
             return Ok(Self {
                 client,
                 probe: Probe::Metrics(url.clone()),
-                own: None,
-                stages: Vec::new(),
+                temporary: None,
+                fixtures: Vec::new(),
             });
         }
         let root = args.data.clone().unwrap_or_else(std::env::temp_dir);
@@ -45,24 +49,24 @@ impl Target {
         let mut target = Self {
             client: Client::new(process.url())?,
             probe: Probe::Process(process.id()?),
-            own: Some((process, data)),
-            stages: Vec::new(),
+            temporary: Some(TemporaryBroker { process, data }),
+            fixtures: Vec::new(),
         };
         wait_until_ready(&mut target.client).await?;
         Ok(target)
     }
 
-    /// `host:port`.
+    /// Returns the broker's `host:port`.
     pub(crate) fn authority(&self) -> String {
         self.client.authority().to_owned()
     }
 
-    /// Whether it is our own, which may be killed.
-    pub(crate) fn is_own(&self) -> bool {
-        self.own.is_some()
+    /// Returns whether this process has started the broker, and so may kill it.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
     }
 
-    /// How many nodes it has: members of its largest group, or one where it does not tell.
+    /// Returns the size of the broker's largest group, or 1 if that is unavailable.
     pub(crate) async fn nodes(&mut self) -> usize {
         let Ok(cluster) = self.client.get(Endpoint::of(["v1", "cluster"])).await else {
             return 1;
@@ -78,27 +82,21 @@ impl Target {
     }
 
     /// Creates a topic and queues for a load.
-    ///
-    /// # Errors
-    /// When the broker refuses.
-    pub(crate) async fn stage(
+    pub(crate) async fn create_fixture(
         &mut self,
         args: &BenchArgs,
         queues: usize,
         with_plugin: bool,
-    ) -> Result<Stage> {
-        let stage = Stage::create(&mut self.client, args, queues, with_plugin).await?;
-        self.stages.push(stage.clone());
-        Ok(stage)
+    ) -> Result<Fixture> {
+        let fixture = Fixture::create(&mut self.client, args, queues, with_plugin).await?;
+        self.fixtures.push(fixture.clone());
+        Ok(fixture)
     }
 
-    /// Kills our own broker and starts it again on the same data; gives the time from its start
-    /// until it was ready.
-    ///
-    /// # Errors
-    /// When it is another's, or does not come back.
+    /// Kills the temporary broker and restarts it on the same data. Returns the time from its start
+    /// until it is ready.
     pub(crate) async fn crash_and_restart(&mut self) -> Result<Duration> {
-        let Some((process, data)) = self.own.take() else {
+        let Some(TemporaryBroker { process, data }) = self.temporary.take() else {
             bail!("cannot restart an external broker")
         };
         process.kill().await?;
@@ -106,25 +104,23 @@ impl Target {
         let process = Process::broker(data.path()).await?;
         self.client = Client::new(process.url())?;
         self.probe = Probe::Process(process.id()?);
-        self.own = Some((process, data));
+        self.temporary = Some(TemporaryBroker { process, data });
         wait_until_ready(&mut self.client).await?;
         Ok(began.elapsed())
     }
 
-    /// Stops our own broker and deletes its data; of another's, deletes what was created in it.
-    ///
-    /// # Errors
-    /// When the broker does not stop, or ended before.
+    /// Stops a temporary broker and deletes its data, or deletes the fixtures from an external
+    /// broker.
     pub(crate) async fn close(mut self) -> Result<()> {
-        match self.own.take() {
-            Some((process, data)) => {
+        match self.temporary.take() {
+            Some(TemporaryBroker { process, data }) => {
                 process.stop().await?;
                 data.close()
                     .context("cannot delete the temporary data directory")
             }
             None => {
-                for stage in &self.stages {
-                    stage.delete(&mut self.client).await?;
+                for fixture in &self.fixtures {
+                    fixture.delete(&mut self.client).await?;
                 }
                 Ok(())
             }

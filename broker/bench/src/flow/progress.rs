@@ -1,17 +1,16 @@
-//! How far publishing and acknowledging have come, shared by all connections of a run.
+//! The publish and ack counters that all connections of a run share.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// Counters of a run. A delivery is one event in one queue.
 ///
-/// - `acked` never passes `published` for long: a delivery may be acknowledged before its publisher
-///   counts it.
-/// - A run is complete when every publisher has ended and nothing is open.
+/// `acked` can briefly exceed `published`, because a delivery may be acknowledged before its
+/// publisher counts it.
 #[derive(Debug)]
 pub(super) struct Progress {
     began: Instant,
-    /// Deliveries that may be open before publishers pause.
+    /// Publishers pause at this number of unacknowledged deliveries.
     in_flight_max: u64,
     publishers: AtomicUsize,
     published: AtomicU64,
@@ -34,7 +33,7 @@ impl Progress {
         }
     }
 
-    /// A time as it stands in events: nanoseconds since the beginning.
+    /// Converts `time` to an event timestamp, in nanoseconds since the start of the run.
     pub(super) fn stamp(&self, time: Instant) -> u64 {
         u64::try_from(time.saturating_duration_since(self.began).as_nanos()).unwrap_or(u64::MAX)
     }
@@ -57,32 +56,32 @@ impl Progress {
         self.acked.load(Ordering::SeqCst)
     }
 
-    /// Deliveries that are published and not acknowledged.
-    pub(super) fn open(&self) -> u64 {
+    /// Returns the number of published deliveries that are not yet acknowledged.
+    pub(super) fn in_flight(&self) -> u64 {
         self.published
             .load(Ordering::SeqCst)
             .saturating_sub(self.acked())
     }
 
-    pub(super) fn is_too_far_ahead(&self) -> bool {
-        self.open() >= self.in_flight_max
+    pub(super) fn is_at_in_flight_limit(&self) -> bool {
+        self.in_flight() >= self.in_flight_max
     }
 
     /// Whether every publisher has ended.
-    pub(super) fn is_published(&self) -> bool {
+    pub(super) fn are_publishers_done(&self) -> bool {
         self.publishers.load(Ordering::SeqCst) == 0
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.is_published() && self.open() == 0
+        self.are_publishers_done() && self.in_flight() == 0
     }
 
-    /// From the beginning to the last ack.
+    /// Returns the time from the start of the run to the last ack.
     pub(super) fn last_ack(&self) -> Duration {
         Duration::from_nanos(self.last_ack.load(Ordering::SeqCst))
     }
 
-    /// Tells receivers to end.
+    /// Signals the receivers to stop.
     pub(super) fn stop(&self) {
         self.stopped.store(true, Ordering::SeqCst);
     }
@@ -97,10 +96,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_is_complete_when_all_ended_and_nothing_is_open() {
+    fn a_run_completes_after_the_last_publisher_and_ack() {
         let progress = Progress::new(1, 10);
         progress.published(10);
-        assert!(progress.is_too_far_ahead() && !progress.is_complete());
+        assert!(progress.is_at_in_flight_limit() && !progress.is_complete());
         progress.acknowledged(10);
         assert!(!progress.is_complete(), "a publisher is still there");
         progress.publisher_ended();

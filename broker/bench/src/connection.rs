@@ -1,5 +1,4 @@
-//! One keep-alive connection that sends ready-made bytes, with as little work for each request as
-//! HTTP/1.1 allows.
+//! A keep-alive HTTP/1.1 connection that sends prebuilt requests with minimal work per request.
 
 use std::fmt::Debug;
 use std::io::{self, Read as _};
@@ -8,18 +7,17 @@ use flate2::bufread::GzDecoder;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::token;
+use crate::credentials;
 
-/// Headers that an answer may have.
 const HEADERS_MAX: usize = 64;
-/// Room for an ordinary answer; larger ones grow the buffer once.
+/// Fits a typical response. The buffer grows for larger ones.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// Largest answer: 1,000 events of 1 MiB would be more, but nobody measures those.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The largest accepted response. It excludes only extremes such as 1,000 events of 1 MiB.
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// A connection. One request is under way at a time; no timers, whoever needs one sets it outside.
+/// A connection with one request in flight at a time. It has no timeouts of its own.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct Connection {
     stream: Stream,
     buffer: Vec<u8>,
     /// The body of the last response, if that was compressed.
@@ -36,22 +34,19 @@ trait Encrypted: AsyncRead + AsyncWrite + Debug + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Debug + Send + Unpin> Encrypted for S {}
 
-/// An answer, borrowed from its connection.
+/// A response, borrowed from its connection's buffer.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reply<'a> {
+pub(crate) struct Response<'a> {
     pub(crate) status: u16,
     pub(crate) body: &'a [u8],
 }
 
-impl Wire {
-    /// Connects to `host:port`, with TLS if the broker under load wants that.
-    ///
-    /// # Errors
-    /// When nobody listens there, or the certificate is not trusted.
+impl Connection {
+    /// Connects to `host:port`, with TLS if the broker uses https.
     pub(crate) async fn connect(authority: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(authority).await?;
         stream.set_nodelay(true)?;
-        let stream = match token::tls(authority) {
+        let stream = match credentials::tls(authority) {
             None => Stream::Plain(stream),
             Some(tls) => {
                 let (host, _) = authority.rsplit_once(':').unwrap_or_default();
@@ -66,11 +61,11 @@ impl Wire {
         })
     }
 
-    /// Sends a whole request, head and body, and reads the whole answer.
+    /// Sends a complete request, and reads the complete response.
     ///
     /// # Errors
-    /// When the connection breaks, or the answer is not HTTP/1.1 with a `content-length`.
-    pub(crate) async fn exchange(&mut self, request: &[u8]) -> io::Result<Reply<'_>> {
+    /// Fails if the connection breaks, or the response is not HTTP/1.1 with a `content-length`.
+    pub(crate) async fn exchange(&mut self, request: &[u8]) -> io::Result<Response<'_>> {
         self.buffer.clear();
         match &mut self.stream {
             Stream::Plain(stream) => stream.write_all(request).await?,
@@ -93,11 +88,11 @@ impl Wire {
         let mut body = &self.buffer[head.bytes..end];
         if head.is_compressed {
             self.decoded.clear();
-            let mut decoder = GzDecoder::new(body).take(ANSWER_BYTES_MAX as u64);
+            let mut decoder = GzDecoder::new(body).take(RESPONSE_BYTES_MAX as u64);
             decoder.read_to_end(&mut self.decoded)?;
             body = &self.decoded;
         }
-        Ok(Reply {
+        Ok(Response {
             status: head.status,
             body,
         })
@@ -121,7 +116,7 @@ impl Wire {
     }
 }
 
-/// The head of an answer.
+/// The parsed head of a response.
 #[derive(Debug, PartialEq, Eq)]
 struct Head {
     status: u16,
@@ -131,7 +126,7 @@ struct Head {
 }
 
 impl Head {
-    /// The head, once all of it is there.
+    /// Returns `None` until `buffer` holds the complete head.
     fn parse(buffer: &[u8]) -> io::Result<Option<Self>> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut response = httparse::Response::new(&mut headers);
@@ -165,7 +160,7 @@ fn content_length(headers: &[httparse::Header<'_>]) -> io::Result<usize> {
         .ok()
         .and_then(|value| value.trim().parse().ok());
     length
-        .filter(|length| *length <= ANSWER_BYTES_MAX)
+        .filter(|length| *length <= RESPONSE_BYTES_MAX)
         .ok_or_else(|| malformed("invalid content-length"))
 }
 
@@ -184,8 +179,8 @@ mod tests {
 
     use super::*;
 
-    /// Answers one request with these pieces, one packet each.
-    async fn answering(pieces: Vec<Vec<u8>>) -> Wire {
+    /// Connects to a server that responds to one request with these pieces, one packet each.
+    async fn connect_to_mock(pieces: Vec<Vec<u8>>) -> Connection {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         tokio::spawn(async move {
@@ -197,11 +192,11 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        Wire::connect(&address).await.expect("connected")
+        Connection::connect(&address).await.expect("connected")
     }
 
     #[tokio::test]
-    async fn an_answer_in_pieces_is_put_together() {
+    async fn a_fragmented_response_is_reassembled() {
         let body = vec![b'x'; 3 * BUFFER_BYTES];
         let head =
             format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len()).into_bytes();
@@ -211,24 +206,24 @@ mod tests {
             body[..10].to_vec(),
             body[10..].to_vec(),
         ];
-        let mut wire = answering(pieces).await;
-        let reply = wire
+        let mut conn = connect_to_mock(pieces).await;
+        let response = conn
             .exchange(b"GET / HTTP/1.1\r\n\r\n")
             .await
-            .expect("an answer");
-        assert_eq!((reply.status, reply.body), (200, &body[..]));
+            .expect("the server responds");
+        assert_eq!((response.status, response.body), (200, &body[..]));
     }
 
     #[tokio::test]
-    async fn a_broken_connection_and_a_wrong_answer_are_errors() {
-        let mut wire = answering(vec![b"HTTP/1.1 200 OK\r\ncontent-le".to_vec()]).await;
-        let error = wire.exchange(b"x").await.expect_err("cut");
+    async fn a_broken_connection_and_a_malformed_response_are_errors() {
+        let mut conn = connect_to_mock(vec![b"HTTP/1.1 200 OK\r\ncontent-le".to_vec()]).await;
+        let error = conn.exchange(b"x").await.expect_err("cut");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
-        let mut wire = answering(vec![
+        let mut conn = connect_to_mock(vec![
             b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n".to_vec(),
         ])
         .await;
-        let error = wire.exchange(b"x").await.expect_err("no length");
+        let error = conn.exchange(b"x").await.expect_err("no length");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -1,8 +1,7 @@
-//! Finding what matters in the broker's answers, by searching for it.
+//! Extracts receipts, counts and errors from responses by substring search.
 //!
-//! A parser would read every byte of every event to skip it. The events here are the generator's
-//! own and hold none of the words that are searched for, so that a substring search finds the same
-//! at a tenth of the cost.
+//! The generator's events contain none of the search strings, so a search finds the same values as
+//! a JSON parser, at a tenth of the cost.
 
 use std::sync::LazyLock;
 
@@ -21,13 +20,13 @@ static STAMP: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(STAMP_MAR
 static ACKED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"acked\":"));
 static ERROR: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"error\":{"));
 
-/// How an answer of CMQ begins: its status is 200 whatever came of the request.
-const CMQ: &[u8] = b"{\"code\":";
+/// The prefix of CMQ responses, which have status 200 even for errors.
+const CMQ_PREFIX: &[u8] = b"{\"code\":";
 
-/// The receipts in an answer to `receive`, or to the same in another API, in order.
+/// Returns the receipts in a receive response, in order.
 pub(crate) fn receipts(body: &[u8], api: Api) -> impl Iterator<Item = &[u8]> {
     let mark = match api {
-        Api::Own => &RECEIPT,
+        Api::Native => &RECEIPT,
         Api::Sqs => &HANDLE,
         Api::Cmq => &CMQ_HANDLE,
     };
@@ -37,7 +36,7 @@ pub(crate) fn receipts(body: &[u8], api: Api) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The stamps of the events in an answer to `receive`, in order.
+/// Returns the publish timestamps of the events in a receive response, in order.
 pub(crate) fn stamps(body: &[u8]) -> impl Iterator<Item = u64> {
     STAMP.find_iter(body).filter_map(|at| {
         let digits = body.get(at + STAMP_MARK.len()..at + STAMP_MARK.len() + STAMP_DIGITS)?;
@@ -45,7 +44,7 @@ pub(crate) fn stamps(body: &[u8]) -> impl Iterator<Item = u64> {
     })
 }
 
-/// How many receipts an answer to `ack` says were good.
+/// Returns the number of accepted receipts in a native ack response.
 pub(crate) fn acked(body: &[u8]) -> u64 {
     let Some(at) = ACKED.find(body) else { return 0 };
     let digits = &body[at + ACKED.needle().len()..];
@@ -55,25 +54,24 @@ pub(crate) fn acked(body: &[u8]) -> u64 {
     digits.fold(0, |number, digit| number * 10 + digit)
 }
 
-/// How many messages an answer to `DeleteMessageBatch` of SQS says are deleted.
+/// Returns the number of successful entries in an SQS `DeleteMessageBatch` response.
 pub(crate) fn deleted(body: &[u8]) -> u64 {
     (ID.find_iter(body).count() - FAULT.find_iter(body).count()) as u64
 }
 
-/// Whether CMQ says that all went well.
-pub(crate) fn is_done(body: &[u8]) -> bool {
-    let code = body.strip_prefix(CMQ);
+/// Returns whether a CMQ response reports success.
+pub(crate) fn is_cmq_success(body: &[u8]) -> bool {
+    let code = body.strip_prefix(CMQ_PREFIX);
     code.is_some_and(|code| code.starts_with(b"0,"))
 }
 
-/// How many of the `events` of a request an answer to `publish` refuses, or one of another API. CMQ
-/// refuses a request as a whole.
+/// Returns how many of the `events` in a publish request were refused. CMQ refuses all or none.
 pub(crate) fn refused(body: &[u8], events: u64) -> u64 {
-    if body.starts_with(CMQ) {
-        return if is_done(body) { 0 } else { events };
+    if body.starts_with(CMQ_PREFIX) {
+        return if is_cmq_success(body) { 0 } else { events };
     }
     let refused = ERROR.find_iter(body).count();
-    // XML names it twice.
+    // XML has the name in both the opening and the closing tag.
     let faults = FAULT.find_iter(body).count();
     let faults = if body.first() == Some(&b'{') {
         faults
@@ -83,8 +81,8 @@ pub(crate) fn refused(body: &[u8], events: u64) -> u64 {
     (refused + faults) as u64
 }
 
-/// An answer in short, to be shown.
-pub(crate) fn quote(body: &[u8]) -> String {
+/// Returns an excerpt of a response for error messages.
+pub(crate) fn excerpt(body: &[u8]) -> String {
     let detail = memmem::find(body, b"\"detail\":").map_or(body, |at| &body[at..]);
     String::from_utf8_lossy(detail).chars().take(200).collect()
 }
@@ -96,17 +94,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_searched_is_what_a_parser_finds() {
+    fn search_finds_receipts_and_timestamps() {
         let event = json!({"id": "1", "data": {"at": "00000000000000000042", "pad": "xxx"}});
-        let answer = json!({"messages": [
+        let response = json!({"messages": [
             {"receipt": "r.1-a_b", "receive_count": 1, "event": event},
             {"event": event, "receipt": "r.2", "sequence": 9},
         ]});
-        let body = answer.to_string();
-        let found: Vec<&[u8]> = receipts(body.as_bytes(), Api::Own).collect();
+        let body = response.to_string();
+        let found: Vec<&[u8]> = receipts(body.as_bytes(), Api::Native).collect();
         assert_eq!(found, [b"r.1-a_b".as_slice(), b"r.2"]);
         assert_eq!(stamps(body.as_bytes()).collect::<Vec<_>>(), [42, 42]);
-        assert_eq!(receipts(br#"{"messages":[]}"#, Api::Own).count(), 0);
+        assert_eq!(receipts(br#"{"messages":[]}"#, Api::Native).count(), 0);
         let handle = br#"{"Messages":[{"ReceiptHandle":"r.3","Body":"{}"}]}"#;
         assert!(receipts(handle, Api::Sqs).eq([b"r.3"]));
         let handle = br#"{"code":0,"msgInfoList":[{"msgBody":"","receiptHandle":"r.4"}]}"#;

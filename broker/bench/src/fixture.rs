@@ -1,4 +1,4 @@
-//! The topic, the queues and the subscriptions of a load.
+//! The topic, queues, subscriptions and plugins that a scenario creates in the broker.
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
@@ -7,21 +7,22 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::args::BenchArgs;
+use crate::request::Request;
 use millrace_cli::client::{Client, Endpoint, Payload};
 
-/// How long a received event stays leased: longer than any run takes to acknowledge it.
+/// Longer than any run takes to acknowledge an event, so that no lease expires.
 const VISIBILITY_SECONDS: u64 = 600;
 
-/// A topic with some queues subscribed to it, named so that nobody else's are touched.
+/// A topic with subscribed queues. The names are unique, so existing resources are not touched.
 #[derive(Debug, Clone)]
-pub(crate) struct Stage {
+pub(crate) struct Fixture {
     topic: String,
     queues: Vec<String>,
-    /// The plugins that were stored for it, in the order in which they run.
+    /// The uploaded plugins, in pipeline order.
     plugins: Vec<Plugin>,
 }
 
-/// A plugin as requests name it.
+/// A plugin reference, as it appears in a subscription.
 #[derive(Debug, Clone, Serialize)]
 struct Plugin {
     name: String,
@@ -35,11 +36,9 @@ impl Plugin {
     }
 }
 
-impl Stage {
-    /// Creates everything; with the plugin of the arguments on every subscription, if wanted.
-    ///
-    /// # Errors
-    /// When the broker refuses.
+impl Fixture {
+    /// Creates the topic and its queues. If `with_plugin` is set, each subscription runs the
+    /// plugins of `args`.
     pub(crate) async fn create(
         client: &mut Client,
         args: &BenchArgs,
@@ -59,15 +58,15 @@ impl Stage {
         client
             .put(Endpoint::of(["v1", "topics", &topic]), &config, None)
             .await?;
-        let mut stage = Self {
+        let mut fixture = Self {
             topic,
             queues: Vec::new(),
             plugins,
         };
         for number in 0..queues {
-            stage.add_queue(client, args, number).await?;
+            fixture.add_queue(client, args, number).await?;
         }
-        Ok(stage)
+        Ok(fixture)
     }
 
     async fn add_queue(
@@ -77,10 +76,10 @@ impl Stage {
         number: usize,
     ) -> Result<()> {
         let queue = format!("{}-{number}", self.topic);
-        let keyed = if args.fair { "fair" } else { "fifo" };
+        let keyed_kind = if args.fair { "fair" } else { "fifo" };
         let config = json!({
             "visibility_seconds": VISIBILITY_SECONDS,
-            "kind": if args.keys.is_some() { keyed } else { "standard" },
+            "kind": if args.keys.is_some() { keyed_kind } else { "standard" },
         });
         client
             .put(Endpoint::of(["v1", "queues", &queue]), &config, None)
@@ -103,19 +102,23 @@ impl Stage {
         config
     }
 
-    /// Path for publishing to the topic.
+    /// Builds the request that publishes a batch to the topic.
+    pub(crate) fn publish_request(&self, authority: &str, args: &BenchArgs) -> Request {
+        Request::publish(authority, &self.publish_path(), args.events(args.batch()))
+    }
+
     pub(crate) fn publish_path(&self) -> String {
         format!("/v1/topics/{}/messages", self.topic)
     }
 
-    /// Where the plugin of the first subscription is compared with others.
+    /// Returns the backtests endpoint of the first subscription.
     pub(crate) fn backtests(&self) -> Endpoint {
         let queue = &self.queues[0];
         let subscription = Endpoint::of(["v1", "topics", &self.topic, "subscriptions", queue]);
         subscription.then("backtests")
     }
 
-    /// The version of all subscriptions, as the fields of a request.
+    /// Returns the `plugin` or `plugins` field of the subscriptions, for use in a request.
     pub(crate) fn version(&self) -> Value {
         match &self.plugins[..] {
             [only] => json!({ "plugin": only }),
@@ -123,17 +126,14 @@ impl Stage {
         }
     }
 
-    /// Name of the topic.
     pub(crate) fn topic(&self) -> &str {
         &self.topic
     }
 
-    /// Names of the queues.
     pub(crate) fn queue_names(&self) -> &[String] {
         &self.queues
     }
 
-    /// Paths of the queues.
     pub(crate) fn queue_paths(&self) -> Vec<String> {
         self.queues
             .iter()
@@ -141,10 +141,7 @@ impl Stage {
             .collect()
     }
 
-    /// Deletes everything.
-    ///
-    /// # Errors
-    /// When the broker refuses.
+    /// Deletes the topic, its subscriptions, the queues and the plugins.
     pub(crate) async fn delete(&self, client: &mut Client) -> Result<()> {
         client
             .delete(Endpoint::of(["v1", "topics", &self.topic]).query("cascade", Some(true)))
@@ -159,13 +156,12 @@ impl Stage {
     }
 }
 
-/// A configuration of the content router that ships with the broker: one rule, on the type, which
-/// every event passes.
+/// Returns a configuration for the shipped content router, with one rule that matches every event.
 fn default_config() -> Value {
     json!({ "rules": [{ "attributes": { "type": { "prefix": "millrace." } }, "to": ["queue"] }] })
 }
 
-/// Uploads the plugins of the arguments, under names that begin with that of the topic.
+/// Uploads the plugins of `args`, under names that start with the topic's name.
 async fn store_plugins(client: &mut Client, args: &BenchArgs, topic: &str) -> Result<Vec<Plugin>> {
     ensure!(
         [0, args.plugin.len()].contains(&args.plugin_config.len()),
