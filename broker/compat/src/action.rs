@@ -8,19 +8,19 @@ use millrace_model::BoxFuture;
 
 /// An action of an API, which turns a call `C` into a result `R`.
 pub(crate) struct Action<C, R> {
-    /// Service and name, as metrics have them: `sqs:SendMessage`.
+    /// The service and action, as labelled in metrics: `sqs:SendMessage`.
     pub(crate) name: &'static str,
     pub(crate) run: for<'a> fn(&'a C) -> BoxFuture<'a, R>,
 }
 
 impl<C, R> Action<C, R> {
-    /// The name without the service.
-    pub(crate) fn short(&self) -> &'static str {
+    /// Returns the name without the service prefix.
+    pub(crate) fn short_name(&self) -> &'static str {
         self.name.split_once(':').map_or(self.name, |it| it.1)
     }
 }
 
-/// A response. `action` and `problem` label the request in metrics.
+/// Builds an HTTP response. `action` and `problem` label the request in metrics.
 pub(crate) fn response(
     action: Option<&'static str>,
     problem: Option<String>,

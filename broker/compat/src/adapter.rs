@@ -14,22 +14,22 @@ use serde_json::{Map, Value, json};
 
 use crate::action::response;
 use crate::aws::action::{Action, Output};
-use crate::aws::call::{Call, Input, Place};
+use crate::aws::call::{Call, Input, RequestHead};
 use crate::aws::fault::{Fault, Kind};
-use crate::aws::xml::Lists;
-use crate::aws::{form, identity, plain, xml};
+use crate::aws::xml::{Lists, Style};
+use crate::aws::{form, identity, query_json, xml};
 use crate::caller::Caller;
 use crate::cmq;
 use crate::event_grid;
-use crate::recognise::{self, Api, Asked, queue_of_path};
+use crate::recognise::{self, Api, Protocol, parse_queue_url};
 use crate::settings::Settings;
 use crate::{sns, sqs};
 
-/// The media type of SQS in JSON.
+/// The media type of SQS's JSON protocol.
 const AMZ_JSON: &str = "application/x-amz-json-1.0";
 
-/// Actions of SQS that the URL of a queue does not take.
-const NOT_OF_A_QUEUE: [&str; 2] = ["CreateQueue", "ListQueues"];
+/// SQS actions that are refused at a queue URL, because they do not act on an existing queue.
+const ACCOUNT_ACTIONS: [&str; 2] = ["CreateQueue", "ListQueues"];
 
 /// Bodies up to this size, such as those of receives, are copied.
 const SMALL_BYTES_MAX: usize = 1_024;
@@ -62,56 +62,57 @@ impl ProtocolAdapter for CompatAdapter {
     }
 
     fn recognises(&self, head: &Parts) -> bool {
-        cmq::may_be(head)
-            || event_grid::is_asked(head)
+        cmq::may_match(head)
+            || event_grid::matches(head)
             || is_certificate(head)
-            || recognise::may_be(head)
+            || recognise::may_match(head)
     }
 
-    fn handle(&self, visit: AdapterRequest) -> BoxFuture<'static, AdapterResponse> {
-        Box::pin(respond(Arc::clone(&self.settings), visit))
+    fn handle(&self, request: AdapterRequest) -> BoxFuture<'static, AdapterResponse> {
+        Box::pin(respond(Arc::clone(&self.settings), request))
     }
 }
 
 /// The encoding of a response.
-enum Form {
+enum Encoding {
     Json,
-    /// XML as this service writes it.
+    /// XML in the style of this service.
     Xml(Api),
     /// The query protocol's responses as JSON.
-    Plain,
+    QueryJson,
 }
 
-impl Form {
-    /// The encoding that a client of the query protocol accepts.
-    fn of(head: &Parts, api: Api) -> Self {
+impl Encoding {
+    /// Returns the encoding that a query protocol client accepts.
+    fn negotiate(head: &Parts, api: Api) -> Self {
         let accepted = head.headers.get(ACCEPT).map_or(&[][..], |it| it.as_bytes());
-        match accepted.starts_with(b"application/json") {
-            true => Self::Plain,
-            false => Self::Xml(api),
+        if accepted.starts_with(b"application/json") {
+            Self::QueryJson
+        } else {
+            Self::Xml(api)
         }
     }
 }
 
 /// The requested action with its input, and the encoding of the response.
 struct ParsedRequest {
-    form: Form,
+    encoding: Encoding,
     action: Result<&'static Action, Fault>,
     input: Input,
 }
 
-/// Whether a request fetches the certificate that verifies SNS notifications.
+/// Returns whether a request fetches the certificate that verifies SNS notifications.
 fn is_certificate(head: &Parts) -> bool {
     head.method == Method::GET && sns::is_certificate(head.uri.path())
 }
 
-async fn certificate(visit: &AdapterRequest) -> AdapterResponse {
-    let found = sns::certificate(visit.service(), visit.head.uri.path()).await;
-    let is_found = found.is_some();
-    let mut response = Response::new(Bytes::from(found.unwrap_or_default()));
+async fn certificate(request: &AdapterRequest) -> AdapterResponse {
+    let pem = sns::certificate(request.service(), request.head.uri.path()).await;
+    let is_found = pem.is_some();
+    let mut response = Response::new(Bytes::from(pem.unwrap_or_default()));
     if is_found {
-        let kind = HeaderValue::from_static("application/x-pem-file");
-        response.headers_mut().insert(CONTENT_TYPE, kind);
+        let media_type = HeaderValue::from_static("application/x-pem-file");
+        response.headers_mut().insert(CONTENT_TYPE, media_type);
     } else {
         *response.status_mut() = StatusCode::NOT_FOUND;
     }
@@ -122,120 +123,121 @@ async fn certificate(visit: &AdapterRequest) -> AdapterResponse {
     }
 }
 
-/// The response of SQS to a request that names no operation.
+/// Returns SQS's response to a request that names no operation.
 fn unknown_operation() -> AdapterResponse {
     let body = Bytes::from_static(b"<UnknownOperationException/>\n");
     let problem = Some("not_found".to_owned());
     response(None, problem, StatusCode::NOT_FOUND, "text/xml", body)
 }
 
-async fn respond(settings: Arc<Settings>, mut visit: AdapterRequest) -> AdapterResponse {
-    if event_grid::is_asked(&visit.head) {
-        return event_grid::answer(visit).await;
+async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> AdapterResponse {
+    if event_grid::matches(&request.head) {
+        return event_grid::handle(request).await;
     }
-    if is_certificate(&visit.head) {
-        return certificate(&visit).await;
+    if is_certificate(&request.head) {
+        return certificate(&request).await;
     }
-    if recognise::is_bare_queue_url(&visit.head) {
+    if recognise::is_bare_queue_url(&request.head) {
         return unknown_operation();
     }
-    let request = visit.id.clone();
-    let is_told_below = cmq::may_be_signed_below(&visit.head);
-    let read = visit.read(is_told_below).await;
-    if cmq::is_asked(&visit.head, read.as_deref().unwrap_or_default()) {
-        return cmq::answer(settings, visit, read).await;
+    let request_id = request.id.clone();
+    let needs_body = cmq::may_sign_body(&request.head);
+    let read = request.read(needs_body).await;
+    if cmq::matches(&request.head, read.as_deref().unwrap_or_default()) {
+        return cmq::handle(settings, request, read).await;
     }
-    let (found, body) = match read {
-        Ok(body) => (find(&visit.head, &body), body),
-        Err(denied) => {
-            let form = form_of(&visit.head);
-            return write(&form, None, Err(denied.into()), &request);
+    let body = match read {
+        Ok(body) => body,
+        Err(error) => {
+            let encoding = response_encoding(&request.head);
+            return encode_response(&encoding, None, Err(error.into()), &request_id);
         }
     };
-    let (form, input) = (found.form, found.input);
-    let action = match found.action {
+    let ParsedRequest {
+        encoding,
+        action,
+        input,
+    } = parse_request(&request.head, &body);
+    let action = match action {
         Ok(action) => action,
-        Err(fault) => return write(&form, None, Err(fault), &request),
+        Err(fault) => return encode_response(&encoding, None, Err(fault), &request_id),
     };
-    let principal = visit.principal(&body).await;
+    let principal = request.principal(&body).await;
+    // SNS links carry their own token, so they need no credentials.
     let is_link = sns::LINKS.contains(&action.name);
-    let principal = principal.or_else(|denied| match is_link {
-        true => Ok(Principal::new(Who::Nobody, visit.from())),
-        false => Err(denied),
-    });
-    // The ARN in a link names the account to act in.
-    let principal = match principal {
-        Ok(principal) if is_link => {
-            let entered = visit.enter(principal, account_of_link(&settings, &input));
-            entered.map(|()| principal)
-        }
-        other => other,
+    let principal = if is_link {
+        let principal = principal.unwrap_or_else(|_| Principal::new(Who::Nobody, request.from()));
+        // The ARN in a link names the account to act in.
+        let entered = request.enter(principal, link_account(&settings, &input));
+        entered.map(|()| principal)
+    } else {
+        principal
     };
-    let done = match principal {
+    let result = match principal {
         Ok(principal) => {
             drop(body);
-            let asked = Place::new(&settings, &visit);
-            visit.forget_head();
-            let caller = Caller::new(settings, visit, principal.via(action.name));
+            let head = RequestHead::new(&settings, &request);
+            request.forget_head();
+            let caller = Caller::new(settings, request, principal.via(action.name));
             let call = Call {
                 caller,
-                asked,
+                head,
                 input,
             };
             (action.run)(&call).await
         }
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error.into()),
     };
-    write(&form, Some(action), done, &request)
+    encode_response(&encoding, Some(action), result, &request_id)
 }
 
-/// The account of the topic that a link of SNS is about.
-fn account_of_link(settings: &Settings, input: &Input) -> Option<Account> {
-    let Input::Form(parameters) = input else {
+/// Returns the account in the ARN of an SNS confirmation or unsubscribe link.
+fn link_account(settings: &Settings, input: &Input) -> Option<Account> {
+    let Input::Query(parameters) = input else {
         return None;
     };
     let mut names = ["TopicArn", "SubscriptionArn"].into_iter();
     let arn = names.find_map(|name| parameters.get(name)?.as_str())?;
     let account = arn.split(':').nth(4)?;
-    match account == settings.account {
-        true => Some(Account::DEFAULT),
-        false => account.parse().ok(),
+    if account == settings.account {
+        Some(Account::DEFAULT)
+    } else {
+        account.parse().ok()
     }
 }
 
 /// Finds the action of a request and reads its parameters.
-fn find(head: &Parts, body: &Bytes) -> ParsedRequest {
-    let form = form_of(head);
-    let parameters = match parameters(&form, head, body) {
+fn parse_request(head: &Parts, body: &Bytes) -> ParsedRequest {
+    let encoding = response_encoding(head);
+    let parameters = match parameters(&encoding, head, body) {
         Ok(parameters) => parameters,
-        Err(why) => return unknown(form, Fault::new(&Kind::MALFORMED, why)),
+        Err(why) => return invalid_request(encoding, Fault::new(&Kind::MALFORMED, why)),
     };
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
     let (name, version) = (text("Action").unwrap_or(""), text("Version"));
-    let by_action = || api_of(head, name).filter(|_| version.is_none());
-    let asked = recognise::asked(head, version);
-    match asked.or_else(|| by_action().map(Asked::Query)) {
-        Some(Asked::SqsJson(name)) => ParsedRequest {
-            form,
+    let by_action = || infer_api(head, name).filter(|_| version.is_none());
+    let protocol = recognise::protocol(head, version);
+    match protocol.or_else(|| by_action().map(Protocol::Query)) {
+        Some(Protocol::SqsJson(name)) => ParsedRequest {
+            encoding,
             action: find_action(sqs::ACTIONS, name),
-            input: Input::Json(apart(body)),
+            input: Input::Json(detach(body)),
         },
-        Some(Asked::Query(api)) => {
+        Some(Protocol::Query(api)) => {
             let actions = actions_of(api);
-            // Actions that are not about one existing queue are refused at the URL of a queue.
-            let is_elsewhere =
-                NOT_OF_A_QUEUE.contains(&name) && queue_of_path(head.uri.path()).is_some();
-            let actions = if is_elsewhere { &[] } else { actions };
+            let is_misdirected =
+                ACCOUNT_ACTIONS.contains(&name) && parse_queue_url(head.uri.path()).is_some();
+            let actions = if is_misdirected { &[] } else { actions };
             let action = find_action(actions, name);
             ParsedRequest {
-                form: Form::of(head, api),
+                encoding: Encoding::negotiate(head, api),
                 action,
-                input: Input::Form(parameters),
+                input: Input::Query(parameters),
             }
         }
         None => {
             let why = "the Version parameter is missing or does not match a supported service";
-            unknown(form, Fault::new(&Kind::ACTION, why))
+            invalid_request(encoding, Fault::new(&Kind::ACTION, why))
         }
     }
 }
@@ -248,117 +250,112 @@ fn actions_of(api: Api) -> &'static [Action] {
     }
 }
 
-/// The service of a request without `Version`, such as one written by hand for `curl`. A queue URL
-/// means SQS; otherwise the name of the action decides.
-fn api_of(head: &Parts, action: &str) -> Option<Api> {
-    if queue_of_path(head.uri.path()).is_some() {
+/// Infers the service of a request without `Version`, such as one written by hand for `curl`. A
+/// queue URL means SQS; otherwise the name of the action decides.
+fn infer_api(head: &Parts, action: &str) -> Option<Api> {
+    if parse_queue_url(head.uri.path()).is_some() {
         return Some(Api::Sqs);
     }
-    let has_action = |api: &Api| actions_of(*api).iter().any(|it| it.short() == action);
+    let has_action = |api: &Api| actions_of(*api).iter().any(|it| it.short_name() == action);
     [Api::Sqs, Api::Sns, Api::Sts].into_iter().find(has_action)
 }
 
 /// Copies a small body out of its connection's buffer, which a long poll would keep in memory.
-fn apart(body: &Bytes) -> Bytes {
-    match body.len() <= SMALL_BYTES_MAX {
-        true => Bytes::copy_from_slice(body),
-        false => body.clone(),
+fn detach(body: &Bytes) -> Bytes {
+    if body.len() <= SMALL_BYTES_MAX {
+        Bytes::copy_from_slice(body)
+    } else {
+        body.clone()
     }
 }
 
-fn unknown(form: Form, fault: Fault) -> ParsedRequest {
+fn invalid_request(encoding: Encoding, fault: Fault) -> ParsedRequest {
     ParsedRequest {
-        form,
+        encoding,
         action: Err(fault),
-        input: Input::Form(Map::new()),
+        input: Input::Query(Map::new()),
     }
 }
 
 fn find_action(actions: &'static [Action], name: &str) -> Result<&'static Action, Fault> {
-    let found = actions.iter().find(|action| action.short() == name);
+    let found = actions.iter().find(|action| action.short_name() == name);
     found.ok_or_else(|| {
         let why = format!("The action {name} is not valid for this endpoint.");
         Fault::new(&Kind::ACTION, why)
     })
 }
 
-/// The parameters of the query protocol: those of the target, and those of the body.
-fn parameters(form: &Form, head: &Parts, body: &Bytes) -> Result<Map<String, Value>, String> {
-    if let Form::Json = form {
+/// Parses the query protocol's parameters from the query string and the body.
+fn parameters(
+    encoding: &Encoding,
+    head: &Parts,
+    body: &Bytes,
+) -> Result<Map<String, Value>, String> {
+    if let Encoding::Json = encoding {
         return Ok(Map::new());
     }
     let query = head.uri.query().unwrap_or("").as_bytes();
     form::read(&[query, b"&", body].concat())
 }
 
-fn form_of(head: &Parts) -> Form {
-    match recognise::asked(head, None) {
-        Some(Asked::SqsJson(_)) => Form::Json,
-        Some(Asked::Query(api)) => Form::of(head, api),
-        None => Form::of(head, Api::Sqs),
+fn response_encoding(head: &Parts) -> Encoding {
+    match recognise::protocol(head, None) {
+        Some(Protocol::SqsJson(_)) => Encoding::Json,
+        Some(Protocol::Query(api)) => Encoding::negotiate(head, api),
+        None => Encoding::negotiate(head, Api::Sqs),
     }
 }
 
-/// The XML namespace of a service's responses, and how they write lists.
-fn style(api: Api) -> (&'static str, Lists) {
-    match api {
+fn style(api: Api) -> Style {
+    let (namespace, lists) = match api {
         Api::Sns => ("http://sns.amazonaws.com/doc/2010-03-31/", Lists::Wrapped),
         Api::Sqs => ("http://queue.amazonaws.com/doc/2012-11-05/", Lists::Flat),
         Api::Sts => ("https://sts.amazonaws.com/doc/2011-06-15/", Lists::Flat),
-    }
+    };
+    Style { namespace, lists }
 }
 
-/// The error message in the query protocol.
-fn queried(fault: &Fault) -> &str {
-    match fault.kind == &Kind::QUEUE_MISSING {
-        true => "The specified queue does not exist for this wsdl version.",
-        false => &fault.message,
-    }
-}
-
-fn write(
-    form: &Form,
+fn encode_response(
+    encoding: &Encoding,
     action: Option<&'static Action>,
-    done: Result<Output, Fault>,
-    request: &HeaderValue,
+    result: Result<Output, Fault>,
+    request_id: &HeaderValue,
 ) -> AdapterResponse {
-    let id = request.to_str().unwrap_or("");
-    let (status, problem) = match &done {
+    let id = request_id.to_str().unwrap_or("");
+    let (status, problem) = match &result {
         Ok(_) => (StatusCode::OK, None),
         Err(fault) => (fault.status(), Some(fault.problem.clone())),
     };
-    let error = done.as_ref().err().map(Fault::query_error);
-    let name = action.map_or("", Action::short);
-    let (media_type, body) = match (form, done) {
-        (Form::Json, Ok(Output(shape))) => (AMZ_JSON, shape),
-        (Form::Json, Err(fault)) => {
+    let error = result.as_ref().err().map(Fault::query_error);
+    let name = action.map_or("", Action::short_name);
+    let (media_type, body) = match (encoding, result) {
+        (Encoding::Json, Ok(Output(shape))) => (AMZ_JSON, shape),
+        (Encoding::Json, Err(fault)) => {
             let shape = json!({ "__type": fault.kind.shape, "message": fault.message });
-            (AMZ_JSON, Output::of(&shape).0)
+            (AMZ_JSON, Output::new(&shape).0)
         }
-        (Form::Xml(api), Ok(Output(shape))) => {
-            let text = xml::answer(style(*api), name, &shape, id);
+        (Encoding::Xml(api), Ok(Output(shape))) => {
+            let text = xml::encode_response(style(*api), name, &shape, id);
             ("text/xml", text.into())
         }
-        (Form::Plain, Ok(Output(shape))) => {
-            let text = plain::answer(name, &shape, id);
+        (Encoding::QueryJson, Ok(Output(shape))) => {
+            let text = query_json::encode_response(name, &shape, id);
             ("application/json", text.into())
         }
-        (Form::Xml(api), Err(fault)) => {
-            let told = (fault.kind.code, queried(&fault));
-            let text = xml::refusal(style(*api), told, fault.is_senders(), id);
+        (Encoding::Xml(api), Err(fault)) => {
+            let text = xml::encode_error(style(*api), &fault, id);
             ("text/xml", text.into())
         }
-        (Form::Plain, Err(fault)) => {
-            let told = (fault.kind.code, queried(&fault));
-            let text = plain::refusal(told, fault.is_senders(), id);
+        (Encoding::QueryJson, Err(fault)) => {
+            let text = query_json::encode_error(&fault, id);
             ("application/json", text.into())
         }
     };
-    let mut answer = response(action.map(|it| it.name), problem, status, media_type, body);
-    let headers = answer.response.headers_mut();
-    headers.insert(REQUEST_ID, request.clone());
+    let mut encoded = response(action.map(|it| it.name), problem, status, media_type, body);
+    let headers = encoded.response.headers_mut();
+    headers.insert(REQUEST_ID, request_id.clone());
     if let Some(error) = error.and_then(|error| HeaderValue::try_from(error).ok()) {
         headers.insert(ERROR, error);
     }
-    answer
+    encoded
 }

@@ -1,4 +1,4 @@
-//! The authenticated side of a request, and the service operations that protocols share.
+//! The authenticated caller of a request, and the service operations that the protocols share.
 
 use std::sync::Arc;
 
@@ -14,18 +14,18 @@ use millrace_service::{
 use crate::precondition::{absent, unchanged};
 use crate::settings::Settings;
 
-/// The span of a whole list.
+/// Selects a whole list, without paging.
 pub(crate) const ALL: Span<'_> = Span {
     prefix: "",
     after: "",
     limit: u32::MAX - 1,
 };
 
-type Found<T> = Result<Arc<T>, ServiceError>;
+type Lookup<T> = Result<Arc<T>, ServiceError>;
 
 /// An authenticated request. Its operations run with the rights of `principal`.
 pub(crate) struct Caller {
-    pub(crate) visit: AdapterRequest,
+    pub(crate) request: AdapterRequest,
     /// The settings within the caller's account.
     pub(crate) settings: Arc<Settings>,
     pub(crate) principal: Principal,
@@ -34,19 +34,19 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) fn new(
         settings: Arc<Settings>,
-        visit: AdapterRequest,
+        request: AdapterRequest,
         principal: Principal,
     ) -> Self {
-        let settings = settings.within(visit.service().context().account());
+        let settings = settings.for_account(request.service().context().account());
         Self {
-            visit,
+            request,
             settings,
             principal,
         }
     }
 
     pub(crate) fn service(&self) -> &Service {
-        self.visit.service()
+        self.request.service()
     }
 
     pub(crate) fn context(&self) -> &Context {
@@ -65,7 +65,7 @@ impl Caller {
         self.service().messaging()
     }
 
-    /// Admits a request that brings messages, within the share of the caller's account.
+    /// Admits a send or publish request against the share of the caller's account.
     pub(crate) fn admit(&self) -> Result<Permit, ServiceError> {
         self.context().admit(self.auth().home(self.principal))
     }
@@ -74,12 +74,12 @@ impl Caller {
         self.context().clock().now()
     }
 
-    /// A queue as this node knows it, without authorization.
+    /// Looks up a queue in this node's catalog, without authorization.
     pub(crate) fn known_queue(&self, name: &str) -> Option<Arc<Queue>> {
         self.context().known_queue(name)
     }
 
-    /// The name of the caller, if the caller is a user.
+    /// Returns the caller's name, if the caller is a user.
     pub(crate) fn user(&self) -> Option<String> {
         match self.principal.who {
             Who::Key(_) => Some(self.auth().me(self.principal).user?.name.to_string()),
@@ -90,47 +90,57 @@ impl Caller {
     pub(crate) async fn authorize(
         &self,
         action: Action,
-        on: Resource<'_>,
+        resource: Resource<'_>,
     ) -> Result<(), ServiceError> {
-        self.auth().authorize(self.principal, action, on).await
+        self.auth()
+            .authorize(self.principal, action, resource)
+            .await
     }
 
-    pub(crate) async fn get<R: NamedResource>(&self, name: &str) -> Found<R> {
+    pub(crate) async fn get<R: NamedResource>(&self, name: &str) -> Lookup<R> {
         self.catalog().get(self.principal, name).await
     }
 
-    /// Creates a resource; `precondition_failed` if it exists.
-    pub(crate) async fn create<R: NamedResource>(&self, name: Name, config: R::Config) -> Found<R> {
+    /// Creates a resource. Fails with `precondition_failed` if it exists.
+    pub(crate) async fn create<R: NamedResource>(
+        &self,
+        name: Name,
+        config: R::Config,
+    ) -> Lookup<R> {
         let (catalog, absent) = (self.catalog(), absent());
         let put = catalog.put::<R>(self.principal, name, config, &absent);
         Ok(put.await?.thing)
     }
 
-    /// Updates a resource; `precondition_failed` if it has changed since `read` was read.
-    pub(crate) async fn update<R: NamedResource>(&self, read: &R, config: R::Config) -> Found<R> {
-        let (catalog, unchanged) = (self.catalog(), unchanged(read.settings().version));
-        let put = catalog.put::<R>(self.principal, read.name().clone(), config, &unchanged);
+    /// Updates a resource. Fails with `precondition_failed` if `current` is out of date.
+    pub(crate) async fn update<R: NamedResource>(
+        &self,
+        current: &R,
+        config: R::Config,
+    ) -> Lookup<R> {
+        let (catalog, unchanged) = (self.catalog(), unchanged(current.settings().version));
+        let put = catalog.put::<R>(self.principal, current.name().clone(), config, &unchanged);
         Ok(put.await?.thing)
     }
 
-    /// Creates a subscription; `precondition_failed` if it exists.
+    /// Creates a subscription. Fails with `precondition_failed` if it exists.
     pub(crate) async fn subscribe(
         &self,
         topic: &Topic,
         name: Name,
         config: SubscriptionConfig,
-    ) -> Found<Subscription> {
+    ) -> Lookup<Subscription> {
         let (catalog, topic, absent) = (self.catalog(), topic.name.clone(), absent());
         let put = catalog.put_subscription(self.principal, topic, name, config, &absent);
         Ok(put.await?.thing)
     }
 
-    pub(crate) async fn subscription(&self, topic: &str, name: &str) -> Found<Subscription> {
+    pub(crate) async fn subscription(&self, topic: &str, name: &str) -> Lookup<Subscription> {
         let catalog = self.catalog();
         catalog.subscription(self.principal, topic, name).await
     }
 
-    /// The queues whose dead letters go to the queue `name`, as far as the caller may see them.
+    /// Returns the queues that have `name` as their dead-letter queue, and that the caller may see.
     pub(crate) async fn source_queues(&self, name: &str) -> Result<Vec<Name>, ServiceError> {
         let sources = self.catalog().dead_letter_sources(self.principal, name);
         Ok(self.auth().visible_queues(self.principal, sources.await?))

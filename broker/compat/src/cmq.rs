@@ -1,9 +1,9 @@
-//! CMQ of Tencent Cloud: queues, topics and their messages (`broker/docs/migrate/cmq.md`).
+//! Tencent Cloud CMQ: queues, topics and their messages (`broker/docs/migrate/cmq.md`).
 //!
-//! Clients ask in one of three forms ([`call::Api`]), which are read into the same parameters.
-//! So one action serves all forms that have it.
+//! This module routes and authenticates CMQ requests. The three API versions ([`call::Api`]) are
+//! decoded into the same [`Parameters`], so one handler serves all versions of an action. Every
+//! response has HTTP status 200, with any error in its body.
 
-mod answer;
 mod attributes;
 mod call;
 mod delete;
@@ -16,6 +16,7 @@ mod parameters;
 mod publish;
 mod queues;
 mod receive;
+mod response;
 mod send;
 mod signer;
 mod subscriptions;
@@ -38,18 +39,18 @@ use parameters::Parameters;
 use crate::caller::Caller;
 use crate::settings::Settings;
 
-/// The path of the older API. Newer SDKs ask for it at `/`.
+/// The path of API version 2. Newer SDKs also send its requests to `/`.
 const PATH: &str = "/v2/index.php";
 
-/// Shorthand for the tables.
+/// Builds a table of actions from pairs of name and handler.
 macro_rules! actions {
     ($service:literal: $($name:literal => $run:path,)*) => {
         &[$(Action { name: concat!($service, ":", $name), run: |call| Box::pin($run(call)) }),*]
     };
 }
 
-/// The actions of the older API.
-const OLD: &[Action] = actions! { "cmq":
+/// The actions of API version 2.
+const V2: &[Action] = actions! { "cmq":
     "BatchDeleteMessage" => delete::delete_batch,
     "BatchPublishMessage" => publish::publish_batch,
     "BatchReceiveMessage" => receive::receive_batch,
@@ -125,29 +126,29 @@ const TDMQ: &[Action] = actions! { "tdmq":
     "UnbindCmqDeadLetter" => queues::unbind,
 };
 
-/// The names of all actions, as metrics have them.
+/// Returns the names of all actions, as labelled in metrics.
 pub(crate) fn actions() -> impl Iterator<Item = &'static str> {
-    let all = [OLD, CMQ, TDMQ].into_iter().flatten();
+    let all = [V2, CMQ, TDMQ].into_iter().flatten();
     all.map(|action| action.name)
 }
 
-/// Whether a request with this head may be one of CMQ. Ordinary forms at `/` are recognised with
-/// those of AWS.
-pub(crate) fn may_be(head: &Parts) -> bool {
+/// Returns whether the head may belong to a CMQ request. Ordinary forms at `/` are recognised
+/// together with those of AWS.
+pub(crate) fn may_match(head: &Parts) -> bool {
     // The SDK for Java posts its forms as `*/*;charset=utf-8`.
     let media_type = head.headers.get(CONTENT_TYPE);
     let is_wildcard = media_type.is_some_and(|it| it.as_bytes().starts_with(b"*/*"));
     is_certain(head) || (is_wildcard && head.method == Method::POST && head.uri.path() == "/")
 }
 
-/// Whether the head alone shows that a request is one of CMQ.
+/// Returns whether the head alone identifies a CMQ request.
 fn is_certain(head: &Parts) -> bool {
     head.uri.path() == PATH || head.headers.contains_key("x-tc-action")
 }
 
-/// Whether the body may be needed to authenticate the request: a signature of CMQ covers the
-/// parameters, or the whole body.
-pub(crate) fn may_be_signed_below(head: &Parts) -> bool {
+/// Returns whether authentication may need the body. A CMQ signature covers the parameters or the
+/// whole body.
+pub(crate) fn may_sign_body(head: &Parts) -> bool {
     match head.headers.get(AUTHORIZATION) {
         Some(header) => header
             .to_str()
@@ -156,16 +157,16 @@ pub(crate) fn may_be_signed_below(head: &Parts) -> bool {
     }
 }
 
-/// Whether a request with this body is one of CMQ: at `/` its parameters tell.
-pub(crate) fn is_asked(head: &Parts, body: &[u8]) -> bool {
+/// Returns whether this is a CMQ request. At `/`, the parameter `SecretId` identifies it.
+pub(crate) fn matches(head: &Parts, body: &[u8]) -> bool {
     if is_certain(head) {
         return true;
     }
-    let is_of_aws = ["x-amz-target", AUTHORIZATION.as_str()];
-    if head.uri.path() != "/" || is_of_aws.iter().any(|it| head.headers.contains_key(*it)) {
+    let aws_headers = ["x-amz-target", AUTHORIZATION.as_str()];
+    if head.uri.path() != "/" || aws_headers.iter().any(|it| head.headers.contains_key(*it)) {
         return false;
     }
-    // No value has a `&` in this form.
+    // Values are percent-encoded, so `&` always separates parameters.
     let has_key = |text: &[u8]| {
         text.split(|it| *it == b'&')
             .any(|it| it.starts_with(b"SecretId="))
@@ -173,57 +174,57 @@ pub(crate) fn is_asked(head: &Parts, body: &[u8]) -> bool {
     has_key(head.uri.query().unwrap_or("").as_bytes()) || has_key(body)
 }
 
-/// Answers a request whose body was `read`.
-pub(crate) async fn answer(
+/// Handles a request. `read` is the result of reading its body.
+pub(crate) async fn handle(
     settings: Arc<Settings>,
-    mut visit: AdapterRequest,
+    mut request: AdapterRequest,
     read: Result<Bytes, ServiceError>,
 ) -> AdapterResponse {
-    let id = visit.id.clone();
-    let asked = match &read {
-        Ok(body) => Asked::read(&visit.head, body),
-        Err(denied) => Err(denied.clone().into()),
+    let id = request.id.clone();
+    let parsed = match &read {
+        Ok(body) => ParsedRequest::parse(&request.head, body),
+        Err(error) => Err(error.clone().into()),
     };
-    let api = api_of(&visit.head, asked.as_ref().ok().map(|it| &it.parameters));
-    let found = asked.and_then(|it| Ok((find(api, &it.name)?, it.parameters)));
+    let api = api_of(&request.head, parsed.as_ref().ok().map(|it| &it.parameters));
+    let found = parsed.and_then(|it| Ok((find_action(api, &it.name)?, it.parameters)));
     let (action, parameters) = match found {
         Ok(found) => found,
-        Err(fault) => return answer::write(api, None, Err(fault), &id),
+        Err(fault) => return response::encode(api, None, Err(fault), &id),
     };
     let body = read.unwrap_or_default();
-    let done = match signer::principal(&mut visit, &parameters, &body).await {
+    let result = match signer::principal(&mut request, &parameters, &body).await {
         Ok(principal) => {
             drop(body);
             let call = Call {
-                caller: Caller::new(settings, visit, principal.via(action.name)),
+                caller: Caller::new(settings, request, principal.via(action.name)),
                 api,
                 parameters: match api {
-                    Api::Old => parameters,
-                    Api::Cmq | Api::Tdmq => parameters.small(),
+                    Api::V2 => parameters,
+                    Api::Cmq | Api::Tdmq => parameters.uncapitalized(),
                 },
             };
             (action.run)(&call).await
         }
         Err(fault) => Err(fault),
     };
-    answer::write(api, Some(action), done, &id)
+    response::encode(api, Some(action), result, &id)
 }
 
-/// What a request asks for.
-struct Asked {
+/// The action name and parameters of a request.
+struct ParsedRequest {
     name: String,
     parameters: Parameters,
 }
 
-impl Asked {
-    fn read(head: &Parts, body: &[u8]) -> Result<Self, Fault> {
+impl ParsedRequest {
+    fn parse(head: &Parts, body: &[u8]) -> Result<Self, Fault> {
         let header = head.headers.get("x-tc-action");
         let header = header.and_then(|name| name.to_str().ok());
         let parameters = if header.is_some() && head.method == Method::POST {
-            Parameters::of_json(body)?
+            Parameters::from_json(body)?
         } else {
             let query = head.uri.query().unwrap_or("").as_bytes();
-            Parameters::of_form(&[query, b"&", body].concat())?
+            Parameters::from_form(&[query, b"&", body].concat())?
         };
         let name = header.or_else(|| parameters.text("Action"));
         let name = name.unwrap_or_default().to_owned();
@@ -231,8 +232,8 @@ impl Asked {
     }
 }
 
-/// The form in which a client asks: version 3 is named by a header, or by a parameter if the
-/// request is signed in the old way.
+/// Returns the API version of a request. Version 3 is named in a header, or in a parameter if the
+/// request has a version 2 signature.
 fn api_of(head: &Parts, parameters: Option<&Parameters>) -> Api {
     let header = head.headers.get("x-tc-version");
     let header = header.and_then(|version| version.to_str().ok());
@@ -241,29 +242,29 @@ fn api_of(head: &Parts, parameters: Option<&Parameters>) -> Api {
         Some("2020-02-17") => Api::Tdmq,
         Some("2019-03-04") => Api::Cmq,
         _ if head.headers.contains_key("x-tc-action") => Api::Cmq,
-        _ => Api::Old,
+        _ => Api::V2,
     }
 }
 
-fn find(api: Api, name: &str) -> Result<&'static Action, Fault> {
+fn find_action(api: Api, name: &str) -> Result<&'static Action, Fault> {
     let all = match api {
-        Api::Old => OLD,
+        Api::V2 => V2,
         Api::Cmq => CMQ,
         Api::Tdmq => TDMQ,
     };
     // The SDK for Java sends `ClearSUbscriptionFIlterTags`.
-    let is_it = |action: &&Action| action.short().eq_ignore_ascii_case(name);
-    all.iter().find(is_it).ok_or_else(|| {
+    let has_name = |action: &&Action| action.short_name().eq_ignore_ascii_case(name);
+    all.iter().find(has_name).ok_or_else(|| {
         let advice = "broker/docs/migrate/cmq.md lists all actions";
-        Fault::of(name, &Kind::ACTION, advice)
+        Fault::parameter(name, &Kind::ACTION, advice)
     })
 }
 
-/// `QueryQueueRoute` and `QueryTopicRoute`, with which SDKs for the TCP protocol begin.
+/// Refuses `QueryQueueRoute` and `QueryTopicRoute`, the first requests of the TCP SDKs.
 async fn no_route(call: &Call) -> Result<Output, Fault> {
     let advice = "the broker does not support the TCP protocol: use the HTTP SDK";
     let name = call.parameters.text("Action").unwrap_or_default();
-    Err(Fault::of(name, &Kind::ACTION, advice))
+    Err(Fault::parameter(name, &Kind::ACTION, advice))
 }
 
 #[cfg(test)]
@@ -281,30 +282,30 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_cmq_are_told_apart_from_those_of_aws() {
+    fn cmq_requests_are_distinguished_from_aws() {
         let post = head("POST", "/", &[]);
-        assert!(is_asked(&post, b"Action=SendMessage&SecretId=AKID"));
-        assert!(!is_asked(
+        assert!(matches(&post, b"Action=SendMessage&SecretId=AKID"));
+        assert!(!matches(
             &post,
             b"Action=SendMessage&MessageBody=SecretId%3D1"
         ));
-        assert!(is_asked(
+        assert!(matches(
             &head("GET", "/?Action=ListQueue&SecretId=AKID", &[]),
             b""
         ));
-        assert!(is_asked(&head("POST", PATH, &[]), b""));
+        assert!(matches(&head("POST", PATH, &[]), b""));
         let new = [("x-tc-action", "CreateQueue")];
-        assert!(is_asked(&head("POST", "/", &new), b"{}"));
+        assert!(matches(&head("POST", "/", &new), b"{}"));
         let json = [("x-amz-target", "AmazonSQS.SendMessage")];
-        assert!(!is_asked(&head("POST", "/", &json), b"SecretId=1"));
-        assert!(!is_asked(
+        assert!(!matches(&head("POST", "/", &json), b"SecretId=1"));
+        assert!(!matches(
             &head("POST", "/000000000000/q", &[]),
             b"SecretId=1"
         ));
     }
 
     #[test]
-    fn the_version_tells_which_names_count() {
+    fn the_version_selects_the_action_table() {
         let named = |version| {
             head(
                 "POST",
@@ -314,19 +315,19 @@ mod tests {
         };
         assert_eq!(api_of(&named("2020-02-17"), None), Api::Tdmq);
         assert_eq!(api_of(&named("2019-03-04"), None), Api::Cmq);
-        let form = Parameters::of_form(b"Version=2020-02-17").expect("a form");
+        let form = Parameters::from_form(b"Version=2020-02-17").expect("a form");
         assert_eq!(api_of(&head("POST", "/", &[]), Some(&form)), Api::Tdmq);
-        assert_eq!(api_of(&head("POST", PATH, &[]), None), Api::Old);
-        assert!(find(Api::Old, "SendMessage").is_ok());
-        let unknown = find(Api::Cmq, "SendMessage")
+        assert_eq!(api_of(&head("POST", PATH, &[]), None), Api::V2);
+        assert!(find_action(Api::V2, "SendMessage").is_ok());
+        let unknown = find_action(Api::Cmq, "SendMessage")
             .err()
             .map(|fault| fault.kind.code);
         assert_eq!(unknown, Some(4000));
     }
 
     #[test]
-    fn tables_are_in_order_so_that_nothing_is_there_twice() {
-        for table in [OLD, CMQ, TDMQ] {
+    fn action_tables_are_sorted_and_have_no_duplicates() {
+        for table in [V2, CMQ, TDMQ] {
             assert!(table.is_sorted_by(|one, next| one.name < next.name));
         }
     }

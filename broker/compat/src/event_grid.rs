@@ -1,8 +1,9 @@
-//! Event Grid namespaces of Azure: events are published to topics, and pulled from subscriptions
+//! Azure Event Grid namespaces: publishing to topics, and pulling from subscriptions
 //! (`broker/docs/migrate/event-grid.md`).
 //!
-//! Their events are `CloudEvents` as ours are, and their locks are our leases. So this is nearly a
-//! matter of names (<https://learn.microsoft.com/rest/api/eventgrid/dataplane/operation-groups>).
+//! Event Grid also uses `CloudEvents`, and its locks correspond to leases, so this module mostly
+//! maps paths and field names
+//! (<https://learn.microsoft.com/rest/api/eventgrid/dataplane/operation-groups>).
 
 mod consume;
 
@@ -16,11 +17,11 @@ use serde_json::json;
 use crate::action::response;
 use crate::caller;
 
-/// What paths begin with, and what stands between a topic and its subscription.
+/// Paths have the form `/topics/TOPIC[/eventsubscriptions/SUBSCRIPTION]:VERB`.
 const TOPICS: &str = "/topics/";
 const SUBSCRIPTIONS: &str = "/eventsubscriptions/";
 
-/// The actions, as metrics name them: the part behind the `:` is the end of the path.
+/// The actions, as labelled in metrics. The part after the colon is the path's verb.
 const ACTIONS: [&str; 6] = [
     "event-grid:acknowledge",
     "event-grid:publish",
@@ -30,25 +31,24 @@ const ACTIONS: [&str; 6] = [
     "event-grid:renewLock",
 ];
 
-/// What a path asks for.
+/// The parts of a request's path.
 #[derive(Debug, PartialEq, Eq)]
-struct Asked<'a> {
+struct Route<'a> {
     action: &'static str,
     topic: &'a str,
-    /// Empty when a topic is asked.
+    /// Empty for `publish`.
     subscription: &'a str,
 }
 
-impl<'a> Asked<'a> {
-    fn read(path: &'a str) -> Option<Self> {
-        let (place, verb) = path.strip_prefix(TOPICS)?.rsplit_once(':')?;
-        let action = ACTIONS.into_iter().find(|action| {
-            let own = action.split_once(':').map(|(_, own)| own);
-            own == Some(verb)
-        })?;
-        let (topic, subscription) = place.split_once(SUBSCRIPTIONS).unwrap_or((place, ""));
-        let is_of_topic = verb == "publish";
-        (is_of_topic == subscription.is_empty()).then_some(Self {
+impl<'a> Route<'a> {
+    fn parse(path: &'a str) -> Option<Self> {
+        let (resource, verb) = path.strip_prefix(TOPICS)?.rsplit_once(':')?;
+        let action = ACTIONS
+            .into_iter()
+            .find(|action| action.split_once(':').is_some_and(|(_, it)| it == verb))?;
+        let (topic, subscription) = resource.split_once(SUBSCRIPTIONS).unwrap_or((resource, ""));
+        let is_publish = verb == "publish";
+        (is_publish == subscription.is_empty()).then_some(Self {
             action,
             topic,
             subscription,
@@ -56,78 +56,79 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// The names of all actions, as metrics have them.
+/// Returns the names of all actions, as labelled in metrics.
 pub(crate) fn actions() -> impl Iterator<Item = &'static str> {
     ACTIONS.into_iter()
 }
 
-/// Whether a request with this head is one of Event Grid.
-pub(crate) fn is_asked(head: &Parts) -> bool {
-    head.method == Method::POST && Asked::read(head.uri.path()).is_some()
+/// Returns whether this is an Event Grid request.
+pub(crate) fn matches(head: &Parts) -> bool {
+    head.method == Method::POST && Route::parse(head.uri.path()).is_some()
 }
 
-/// Answers a request.
-pub(crate) async fn answer(mut visit: AdapterRequest) -> AdapterResponse {
-    let path = visit.head.uri.path().to_owned();
-    let asked = Asked::read(&path);
-    let done = match (&asked, visit.principal(b"").await) {
-        (Some(asked), Ok(principal)) => run(&mut visit, principal, asked).await,
+/// Authenticates and handles a request.
+pub(crate) async fn handle(mut request: AdapterRequest) -> AdapterResponse {
+    let path = request.head.uri.path().to_owned();
+    let route = Route::parse(&path);
+    let outcome = match (&route, request.principal(b"").await) {
+        (Some(route), Ok(principal)) => run(&mut request, principal, route).await,
         (None, _) => Err(ServiceError::bug(
             "the request was routed to Event Grid but has no Event Grid path",
         )),
-        (_, Err(denied)) => Err(denied),
+        (_, Err(error)) => Err(error),
     };
-    let problem = done.as_ref().err().map(|denied| denied.code().to_owned());
-    let (status, body) = match done {
+    let problem = outcome.as_ref().err().map(|error| error.code().to_owned());
+    let (status, body) = match outcome {
         Ok(body) => (StatusCode::OK, body),
-        Err(denied) => {
-            let told = json!({ "error": error(&denied) });
-            (status(&denied), told.to_string().into())
+        Err(error) => {
+            let body = json!({ "error": encode_error(&error) });
+            (status(&error), body.to_string().into())
         }
     };
     let media_type = "application/json; charset=utf-8";
-    response(asked.map(|it| it.action), problem, status, media_type, body)
+    response(route.map(|it| it.action), problem, status, media_type, body)
 }
 
-/// An error in the form of Azure. Its code is ours.
-fn error(denied: &ServiceError) -> serde_json::Value {
-    let told = denied.told();
-    json!({ "code": told.code, "message": told.detail })
+/// Encodes an error in Azure's format, with the broker's own code.
+fn encode_error(error: &ServiceError) -> serde_json::Value {
+    let declined = error.told();
+    json!({ "code": declined.code, "message": declined.detail })
 }
 
 async fn run(
-    visit: &mut AdapterRequest,
+    request: &mut AdapterRequest,
     principal: Principal,
-    asked: &Asked<'_>,
+    route: &Route<'_>,
 ) -> Result<Bytes, ServiceError> {
-    if asked.subscription.is_empty() {
-        return publish(visit, principal, asked.topic).await;
+    if route.subscription.is_empty() {
+        return publish(request, principal, route.topic).await;
     }
-    let (topic, subscription) = (asked.topic, asked.subscription);
-    let catalog = visit.service().catalog();
+    let (topic, subscription) = (route.topic, route.subscription);
+    let catalog = request.service().catalog();
     let queue = catalog.queue_of_subscription(principal, topic, subscription);
     let queue = queue.await?;
-    match asked.action {
-        "event-grid:receive" => consume::receive(visit, principal, &queue).await,
-        action => consume::settle(visit, principal, &queue, action).await,
+    match route.action {
+        "event-grid:receive" => consume::receive(request, principal, &queue).await,
+        action => consume::settle(request, principal, &queue, action).await,
     }
 }
 
-/// Publishes events. The first one that is refused is told; others may have been accepted.
+/// Publishes events. Returns the error of the first refused event, although others may have been
+/// accepted.
 async fn publish(
-    visit: &mut AdapterRequest,
+    request: &mut AdapterRequest,
     principal: Principal,
     topic: &str,
 ) -> Result<Bytes, ServiceError> {
-    let service = visit.service().clone();
+    let service = request.service().clone();
     let topic = service.messaging().topic_for_events(principal, topic);
     let topic = topic.await?;
-    let place = format!("{TOPICS}{}", topic.name);
-    let (events, options) = visit.events(&place).await?;
+    let source = format!("{TOPICS}{}", topic.name);
+    let (events, options) = request.events(&source).await?;
     let published = caller::publish(&service, principal, &topic, events, options).await?;
     let mut results = published.events().map(|(_, event)| &event.result);
     match results.find_map(|result| result.as_ref().err()) {
-        Some(denied) => Err(denied.clone()),
+        Some(error) => Err(error.clone()),
         None => Ok(Bytes::from_static(b"{}")),
     }
 }
@@ -138,19 +139,19 @@ mod tests {
 
     #[test]
     fn paths_name_topic_subscription_and_action() {
-        let publish = Asked {
+        let publish = Route {
             action: "event-grid:publish",
             topic: "orders",
             subscription: "",
         };
-        assert_eq!(Asked::read("/topics/orders:publish"), Some(publish));
-        let renew = Asked {
+        assert_eq!(Route::parse("/topics/orders:publish"), Some(publish));
+        let renew = Route {
             action: "event-grid:renewLock",
             topic: "orders",
             subscription: "all",
         };
         let path = "/topics/orders/eventsubscriptions/all:renewLock";
-        assert_eq!(Asked::read(path), Some(renew));
+        assert_eq!(Route::parse(path), Some(renew));
         for other in [
             "/topics/orders",
             "/topics/orders:drop",
@@ -158,7 +159,7 @@ mod tests {
             "/topics/orders/eventsubscriptions/all:publish",
             "/v1/topics/orders:publish",
         ] {
-            assert_eq!(Asked::read(other), None, "{other}");
+            assert_eq!(Route::parse(other), None, "{other}");
         }
     }
 }

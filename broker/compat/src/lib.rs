@@ -6,8 +6,10 @@
 //! JSON protocol, a handler in `sqs` or `sns` runs the action, and the response is encoded as JSON
 //! or XML to match the request. `cmq` and `event_grid` have their own wire formats.
 //!
-//! This crate only translates: handlers call [`millrace_service::Service`], as the native routes
-//! do. The supported actions and their limits are documented in `broker/docs/migrate`.
+//! This crate only translates, and stores nothing of its own. Handlers call
+//! [`millrace_service::Service`], as the native routes do, so both see the same resources and
+//! permissions. Vendor settings without a native equivalent are stored in labels. The supported
+//! actions and their limits are documented in `broker/docs/migrate`.
 
 mod action;
 mod adapter;

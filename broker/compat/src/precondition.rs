@@ -6,9 +6,9 @@ use millrace_service::{Precondition, Tag};
 /// The maximum number of attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS_MAX: usize = 8;
 
-/// An error in the form of a protocol.
+/// A protocol's error type, from which a conflict can be recognised.
 pub(crate) trait ProtocolError {
-    /// The broker's own code for the error.
+    /// Returns the broker's own code for the error.
     fn problem(&self) -> &str;
 }
 
@@ -21,13 +21,13 @@ where
     for _ in 1..ATTEMPTS_MAX {
         match attempt().await {
             Err(error) if error.problem() == "precondition_failed" => {}
-            done => return done,
+            result => return result,
         }
     }
     attempt().await
 }
 
-/// The resource must not exist yet.
+/// Requires that the resource does not exist yet.
 pub(crate) fn absent() -> Precondition {
     Precondition {
         matches: Vec::new(),
@@ -35,7 +35,7 @@ pub(crate) fn absent() -> Precondition {
     }
 }
 
-/// The resource must still have this version.
+/// Requires that the resource still has `version`.
 pub(crate) fn unchanged(version: Revision) -> Precondition {
     Precondition {
         matches: vec![Tag::Version(version)],

@@ -13,22 +13,22 @@ pub struct MessageAttributes(Attributes);
 /// A message of SQS or CMQ.
 #[derive(Debug)]
 pub struct PulledMessage {
-    /// Its id there.
+    /// The message id at the source.
     pub id: String,
-    /// The name of its queue.
+    /// The name of the source queue.
     pub queue: String,
-    /// When it was sent.
+    /// The time at which the source accepted the message.
     pub sent_at: Timestamp,
-    /// Its body.
+    /// The body, which becomes the event's data.
     pub body: String,
-    /// Its system attributes, by the names of their extensions.
+    /// The system attributes, each under the name of its CloudEvents extension.
     pub extensions: Vec<(&'static str, String)>,
     /// The sender's attributes.
     pub attributes: MessageAttributes,
 }
 
 impl PulledMessage {
-    /// The message as an event, which the caller must validate.
+    /// Converts the message to an event, which the caller must validate.
     #[must_use]
     pub fn into_event(self, format: FormatVersion) -> Event {
         let mut event = message::event(
@@ -43,7 +43,7 @@ impl PulledMessage {
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), Attribute::Text(value))),
         );
-        message::put(format, &mut event, self.attributes.0);
+        message::add_attributes(format, &mut event, self.attributes.0);
         event
     }
 }

@@ -1,18 +1,18 @@
-//! Tells protocols apart, first by the head of a request, then by its parameters.
+//! Recognises AWS requests, and identifies their service and protocol.
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
-/// What the header of SQS in JSON begins with.
+/// The prefix of `x-amz-target` in SQS's JSON protocol.
 const SQS_TARGET: &str = "AmazonSQS.";
 
-/// A protocol, and what is asked in it.
+/// The wire protocol of an AWS request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Asked<'a> {
-    /// SQS in JSON, and the action.
+pub(crate) enum Protocol<'a> {
+    /// SQS's JSON protocol, with the name of the action.
     SqsJson(&'a str),
-    /// A service of AWS in the older protocol: parameters in, XML out.
+    /// The query protocol, with form parameters and XML responses.
     Query(Api),
 }
 
@@ -24,18 +24,18 @@ pub(crate) enum Api {
     Sts,
 }
 
-/// The versions of the services, which a request names in `Version`.
+/// Each service's `Version` parameter, and its name in a signature's scope.
 const VERSIONS: [(&str, &str, Api); 3] = [
     ("2010-03-31", "sns", Api::Sns),
     ("2012-11-05", "sqs", Api::Sqs),
     ("2011-06-15", "sts", Api::Sts),
 ];
 
-/// The actions in links of SNS. Such links are not signed and name no version.
+/// The actions in SNS confirmation and unsubscribe links, which have no signature or version.
 const LINKS: [&str; 2] = ["Action=ConfirmSubscription", "Action=Unsubscribe"];
 
-/// Whether a request with this head may be one of ours.
-pub(crate) fn may_be(head: &Parts) -> bool {
+/// Returns whether the head may belong to an AWS request.
+pub(crate) fn may_match(head: &Parts) -> bool {
     if target(&head.headers).is_some() {
         return true;
     }
@@ -43,51 +43,52 @@ pub(crate) fn may_be(head: &Parts) -> bool {
     if path.starts_with("/v1/") {
         return false;
     }
-    // `curl -d` calls every body a form. At a mistyped path of the HTTP API it gets that API's 404.
-    let is_place = path.ends_with('/')
+    // `curl -d` labels every body as a form. The path is checked too, so that a mistyped native
+    // path still gets the native 404.
+    let is_aws_path = path.ends_with('/')
         || path.starts_with("/queue/")
-        || queue_of_path(path).is_some()
+        || parse_queue_url(path).is_some()
         || service(head).is_some();
     let query = head.uri.query().unwrap_or("");
     let has_action = query.starts_with("Action=") || query.contains("&Action=");
-    let is_posted = is_place && head.method == Method::POST && is_form(&head.headers);
+    let is_posted = is_aws_path && head.method == Method::POST && is_form(&head.headers);
     has_action || is_posted || is_bare_queue_url(head)
 }
 
-/// Whether a request is a `GET` of the URL of a queue, without parameters.
+/// Returns whether a request is a `GET` of the URL of a queue, without parameters.
 pub(crate) fn is_bare_queue_url(head: &Parts) -> bool {
     head.method == Method::GET
         && head.uri.query().is_none_or(str::is_empty)
         && target(&head.headers).is_none()
-        && queue_of_path(head.uri.path()).is_some()
+        && parse_queue_url(head.uri.path()).is_some()
 }
 
-/// Whether the body has parameters, as the older protocol of AWS sends them.
 fn is_form(headers: &HeaderMap) -> bool {
-    let kind = headers
+    let media_type = headers
         .get(CONTENT_TYPE)
         .map_or(&[][..], |it| it.as_bytes());
-    kind.starts_with(b"application/x-www-form-urlencoded")
+    media_type.starts_with(b"application/x-www-form-urlencoded")
 }
 
-/// What is asked by a request with these parameters; none when nobody knows.
-pub(crate) fn asked<'a>(head: &'a Parts, version: Option<&str>) -> Option<Asked<'a>> {
+/// Identifies the protocol and service from `x-amz-target`, `version` or the signature's scope.
+pub(crate) fn protocol<'a>(head: &'a Parts, version: Option<&str>) -> Option<Protocol<'a>> {
     if let Some(action) = target(&head.headers) {
-        return Some(Asked::SqsJson(action));
+        return Some(Protocol::SqsJson(action));
     }
-    let by_version = |version| VERSIONS.iter().find(|(own, ..)| *own == version);
-    let by_scope = || {
-        VERSIONS
-            .iter()
-            .find(|(_, own, _)| Some(*own) == service(head))
-    };
-    let found = version.map_or_else(by_scope, by_version);
+    let found = VERSIONS
+        .iter()
+        .find(|(api_version, name, _)| match version {
+            Some(version) => version == *api_version,
+            None => service(head) == Some(*name),
+        });
     let is_link = || {
         let mut parts = head.uri.query().unwrap_or("").split('&');
         parts.any(|part| LINKS.contains(&part))
     };
     let api = found.map(|(.., api)| *api);
-    Some(Asked::Query(api.or_else(|| is_link().then_some(Api::Sns))?))
+    Some(Protocol::Query(
+        api.or_else(|| is_link().then_some(Api::Sns))?,
+    ))
 }
 
 fn target(headers: &HeaderMap) -> Option<&str> {
@@ -98,7 +99,7 @@ fn target(headers: &HeaderMap) -> Option<&str> {
         .strip_prefix(SQS_TARGET)
 }
 
-/// The parts of the credential scope of the signature: key, day, region, service.
+/// Returns the parts of the signature's credential scope: key, day, region and service.
 fn scope(head: &Parts) -> impl Iterator<Item = &str> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or("");
@@ -109,22 +110,29 @@ fn scope(head: &Parts) -> impl Iterator<Item = &str> {
     credential.split('/')
 }
 
-/// The service that a request was signed for.
+/// Returns the service that a request was signed for.
 fn service(head: &Parts) -> Option<&str> {
     scope(head).nth(3)
 }
 
-/// The region that a request was signed for.
+/// Returns the region that a request was signed for.
 pub(crate) fn region(head: &Parts) -> Option<&str> {
     scope(head).nth(2).filter(|region| !region.is_empty())
 }
 
-/// Account and name of a path that ends as the URLs of queues do: `/000000000000/orders`.
-pub(crate) fn queue_of_path(path: &str) -> Option<(&str, &str)> {
+/// The account and queue name in a queue URL or ARN.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct QueueAddress<'a> {
+    pub(crate) account: &'a str,
+    pub(crate) name: &'a str,
+}
+
+/// Parses a URL or path that ends like `/000000000000/orders`.
+pub(crate) fn parse_queue_url(path: &str) -> Option<QueueAddress<'_>> {
     let (rest, name) = path.strip_suffix('/').unwrap_or(path).rsplit_once('/')?;
     let account = rest.rsplit('/').next()?;
     let is_account = account.len() == 12 && account.bytes().all(|it| it.is_ascii_digit());
-    (is_account && !name.is_empty()).then_some((account, name))
+    (is_account && !name.is_empty()).then_some(QueueAddress { account, name })
 }
 
 #[cfg(test)]
@@ -142,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_aws_are_told_apart_from_all_others() {
+    fn aws_requests_are_recognised() {
         let json = [("x-amz-target", "AmazonSQS.SendMessage")];
         let form = [(
             "content-type",
@@ -159,7 +167,10 @@ mod tests {
             ("GET", "/?Action=ListQueues&Version=2012-11-05", &[]),
             ("GET", "/?Version=2012-11-05&Action=ListQueues", &[]),
         ] {
-            assert!(may_be(&head(method, target, headers)), "{method} {target}");
+            assert!(
+                may_match(&head(method, target, headers)),
+                "{method} {target}"
+            );
         }
         let other = [("x-amz-target", "DynamoDB_20120810.GetItem")];
         for (method, target, headers) in [
@@ -173,7 +184,10 @@ mod tests {
             ("POST", "/queues/q/messages", &form),
             ("POST", "/v1/queues/", &form),
         ] {
-            assert!(!may_be(&head(method, target, headers)), "{method} {target}");
+            assert!(
+                !may_match(&head(method, target, headers)),
+                "{method} {target}"
+            );
         }
     }
 
@@ -184,29 +198,30 @@ mod tests {
         let signed = head("POST", "/", &[("authorization", signed)]);
         let plain = head("POST", "/", &[]);
         assert_eq!(
-            asked(&plain, Some("2012-11-05")),
-            Some(Asked::Query(Api::Sqs))
+            protocol(&plain, Some("2012-11-05")),
+            Some(Protocol::Query(Api::Sqs))
         );
         assert_eq!(
-            asked(&signed, Some("2011-06-15")),
-            Some(Asked::Query(Api::Sts))
+            protocol(&signed, Some("2011-06-15")),
+            Some(Protocol::Query(Api::Sts))
         );
-        assert_eq!(asked(&signed, None), Some(Asked::Query(Api::Sqs)));
+        assert_eq!(protocol(&signed, None), Some(Protocol::Query(Api::Sqs)));
         assert_eq!(
-            (asked(&plain, None), asked(&signed, Some("x"))),
+            (protocol(&plain, None), protocol(&signed, Some("x"))),
             (None, None)
         );
         assert_eq!((region(&signed), region(&plain)), (Some("eu-west-1"), None));
         let link = head("GET", "/?Action=ConfirmSubscription&Token=1", &[]);
-        assert_eq!(asked(&link, None), Some(Asked::Query(Api::Sns)));
+        assert_eq!(protocol(&link, None), Some(Protocol::Query(Api::Sns)));
     }
 
     #[test]
     fn urls_of_queues_end_with_account_and_name() {
-        let found = queue_of_path("https://sqs.us-east-1.amazonaws.com/123456789012/orders.fifo");
-        assert_eq!(found, Some(("123456789012", "orders.fifo")));
+        let found = parse_queue_url("https://sqs.us-east-1.amazonaws.com/123456789012/orders.fifo");
+        let (account, name) = ("123456789012", "orders.fifo");
+        assert_eq!(found, Some(QueueAddress { account, name }));
         for other in ["orders", "/orders", "/1/orders", "/123456789012/", "/a/b/c"] {
-            assert_eq!(queue_of_path(other), None, "{other}");
+            assert_eq!(parse_queue_url(other), None, "{other}");
         }
     }
 }

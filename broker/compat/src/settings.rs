@@ -1,26 +1,27 @@
-//! What clients of other services expect to be told.
+//! The settings of the protocol adapters.
 
 use std::sync::Arc;
 
 use millrace_model::Account;
 
-/// What clients of AWS are told of the broker, and whether it is as strict as AWS.
+/// The account, region and URL that AWS clients see, and how strictly their requests are checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The number of the default account: 12 digits.
     pub account: String,
-    /// The region of requests that name none.
+    /// The region for requests that do not name one.
     pub region: String,
-    /// Where clients reach the broker, as in `https://queues.example.com`, if that is not the
-    /// address that they ask: behind a proxy.
+    /// The broker's URL behind a proxy, such as `https://queues.example.com`. By default, URLs in
+    /// responses use the request's host.
     pub public_url: Option<String>,
     /// Whether to refuse harmless requests that AWS refuses, such as a second purge in a minute.
     pub is_strict: bool,
 }
 
 impl Settings {
-    /// The settings for clients of `account`. Only the default account has a configurable number.
-    pub(crate) fn within(self: Arc<Self>, account: Account) -> Arc<Self> {
+    /// Returns the settings for clients of `account`. Only the default account has a configurable
+    /// number.
+    pub(crate) fn for_account(self: Arc<Self>, account: Account) -> Arc<Self> {
         if account.is_default() {
             return self;
         }

@@ -1,8 +1,9 @@
-//! SNS: topics, subscriptions and messages to topics (`broker/docs/migrate/sns.md`).
+//! SNS: topics, subscriptions and publishing (`broker/docs/migrate/sns.md`).
 //!
-//! An SNS subscription is a subscription of the broker, named by the last part of its ARN. Settings
-//! that the broker does not act on are kept in labels (`settings`). An HTTP endpoint has a push
-//! queue of its own (`endpoint`).
+//! An SNS subscription is a native subscription, named by the last part of its ARN. That name is
+//! derived from the topic, protocol and endpoint, so subscribing twice gives one subscription.
+//! Attributes without a native equivalent are stored in labels (`labels`). Each HTTP endpoint has
+//! its own push queue (`endpoint`), and receives no messages until it confirms.
 
 mod arn;
 mod attributes;
@@ -32,18 +33,18 @@ use millrace_service::Service;
 
 use crate::aws::action::Action;
 
-/// Shorthand for the table.
+/// Builds a table of actions from pairs of name and handler.
 macro_rules! actions {
     ($($name:literal => $run:path,)*) => {
         &[$(Action {
             name: concat!("sns:", $name),
-            run: |call| Box::pin(async move { $run(call).await.map_err(fault::told) }),
+            run: |call| Box::pin(async move { $run(call).await.map_err(fault::translate) }),
         }),*]
     };
 }
 
-/// The actions of SNS. Lists of phones and mobile apps are empty, and data protection is not
-/// served.
+/// The SNS actions. Lists of phones and mobile apps are always empty, and data protection is not
+/// supported.
 pub(crate) const ACTIONS: &[Action] = actions! {
     "AddPermission" => permissions::add,
     "CheckIfPhoneNumberIsOptedOut" => phones::is_opted_out,
@@ -73,15 +74,15 @@ pub(crate) const ACTIONS: &[Action] = actions! {
     "UntagResource" => tags::remove,
 };
 
-/// Whether a path is that of a certificate by which notifications are checked.
+/// Returns whether `path` is that of a certificate for verifying notifications.
 pub(crate) fn is_certificate(path: &str) -> bool {
     certificate::id(path).is_some()
 }
 
-/// The certificate (PEM) at a path, if there is one.
+/// Returns the PEM certificate at `path`, if there is one.
 pub(crate) async fn certificate(service: &Service, path: &str) -> Option<String> {
     endpoint::certificate_pem(service, certificate::id(path)?).await
 }
 
-/// The actions that links call. Such a request needs no key: a token in the link authorizes it.
+/// The actions that can be called through a link. A token in the link authorizes them.
 pub(crate) const LINKS: [&str; 2] = ["sns:ConfirmSubscription", "sns:Unsubscribe"];

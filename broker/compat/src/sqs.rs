@@ -1,4 +1,8 @@
 //! SQS: queues and their messages (`broker/docs/migrate/sqs.md`).
+//!
+//! An SQS queue is a native queue of the same name. Attributes without a native equivalent are
+//! stored in labels, so that clients read back what they set. Error codes and messages follow those
+//! of SQS.
 
 mod attributes;
 mod batch;
@@ -15,14 +19,13 @@ mod tags;
 
 use crate::aws::action::Action;
 
-/// Shorthand for the table.
+/// Builds a table of actions from pairs of name and handler.
 macro_rules! actions {
     ($($name:literal => $run:path,)*) => {
         &[$(Action { name: concat!("sqs:", $name), run: |call| Box::pin($run(call)) }),*]
     };
 }
 
-/// The actions of SQS.
 pub(crate) const ACTIONS: &[Action] = actions! {
     "AddPermission" => permissions::add,
     "CancelMessageMoveTask" => redrives::cancel,

@@ -1,4 +1,4 @@
-//! Actions, and what they answer.
+//! The type of AWS actions, and their output.
 
 use bytes::Bytes;
 use millrace_service::Charge;
@@ -7,30 +7,24 @@ use serde::Serialize;
 use super::call::Call;
 use super::fault::Fault;
 
-/// An action of the API.
 pub(crate) type Action = crate::action::Action<Call, Result<Output, Fault>>;
 
-/// An answer: the JSON text of its shape. Clients of the query protocol get it as XML.
+/// A response shape as JSON text. It is converted to XML for query protocol clients.
 #[derive(Debug)]
 pub(crate) struct Output(pub(crate) Bytes);
 
 impl Output {
-    /// The answer with this shape.
-    pub(crate) fn of<T: Serialize + ?Sized>(shape: &T) -> Self {
+    pub(crate) fn new<T: Serialize + ?Sized>(shape: &T) -> Self {
         let text = serde_json::to_vec(shape);
-        Self(
-            text.expect("shapes have string keys, and memory takes all")
-                .into(),
-        )
+        Self(text.expect("shapes have string keys").into())
     }
 
-    /// Ties a memory charge to the answer, until the answer is dropped.
-    pub(crate) fn held(self, charge: Charge) -> Self {
+    /// Holds a memory charge until the output is dropped.
+    pub(crate) fn with_charge(self, charge: Charge) -> Self {
         Self(charge.hold(self.0))
     }
 
-    /// An empty answer.
-    pub(crate) fn nothing() -> Self {
+    pub(crate) fn empty() -> Self {
         Self(Bytes::from_static(b"{}"))
     }
 }

@@ -1,4 +1,4 @@
-//! One request on its way to its action.
+//! The input of an AWS action: the caller, the parameters, and helpers for queue URLs and ARNs.
 
 use std::ops::Deref;
 
@@ -11,67 +11,64 @@ use serde_json::{Map, Value};
 
 use super::fault::{Fault, Kind};
 use crate::caller::Caller;
-use crate::recognise::{queue_of_path, region};
+use crate::recognise::{QueueAddress, parse_queue_url, region};
 use crate::settings::Settings;
 
-/// The parameters of a request, in the shapes of JSON.
+/// The parameters of a request.
 pub(crate) enum Input {
     /// The JSON body, not yet parsed.
     Json(Bytes),
-    /// From the query protocol.
-    Form(Map<String, Value>),
+    /// Query protocol parameters, converted to the JSON shape.
+    Query(Map<String, Value>),
 }
 
 /// The parts of a request's head that actions need. The head itself is dropped: during a long poll
 /// it would keep the buffer of its connection in memory.
-pub(crate) struct Place {
-    /// The path, which old clients put the name of a queue into.
+pub(crate) struct RequestHead {
+    /// Older clients name the queue in the path.
     path: String,
-    /// Where the client reaches the broker: scheme and host.
+    /// The scheme and host at which the client reaches the broker.
     pub(crate) base_url: String,
     /// The region that the client signed for. Queues and topics are the same in all regions.
     pub(crate) region: String,
-    /// The trace header of AWS.
+    /// The value of `x-amzn-trace-id`.
     pub(crate) trace: Option<String>,
     /// The SDK's invocation id, which is the same in all retries of one request.
     invocation: Option<String>,
 }
 
-/// The header with which requests are traced.
-const TRACE: &str = "x-amzn-trace-id";
+const TRACE_HEADER: &str = "x-amzn-trace-id";
 
 /// The attribute that makes a queue or topic deduplicate the retries of an SDK. AWS has no such
 /// attribute.
-pub(crate) const RETRIES: &str = "Millrace.RetryDeduplication";
+pub(crate) const RETRY_DEDUPLICATION: &str = "Millrace.RetryDeduplication";
 
 /// The header that identifies a request across the retries of an SDK.
-const INVOCATION: &str = "amz-sdk-invocation-id";
+const INVOCATION_HEADER: &str = "amz-sdk-invocation-id";
 
-impl Place {
-    /// Copies these parts from the head of a request.
-    pub(crate) fn new(settings: &Settings, visit: &AdapterRequest) -> Self {
-        let head = &visit.head;
+impl RequestHead {
+    pub(crate) fn new(settings: &Settings, request: &AdapterRequest) -> Self {
+        let head = &request.head;
         let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
         let authority = head.uri.authority().map(http::uri::Authority::as_str);
         let host = host.or(authority).unwrap_or("localhost");
         let text = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
-        let secure = if visit.is_encrypted() { "s" } else { "" };
+        let secure = if request.is_encrypted() { "s" } else { "" };
         let base_url = || format!("http{secure}://{host}");
         Self {
             path: head.uri.path().to_owned(),
             base_url: settings.public_url.clone().unwrap_or_else(base_url),
             region: region(head).unwrap_or(&settings.region).to_owned(),
-            trace: text(TRACE),
-            invocation: text(INVOCATION),
+            trace: text(TRACE_HEADER),
+            invocation: text(INVOCATION_HEADER),
         }
     }
 }
 
-/// A request with what actions need of it.
+/// An authenticated request, as passed to an action.
 pub(crate) struct Call {
     pub(crate) caller: Caller,
-    /// Where the client asks.
-    pub(crate) asked: Place,
+    pub(crate) head: RequestHead,
     pub(crate) input: Input,
 }
 
@@ -84,23 +81,23 @@ impl Deref for Call {
 }
 
 impl Call {
-    /// The parameters.
+    /// Deserializes the parameters.
     ///
     /// # Errors
-    /// When they do not have this shape.
+    /// `MalformedInput` if they do not have the shape `T`.
     pub(crate) fn input<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         let read = match &self.input {
             Input::Json(text) if text.is_empty() => serde_json::from_str("{}"),
             Input::Json(text) => {
                 document::check_values(text).and_then(|()| serde_json::from_slice(text))
             }
-            Input::Form(parameters) => T::deserialize(parameters),
+            Input::Query(parameters) => T::deserialize(parameters),
         };
         read.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))
     }
 
-    /// As [`Self::input`]. Half of a surrogate pair is read as U+FFFF, which no message may
-    /// contain, so that it fails only its own entry.
+    /// Like [`Self::input`], but reads an unpaired surrogate as U+FFFF. No message may contain that
+    /// character, so it fails only its own batch entry.
     pub(crate) fn input_with_messages<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         self.input().or_else(|fault| match &self.input {
             Input::Json(text) => {
@@ -109,14 +106,14 @@ impl Call {
                     document::check_values(&text).and_then(|()| serde_json::from_slice(&text));
                 read.map_err(|_| fault)
             }
-            Input::Form(_) => Err(fault),
+            Input::Query(_) => Err(fault),
         })
     }
 
-    /// The key of a command that is done once, however often an SDK tries the request again. `part`
-    /// tells the commands of one request apart. Without the header there is none.
-    pub(crate) fn once(&self, part: i64) -> Option<DeduplicationKey> {
-        let invocation = self.asked.invocation.as_deref()?;
+    /// Returns a key that deduplicates a command across an SDK's retries, or `None` if the request
+    /// has no invocation id. `part` distinguishes the commands of one request.
+    pub(crate) fn retry_key(&self, part: i64) -> Option<DeduplicationKey> {
+        let invocation = self.head.invocation.as_deref()?;
         let digest = digest::of(format!("invocation\n{invocation}\n{part}").as_bytes());
         Some(DeduplicationKey {
             key: std::array::from_fn(|at| digest.0[at]),
@@ -124,53 +121,51 @@ impl Call {
         })
     }
 
-    /// The URL of a queue, at the address that the client asks.
+    /// Returns the URL of a queue, at the address that the client has used.
     pub(crate) fn queue_url(&self, name: &str) -> String {
-        format!("{}/{}/{name}", self.asked.base_url, self.settings.account)
+        format!("{}/{}/{name}", self.head.base_url, self.settings.account)
     }
 
-    /// The ARN of a queue.
     pub(crate) fn queue_arn(&self, name: &str) -> String {
-        let (region, account) = (&self.asked.region, &self.settings.account);
+        let (region, account) = (&self.head.region, &self.settings.account);
         format!("arn:aws:sqs:{region}:{account}:{name}")
     }
 
-    /// The name of the queue in `url`. Old clients send the request to the URL of the queue
-    /// instead, and some clients give only the name.
+    /// Returns the queue name in `url`. Older clients send the request to the queue URL instead,
+    /// and some clients pass only the name.
     ///
     /// # Errors
-    /// When there is no name, or it is of another account.
+    /// Fails if there is no name, or the queue belongs to another account.
     pub(crate) fn queue_name<'a>(&'a self, url: Option<&'a str>) -> Result<&'a str, Fault> {
         let url = url.filter(|url| !url.is_empty());
-        let url = url.or_else(|| Some(self.asked.path.as_str()).filter(|path| *path != "/"));
+        let url = url.or_else(|| Some(self.head.path.as_str()).filter(|path| *path != "/"));
         let url = url.ok_or_else(|| Fault::missing("QueueUrl"))?;
         let url = url.strip_suffix('/').unwrap_or(url);
-        match queue_of_path(url) {
-            Some((account, name)) if account == self.settings.account => Ok(name),
+        match parse_queue_url(url) {
+            Some(QueueAddress { account, name }) if account == self.settings.account => Ok(name),
             Some(_) => Err(missing_queue()),
             None => Ok(url.rsplit('/').next().unwrap_or(url)),
         }
     }
 
-    /// The name of the queue of an ARN, if it is one of the account.
+    /// Returns the queue name in an ARN of the caller's account.
     pub(crate) fn queue_of_arn<'a>(&self, arn: &'a str) -> Option<&'a str> {
-        let (account, name) = any_queue_of_arn(arn)?;
+        let QueueAddress { account, name } = parse_queue_arn(arn)?;
         (account == self.settings.account).then_some(name)
     }
 }
 
-/// Account and name of the queue of an ARN.
-pub(crate) fn any_queue_of_arn(arn: &str) -> Option<(&str, &str)> {
+/// Parses the ARN of a queue in any account.
+pub(crate) fn parse_queue_arn(arn: &str) -> Option<QueueAddress<'_>> {
     let parts: Vec<_> = arn.split(':').collect();
     match parts[..] {
         ["arn", partition, "sqs", _, account, name] if partition.starts_with("aws") => {
-            Some((account, name))
+            Some(QueueAddress { account, name })
         }
         _ => None,
     }
 }
 
-/// There is no such queue.
 pub(crate) fn missing_queue() -> Fault {
     Fault::new(&Kind::QUEUE_MISSING, "The specified queue does not exist.")
 }

@@ -1,4 +1,4 @@
-//! Errors as AWS tells them.
+//! AWS errors, and their mapping from the broker's error codes.
 
 use std::fmt::Display;
 
@@ -9,18 +9,16 @@ use millrace_service::ServiceError;
 use super::wording;
 use crate::precondition::ProtocolError;
 
-/// A kind of error: SDKs make an exception class of each.
+/// A kind of error. SDKs have an exception class for each.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Kind {
-    /// Its name in JSON.
+    /// The `__type` in the JSON protocol.
     pub(crate) shape: &'static str,
-    /// Its name in the query protocol, which SDKs go by in JSON as well.
+    /// The code in the query protocol. SDKs also use it with JSON, from `x-amzn-query-error`.
     pub(crate) code: &'static str,
-    /// The HTTP status.
     pub(crate) status: u16,
 }
 
-/// Shorthand for the table.
 const fn kind(shape: &'static str, code: &'static str, status: u16) -> Kind {
     Kind {
         shape,
@@ -43,31 +41,31 @@ macro_rules! coral {
         concat!("com.amazon.coral.service#", $shape)
     };
 }
-macro_rules! older {
+macro_rules! legacy {
     ($code:literal) => {
         concat!("AWS.SimpleQueueService.", $code)
     };
     ($name:literal, $status:literal) => {
-        kind(sqs!($name), older!($name), $status)
+        kind(sqs!($name), legacy!($name), $status)
     };
 }
 
 impl Kind {
     pub(crate) const QUEUE_MISSING: Self =
-        kind(sqs!("QueueDoesNotExist"), older!("NonExistentQueue"), 400);
+        kind(sqs!("QueueDoesNotExist"), legacy!("NonExistentQueue"), 400);
     pub(crate) const QUEUE_EXISTS: Self = kind(sqs!("QueueNameExists"), "QueueAlreadyExists", 400);
-    pub(crate) const PURGE_IN_PROGRESS: Self = older!("PurgeQueueInProgress", 403);
-    pub(crate) const DELETED_RECENTLY: Self = older!("QueueDeletedRecently", 400);
+    pub(crate) const PURGE_IN_PROGRESS: Self = legacy!("PurgeQueueInProgress", 403);
+    pub(crate) const DELETED_RECENTLY: Self = legacy!("QueueDeletedRecently", 400);
     pub(crate) const ATTRIBUTE_NAME: Self = sqs!("InvalidAttributeName", 400);
     pub(crate) const ATTRIBUTE_VALUE: Self = sqs!("InvalidAttributeValue", 400);
     pub(crate) const CONTENTS: Self = sqs!("InvalidMessageContents", 400);
     pub(crate) const RECEIPT: Self = sqs!("ReceiptHandleIsInvalid", 404);
     pub(crate) const OVER_LIMIT: Self = sqs!("OverLimit", 403);
-    pub(crate) const EMPTY_BATCH: Self = older!("EmptyBatchRequest", 400);
-    pub(crate) const BATCH_ID: Self = older!("InvalidBatchEntryId", 400);
-    pub(crate) const BATCH_IDS_REPEAT: Self = older!("BatchEntryIdsNotDistinct", 400);
-    pub(crate) const BATCH_TOO_LONG: Self = older!("BatchRequestTooLong", 400);
-    pub(crate) const BATCH_TOO_MANY: Self = older!("TooManyEntriesInBatchRequest", 400);
+    pub(crate) const EMPTY_BATCH: Self = legacy!("EmptyBatchRequest", 400);
+    pub(crate) const BATCH_ID: Self = legacy!("InvalidBatchEntryId", 400);
+    pub(crate) const BATCH_IDS_REPEAT: Self = legacy!("BatchEntryIdsNotDistinct", 400);
+    pub(crate) const BATCH_TOO_LONG: Self = legacy!("BatchRequestTooLong", 400);
+    pub(crate) const BATCH_TOO_MANY: Self = legacy!("TooManyEntriesInBatchRequest", 400);
     pub(crate) const NOT_FOUND: Self = sqs!("ResourceNotFoundException", 404);
     pub(crate) const PARAMETER: Self = kind(
         coral!("InvalidParameterValueException"),
@@ -98,19 +96,16 @@ impl Kind {
     const FAILURE: Self = kind(coral!("InternalFailure"), "InternalFailure", 500);
 }
 
-/// Why a request, or one entry of a batch, is refused.
+/// The error of a request, or of one batch entry.
 #[derive(Debug)]
 pub(crate) struct Fault {
-    /// The kind of error.
     pub(crate) kind: &'static Kind,
-    /// The message for the client.
     pub(crate) message: String,
-    /// The code of the broker, for its metrics.
+    /// The broker's own error code, for metrics.
     pub(crate) problem: String,
 }
 
 impl Fault {
-    /// A fault of this kind.
     pub(crate) fn new(kind: &'static Kind, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -119,41 +114,53 @@ impl Fault {
         }
     }
 
-    /// A parameter has a wrong value.
+    /// Creates an `InvalidParameterValue` error.
     pub(crate) fn parameter(message: impl Into<String>) -> Self {
         Self::new(&Kind::PARAMETER, message)
     }
 
-    /// A parameter is missing.
+    /// Creates a `MissingParameter` error.
     pub(crate) fn missing(name: &str) -> Self {
         let message = format!("The request must contain the parameter {name}.");
         Self::new(&Kind::PARAMETER_MISSING, message)
     }
 
-    /// A parameter has a wrong value, for this reason.
+    /// Creates an `InvalidParameterValue` error that quotes the value.
     pub(crate) fn value(name: &str, value: impl Display, reason: &str) -> Self {
         let message = format!("Value {value} for parameter {name} is invalid. Reason: {reason}");
         Self::parameter(message)
     }
 
-    /// The HTTP status.
     pub(crate) fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.kind.status).expect("the table has statuses")
+        StatusCode::from_u16(self.kind.status).expect("every kind has a valid status")
     }
 
-    /// Whether the sender has to change something.
-    pub(crate) fn is_senders(&self) -> bool {
+    /// Returns whether the client caused the error.
+    pub(crate) fn is_sender_fault(&self) -> bool {
         self.kind.status < 500
     }
 
-    /// The value of the header `x-amzn-query-error`: the code, and `Sender` or `Receiver`.
-    pub(crate) fn query_error(&self) -> String {
-        let whose = if self.is_senders() {
+    /// Returns the error's `Type` in the query protocol.
+    pub(crate) fn party(&self) -> &'static str {
+        if self.is_sender_fault() {
             "Sender"
         } else {
             "Receiver"
-        };
-        format!("{};{whose}", self.kind.code)
+        }
+    }
+
+    /// Returns the value of the header `x-amzn-query-error`.
+    pub(crate) fn query_error(&self) -> String {
+        format!("{};{}", self.kind.code, self.party())
+    }
+
+    /// Returns the message for the query protocol, which words one error differently.
+    pub(crate) fn query_message(&self) -> &str {
+        if self.kind == &Kind::QUEUE_MISSING {
+            "The specified queue does not exist for this wsdl version."
+        } else {
+            &self.message
+        }
     }
 }
 
@@ -164,12 +171,12 @@ impl ProtocolError for Fault {
 }
 
 impl From<ServiceError> for Fault {
-    fn from(denied: ServiceError) -> Self {
-        let told = denied.told();
-        let kind = match told.code.as_str() {
+    fn from(error: ServiceError) -> Self {
+        let declined = error.told();
+        let kind = match declined.code.as_str() {
             "queue_not_found" => {
                 return Self {
-                    problem: told.code,
+                    problem: declined.code,
                     ..Self::new(&Kind::QUEUE_MISSING, "The specified queue does not exist.")
                 };
             }
@@ -199,8 +206,8 @@ impl From<ServiceError> for Fault {
         };
         Self {
             kind,
-            message: wording::message(&told),
-            problem: told.code,
+            message: wording::message(&declined),
+            problem: declined.code,
         }
     }
 }
@@ -212,8 +219,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_of_the_broker_become_those_that_sdks_know() {
-        let code = |denied: ServiceError| Fault::from(denied).query_error();
+    fn broker_errors_map_to_aws_codes() {
+        let code = |error: ServiceError| Fault::from(error).query_error();
         let missing = Refusal::QueueNotFound("q".to_owned().into());
         assert_eq!(
             code(missing.into()),

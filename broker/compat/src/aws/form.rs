@@ -1,7 +1,9 @@
-//! The parameters of the query protocol, read into the shapes that JSON has.
+//! Converts query protocol parameters to the shapes of the JSON protocol.
 //!
-//! Names have dots: `Attribute.1.Name=DelaySeconds&Attribute.1.Value=5` is an attribute. SQS writes
-//! lists and maps so, in the singular; SNS puts `member` or `entry` in between.
+//! Dots in names express nesting, and numbers express list items. For example,
+//! `Attribute.1.Name=DelaySeconds&Attribute.1.Value=5` sets the key `DelaySeconds` in the map
+//! `Attributes`. SQS uses singular names for lists and maps, and SNS adds a level named `member` or
+//! `entry`.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +11,14 @@ use millrace_model::problem::excerpt;
 use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 
-/// Most parameters of a request: ten messages with ten attributes each have 340.
+/// The maximum number of parameters of a request: ten messages with ten attributes each have 340.
 const PARAMETERS_MAX: usize = 1_000;
 
-/// Most parts of a name: `SendMessageBatchRequestEntry.1.MessageAttribute.1.Value.StringValue`
-/// has six.
+/// The maximum number of parts of a name:
+/// `SendMessageBatchRequestEntry.1.MessageAttribute.1.Value.StringValue` has six.
 const PARTS_MAX: usize = 8;
 
-/// Names of the query protocol, and of the same things in JSON.
+/// Parameter names in the query protocol, and their equivalents in JSON.
 const NAMES: [(&str, &str); 14] = [
     ("ActionName", "Actions"),
     ("Attribute", "Attributes"),
@@ -34,7 +36,7 @@ const NAMES: [(&str, &str); 14] = [
     ("tags", "Tags"),
 ];
 
-/// Maps of SQS whose only pair needs no number, as in `Attribute.Name=DelaySeconds`.
+/// SQS maps in which a single pair may omit its number, as in `Attribute.Name=DelaySeconds`.
 const MAPS: [&str; 4] = [
     "Attribute",
     "MessageAttribute",
@@ -42,17 +44,14 @@ const MAPS: [&str; 4] = [
     "Tag",
 ];
 
-/// Parameters on their way to a JSON value.
+/// A node in the tree of dotted parameter names.
 #[derive(Default)]
 struct Node {
     text: Option<String>,
     parts: BTreeMap<String, Node>,
 }
 
-/// Reads parameters in the form of a query.
-///
-/// # Errors
-/// What is wrong with them.
+/// Parses form-encoded parameters.
 pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
     // The parser replaces invalid UTF-8 silently, which would change a message.
     if percent_decode(parameters).decode_utf8().is_err() {
@@ -98,7 +97,7 @@ impl Node {
         if parts.keys().all(|name| number(name).is_some()) {
             let mut items: Vec<_> = parts.into_iter().collect();
             items.sort_by_key(|(name, _)| number(name));
-            return list(items.into_iter().map(|(_, item)| item.value()).collect());
+            return list_or_map(items.into_iter().map(|(_, item)| item.value()).collect());
         }
         let members = parts.into_iter().filter_map(|(name, part)| {
             let is_pair = MAPS.contains(&name.as_str())
@@ -108,8 +107,12 @@ impl Node {
             let known = NAMES.iter().find(|(query, _)| *query == name);
             let name = known.map_or(name, |(_, json)| (*json).to_owned());
             let value = part.value();
-            let value = if is_pair { list(vec![value]) } else { value };
-            // SDKs write a list or map without items as an empty text.
+            let value = if is_pair {
+                list_or_map(vec![value])
+            } else {
+                value
+            };
+            // SDKs encode an empty list or map as an empty string.
             let is_empty = value == "" && NAMES.iter().any(|(_, json)| *json == name);
             (!is_empty).then_some((name, value))
         });
@@ -117,13 +120,13 @@ impl Node {
     }
 }
 
-/// Whether all items are tags.
-pub(super) fn has_keys(items: &[Value]) -> bool {
+/// Returns whether all items are tags, which have a `Key`.
+pub(super) fn are_tags(items: &[Value]) -> bool {
     items.iter().all(|item| item.get("Key").is_some())
 }
 
-/// A list, or the map that a list of pairs stands for.
-fn list(items: Vec<Value>) -> Value {
+/// Converts numbered items to a map if all are name-value pairs, and otherwise to a list.
+fn list_or_map(items: Vec<Value>) -> Value {
     let pair = |item: &Value| {
         let item = item.as_object().filter(|item| item.len() <= 2)?;
         let get = |names: [&str; 3]| names.iter().find_map(|name| item.get(*name));
@@ -134,9 +137,9 @@ fn list(items: Vec<Value>) -> Value {
     };
     let pairs: Option<Map<_, _>> = items.iter().map(pair).collect();
     // Tags with a repeated key stay a list, so that `list::read` can refuse them.
-    let is_whole = |pairs: &Map<_, _>| pairs.len() == items.len() || !has_keys(&items);
+    let may_be_map = |pairs: &Map<_, _>| pairs.len() == items.len() || !are_tags(&items);
     match pairs {
-        Some(pairs) if !items.is_empty() && is_whole(&pairs) => Value::Object(pairs),
+        Some(pairs) if !items.is_empty() && may_be_map(&pairs) => Value::Object(pairs),
         _ => Value::Array(items),
     }
 }
@@ -194,18 +197,18 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_refused() {
+    fn invalid_utf8_is_refused() {
         assert_eq!(
             value("MessageBody=%C3%BC+%EF%BF%BD")["MessageBody"],
             "ü \u{fffd}"
         );
-        for wrong in [&b"MessageBody=a%FF"[..], b"MessageBody=a\xff", b"%C3=b"] {
-            assert!(read(wrong).is_err(), "{wrong:?}");
+        for invalid in [&b"MessageBody=a%FF"[..], b"MessageBody=a\xff", b"%C3=b"] {
+            assert!(read(invalid).is_err(), "{invalid:?}");
         }
     }
 
     #[test]
-    fn endless_parameters_are_refused() {
+    fn too_many_parameters_or_parts_are_refused() {
         assert!(read("a=1&".repeat(PARAMETERS_MAX + 1).as_bytes()).is_err());
         assert!(read("a.b.c.d.e.f.g.h.i=1".as_bytes()).is_err());
     }

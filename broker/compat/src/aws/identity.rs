@@ -1,4 +1,4 @@
-//! STS: tells a client who it is, which SDKs and tools ask first.
+//! STS `GetCallerIdentity`, which many SDKs and tools call first.
 
 use serde_json::json;
 
@@ -6,14 +6,13 @@ use super::action::{Action, Output};
 use super::call::Call;
 use super::fault::Fault;
 
-/// The actions of STS that the broker knows.
 pub(crate) const ACTIONS: &[Action] = &[Action {
     name: "sts:GetCallerIdentity",
-    run: |call| Box::pin(caller(call)),
+    run: |call| Box::pin(get_caller_identity(call)),
 }];
 
-#[expect(clippy::unused_async, reason = "actions wait")]
-async fn caller(call: &Call) -> Result<Output, Fault> {
+#[expect(clippy::unused_async, reason = "all actions are async")]
+async fn get_caller_identity(call: &Call) -> Result<Output, Fault> {
     let account = &call.settings.account;
     let me = call.auth().me(call.principal);
     let key = me.key.and_then(|key| key.access_key_id());
@@ -22,5 +21,5 @@ async fn caller(call: &Call) -> Result<Output, Fault> {
     let name = name.unwrap_or_else(|| "root".to_owned());
     let arn = format!("arn:aws:iam::{account}:{name}");
     let shape = json!({ "UserId": id, "Account": account, "Arn": arn });
-    Ok(Output::of(&shape))
+    Ok(Output::new(&shape))
 }

@@ -1,5 +1,4 @@
-//! Reads lists and maps in requests. An empty one may arrive as an empty string, as null or as
-//! `[]`, and a list of one string as that string. Also encodes the tokens of pages.
+//! Deserializes lists and maps in requests, and encodes pagination tokens.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,9 +7,10 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::Value;
 
-use super::form::has_keys;
+use super::form::are_tags;
 
-/// Reads a list or a map.
+/// Deserializes a list or a map. An empty one may arrive as an empty string, null or `[]`, and a
+/// list of one string as that string.
 pub(crate) fn read<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -24,22 +24,25 @@ where
             serde_json::from_value(Value::Array(vec![item])).map_err(D::Error::custom)
         }
         value => {
-            let is_repeated = value.as_array().is_some_and(|items| has_keys(items));
+            let has_duplicate_tags = value.as_array().is_some_and(|items| are_tags(items));
             let read = serde_json::from_value(value);
-            read.map_err(|error| match is_repeated {
-                true => D::Error::custom("Duplicated keys are not allowed."),
-                false => D::Error::custom(error),
+            read.map_err(|error| {
+                if has_duplicate_tags {
+                    D::Error::custom("Duplicated keys are not allowed.")
+                } else {
+                    D::Error::custom(error)
+                }
             })
         }
     }
 }
 
-/// The token of the page that begins after this name.
-pub(crate) fn token(name: &str) -> String {
+/// Encodes the token for the page that starts after `name`.
+pub(crate) fn encode_token(name: &str) -> String {
     URL_SAFE_NO_PAD.encode(name)
 }
 
-/// The name in a token.
-pub(crate) fn after(token: &str) -> Option<String> {
+/// Decodes the name in a token.
+pub(crate) fn decode_token(token: &str) -> Option<String> {
     String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?).ok()
 }

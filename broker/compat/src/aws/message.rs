@@ -1,8 +1,9 @@
-//! Messages of AWS as events, and back.
+//! Converts AWS messages to events, and back.
 //!
 //! A body that is a JSON object or array becomes JSON data, so that filters, schemas and plugins
-//! see into it; any other one is text. An attribute whose name and value an extension of an event
-//! can have becomes one; all others stand together in the extension `messageattributes`.
+//! can read its fields. Any other body becomes text. A message attribute becomes a CloudEvents
+//! extension if its name and value are valid for one. All other attributes are stored together in
+//! the extension `messageattributes`.
 
 mod attribute;
 mod digest;
@@ -16,17 +17,17 @@ use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp, limit};
 use serde::Serialize;
 
 pub(crate) use attribute::{Attribute, Attributes};
-pub(crate) use digest::{hex, md5, of_attributes};
+pub(crate) use digest::{attributes_md5, hex, md5};
 pub(crate) use millrace_model::event::message::data;
 
-/// Longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
+/// The longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
 /// Upper bound for a stored event without its data and `messageattributes`: ten extensions that
 /// escaping doubles, and the context attributes.
 const OTHER_BYTES_MAX: usize = 22 * limit::ATTRIBUTE_BYTES_MAX;
 
-/// An event around a message, which comes from `source` at `now`.
+/// Builds the event for a message body.
 pub(crate) fn event(
     format: FormatVersion,
     id: String,
@@ -50,18 +51,31 @@ pub(crate) fn event(
     }
 }
 
-/// The first of a message's deduplication id and group id that is invalid, with its name.
-pub(crate) fn invalid_id(ids: [&Option<String>; 2]) -> Option<(&'static str, &String)> {
-    let is_id = |id: &str| {
-        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
-    };
-    let names = ["MessageDeduplicationId", "MessageGroupId"];
-    let mut all = names.into_iter().zip(ids);
-    all.find_map(|(name, id)| Some((name, id.as_ref().filter(|id| !is_id(id))?)))
+/// A `MessageDeduplicationId` or `MessageGroupId` that AWS would refuse.
+pub(crate) struct InvalidId<'a> {
+    pub(crate) parameter: &'static str,
+    pub(crate) id: &'a str,
 }
 
-/// Adds attributes to an event that has its data.
-pub(crate) fn put(format: FormatVersion, event: &mut Event, attributes: Attributes) {
+/// Checks the length and characters of a message's ids.
+pub(crate) fn check_ids<'a>(
+    deduplication_id: Option<&'a str>,
+    group_id: Option<&'a str>,
+) -> Result<(), InvalidId<'a>> {
+    let is_valid = |id: &str| {
+        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
+    };
+    let check = |parameter, id: Option<&'a str>| match id {
+        Some(id) if !is_valid(id) => Err(InvalidId { parameter, id }),
+        _ => Ok(()),
+    };
+    check("MessageDeduplicationId", deduplication_id)?;
+    check("MessageGroupId", group_id)
+}
+
+/// Adds message attributes to an event. Its data must already be set, because the data's size
+/// decides how the attributes are encoded.
+pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attributes: Attributes) {
     let mut rest = Vec::new();
     for (name, attribute) in attributes {
         // The trace also stays among the message attributes, where filters see it as in SNS.
@@ -92,15 +106,16 @@ pub(crate) fn put(format: FormatVersion, event: &mut Event, attributes: Attribut
     event.extensions.push(extension);
 }
 
-/// A value as JSON that an extension can hold: it escapes the characters that CloudEvents forbids.
+/// Serializes a value as JSON for an extension, and escapes the characters that CloudEvents
+/// forbids.
 pub(crate) fn extension_json(value: &impl Serialize) -> String {
     let json = serde_json::to_string(value).expect("the keys are strings");
     let mut text = String::with_capacity(json.len());
-    for letter in json.chars() {
-        if is_attribute_char(letter) {
-            text.push(letter);
+    for character in json.chars() {
+        if is_attribute_char(character) {
+            text.push(character);
         } else {
-            for unit in letter.encode_utf16(&mut [0; 2]) {
+            for unit in character.encode_utf16(&mut [0; 2]) {
                 let _ = write!(text, "\\u{unit:04x}");
             }
         }
@@ -108,10 +123,10 @@ pub(crate) fn extension_json(value: &impl Serialize) -> String {
     text
 }
 
-/// The attributes of an event as a message.
+/// Returns the message attributes that a consumer receives with an event.
 pub(crate) fn attributes(event: &Event) -> Attributes {
     let attributes = event.delivered_attributes().into_iter();
-    let attributes = attributes.map(|it| (it.name.clone(), Attribute::of(it)));
+    let attributes = attributes.map(|it| (it.name.clone(), Attribute::from_model(it)));
     let mut attributes: Attributes = attributes.collect();
     if is_untyped_event(event) {
         for name in ["id", "source", "subject", "time"] {
@@ -119,26 +134,30 @@ pub(crate) fn attributes(event: &Event) -> Attributes {
                 let (name, value) = (format!("ce_{name}"), value.into_owned());
                 let entry = attributes.entry(name.clone());
                 let kind = "String".to_owned();
-                entry.or_insert(Attribute::of(MessageAttribute { name, kind, value }));
+                entry.or_insert(Attribute::from_model(MessageAttribute {
+                    name,
+                    kind,
+                    value,
+                }));
             }
         }
     }
     attributes
 }
 
-/// Whether a producer wrote the event, although it has the type of a message. The client libraries
-/// use that type by default. For a real message, the broker sets the source to its queue or topic.
+/// Returns whether a native producer published the event with the message type, which is the client
+/// libraries' default. A real message has its queue or topic as its source.
 fn is_untyped_event(event: &Event) -> bool {
-    let is_own = ["/queues/", "/topics/"].map(|it| event.source.starts_with(it));
-    event.kind == MESSAGE && !is_own.contains(&true)
+    let is_broker_source = ["/queues/", "/topics/"].map(|it| event.source.starts_with(it));
+    event.kind == MESSAGE && !is_broker_source.contains(&true)
 }
 
-/// Whether a text has only characters of XML 1.0, in which older clients read messages. The loop
+/// Returns whether `text` has only XML 1.0 characters, as query protocol clients require. The loop
 /// has no early exit, so that the compiler can vectorize it.
 pub(crate) fn is_xml(text: &str) -> bool {
-    let is_wrong = |byte: u8| byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r');
-    let has_wrong = text.bytes().fold(false, |any, byte| any | is_wrong(byte));
-    !has_wrong && (text.is_ascii() || !text.contains(['\u{fffe}', '\u{ffff}']))
+    let is_control = |byte: u8| byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r');
+    let has_control = text.bytes().fold(false, |any, byte| any | is_control(byte));
+    !has_control && (text.is_ascii() || !text.contains(['\u{fffe}', '\u{ffff}']))
 }
 
 #[cfg(test)]
@@ -151,9 +170,9 @@ mod tests {
         let now = Timestamp(1_763_000_000_123);
         let (id, source) = ("1".to_owned(), "/queues/q".to_owned());
         let mut event = event(FormatVersion::MAX, id, source, now, body.to_owned());
-        put(FormatVersion::MAX, &mut event, attributes);
+        add_attributes(FormatVersion::MAX, &mut event, attributes);
         assert_eq!(event.problems(), []);
-        Event::from_json(event.stored()).expect("what is stored can be read")
+        Event::from_json(event.stored()).expect("a stored event is valid")
     }
 
     #[test]
@@ -224,21 +243,21 @@ mod tests {
     }
 
     #[test]
-    fn events_tell_what_they_are() {
+    fn native_events_expose_their_context_attributes() {
         let text =
             r#"{"specversion":"1.0","id":"7","source":"/a","type":"b","data_base64":"AAE="}"#;
         let event = Event::from_json(text.into()).expect("an event");
         let attributes = super::attributes(&event);
         assert_eq!(event.message_text(), "AAE=");
         let names: Vec<_> = attributes.keys().map(String::as_str).collect();
-        let told = [
+        let expected = [
             "ce_dataencoding",
             "ce_id",
             "ce_source",
             "ce_specversion",
             "ce_type",
         ];
-        assert_eq!(names, told);
+        assert_eq!(names, expected);
     }
 
     #[test]
@@ -267,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_come_back_as_they_were(
+        fn messages_round_trip(
             body in prop_oneof!["\\PC{0,40}", "[ \t\r\n]{0,2}\\{\"a\": ?[0-9]{1,3}\\}[ \t\r\n]{0,2}", "[{}\\[\\]\"\\\\a1:,\n\r]{0,12}"],
             attributes in proptest::collection::btree_map("[A-Za-z0-9_.-]{1,12}", attribute(), 0..5),
         ) {

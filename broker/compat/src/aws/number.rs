@@ -1,5 +1,4 @@
-//! Numbers and flags, which come as such in JSON, and as text in the query protocol and in
-//! attributes.
+//! Deserializes integers, which arrive as JSON numbers, or as text in the query protocol.
 
 use serde::{Deserialize, Deserializer};
 
@@ -10,15 +9,15 @@ enum Loose {
     Text(String),
 }
 
-/// Reads a whole number in either form.
+/// Deserializes an optional integer from either form.
 pub(crate) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
     match Option::<Loose>::deserialize(deserializer)? {
         None => Ok(None),
         Some(Loose::Number(number)) => Ok(Some(number)),
         Some(Loose::Text(text)) => {
             let number = text.trim().parse();
-            let wrong = |_| serde::de::Error::custom(format!("{text:?} is not a whole number"));
-            number.map(Some).map_err(wrong)
+            let invalid = |_| serde::de::Error::custom(format!("{text:?} is not a whole number"));
+            number.map(Some).map_err(invalid)
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The policy of a queue or topic as clients of AWS have it: the attribute `Policy`, to which
-//! `AddPermission` adds statements.
+//! The `Policy` attribute of queues and topics, and the actions `AddPermission` and
+//! `RemovePermission` that edit it.
 //!
-//! The broker follows what the document says ([`cloud_policies`]), and keeps the text for its
-//! clients to read again.
+//! The broker enforces a translation of the document ([`cloud_policies`]), and stores the original
+//! text so that clients can read it back.
 
 use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
@@ -16,10 +16,9 @@ use super::fault::Fault;
 use super::list;
 use crate::precondition::{absent, retry_conflicts, unchanged};
 
-/// The attribute with the policy.
 pub(crate) const POLICY: &str = "Policy";
 
-/// What `AddPermission` and `RemovePermission` ask for.
+/// The parameters of `AddPermission` and `RemovePermission`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Request {
@@ -32,38 +31,38 @@ pub(crate) struct Request {
     pub(crate) actions: Vec<String>,
 }
 
-/// What differs between SQS and SNS.
-pub(crate) struct Words {
+/// The action names, errors and defaults in which the policies of SQS and SNS differ.
+pub(crate) struct PolicyDialect {
     /// The prefix of action names: `SQS` or `SNS`.
     pub(crate) prefix: &'static str,
-    /// The actions that may be given to others.
-    pub(crate) shared: &'static [&'static str],
-    /// The error for an action that is not in `shared`.
-    pub(crate) unknown: fn(&str) -> Fault,
+    /// The actions that `AddPermission` can grant.
+    pub(crate) grantable: &'static [&'static str],
+    /// The error for an action that is not `grantable`.
+    pub(crate) unknown_action: fn(&str) -> Fault,
     /// The error for a label that is in use.
-    pub(crate) exists: fn(&str) -> Fault,
+    pub(crate) duplicate_label: fn(&str) -> Fault,
     /// The error for a label that no statement has; `None` if the service accepts that.
-    pub(crate) missing: Option<fn(&str) -> Fault>,
+    pub(crate) unknown_label: Option<fn(&str) -> Fault>,
     /// The error for a document that is refused, given the reason.
-    pub(crate) wrong: fn(&str) -> Fault,
-    /// The document of a queue or topic that has none, by its ARN.
-    pub(crate) empty: fn(&Call, &str) -> Value,
+    pub(crate) invalid_document: fn(&str) -> Fault,
+    /// Builds the document for a resource without a policy, given its ARN.
+    pub(crate) default_document: fn(&Call, &str) -> Value,
 }
 
-/// The policy of one queue or topic.
-pub(crate) struct Guarded<'a> {
+/// Reads and changes the policy of one queue or topic.
+pub(crate) struct PolicyEditor<'a> {
     pub(crate) call: &'a Call,
-    pub(crate) words: &'static Words,
+    pub(crate) dialect: &'static PolicyDialect,
     pub(crate) owner: PolicyOwner,
     pub(crate) arn: String,
 }
 
-impl Guarded<'_> {
+impl PolicyEditor<'_> {
     /// Checks that the caller may set the policy, and parses it. An empty text means no policy.
     ///
     /// # Errors
-    /// When the caller lacks the right, or the document is invalid or has an unsupported element.
-    pub(crate) async fn read(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
+    /// Fails if the caller lacks the permission, or the document is invalid or unsupported.
+    pub(crate) async fn parse(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
         let (auth, principal) = (self.call.auth(), self.call.principal);
         auth.may_put_policy(principal, &self.owner).await?;
         if text.trim().is_empty() {
@@ -73,30 +72,30 @@ impl Guarded<'_> {
     }
 
     fn convert(&self, text: String) -> Result<ResourcePolicyConfig, Fault> {
-        let wrong = self.words.wrong;
-        let (most, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
-        if bytes > most {
-            return Err(wrong(&format!(
-                "a policy may have at most {most} bytes, got {bytes}"
+        let invalid_document = self.dialect.invalid_document;
+        let (max, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
+        if bytes > max {
+            return Err(invalid_document(&format!(
+                "a policy may have at most {max} bytes, got {bytes}"
             )));
         }
-        let document =
-            document::value(text.as_bytes()).map_err(|_| wrong("failed to parse JSON"))?;
+        let document = document::value(text.as_bytes())
+            .map_err(|_| invalid_document("failed to parse JSON"))?;
         let account = &self.call.settings.account;
         let statements = cloud_policies::resource_statements(&document, &self.owner, account);
         let config = ResourcePolicyConfig {
-            statements: statements.map_err(|why| wrong(&why))?,
+            statements: statements.map_err(|why| invalid_document(&why))?,
             document: Some(text),
         };
-        // Checked here, so that a refused policy leaves no new queue or topic without it.
+        // Validating now avoids creating a queue or topic whose policy is then refused.
         if let Some(problem) = config.problems(&self.owner).first() {
-            return Err(wrong(&problem.detail));
+            return Err(invalid_document(&problem.detail));
         }
         self.call.auth().check_policy_format(&config)?;
         Ok(config)
     }
 
-    /// Stores a policy that `read` returned. An empty one deletes the present policy.
+    /// Stores a policy that `parse` has returned. An empty one deletes the current policy.
     pub(crate) async fn set(&self, config: ResourcePolicyConfig) -> Result<(), Fault> {
         let (auth, principal) = (self.call.auth(), self.call.principal);
         let (owner, any) = (self.owner.clone(), Precondition::default());
@@ -107,14 +106,14 @@ impl Guarded<'_> {
         }
         let deleted = auth.delete_resource_policy(principal, owner, &any);
         match deleted.await {
-            Err(denied) if denied.code() != "policy_not_found" => Err(denied.into()),
+            Err(error) if error.code() != "policy_not_found" => Err(error.into()),
             _ => Ok(()),
         }
     }
 
-    /// The AWS document that the policy was made from. A policy that was set through the broker's
-    /// own API has none.
-    pub(crate) fn shown(&self, policy: &ResourcePolicy) -> Option<String> {
+    /// Returns the AWS document from which the policy was translated. A policy that was set through
+    /// the native API has none.
+    pub(crate) fn source_document(&self, policy: &ResourcePolicy) -> Option<String> {
         let config = &policy.settings.config;
         let text = config.document.clone()?;
         let document = document::value(text.as_bytes()).ok()?;
@@ -125,15 +124,15 @@ impl Guarded<'_> {
 
     /// `AddPermission`.
     pub(crate) async fn add(&self, request: &Request) -> Result<(), Fault> {
-        let words = self.words;
+        let dialect = self.dialect;
         let mut actions = request.actions.iter();
-        if let Some(action) = actions.find(|it| !words.shared.contains(&it.as_str())) {
-            return Err((words.unknown)(action));
+        if let Some(action) = actions.find(|it| !dialect.grantable.contains(&it.as_str())) {
+            return Err((dialect.unknown_action)(action));
         }
         self.edit(|statements| {
             let label = request.label.as_str();
             if statements.iter().any(|it| it["Sid"] == label) {
-                return Err((words.exists)(label));
+                return Err((dialect.duplicate_label)(label));
             }
             statements.push(self.statement(request));
             Ok(())
@@ -146,8 +145,8 @@ impl Guarded<'_> {
         self.edit(|statements| {
             let (label, count) = (request.label.as_str(), statements.len());
             statements.retain(|it| it["Sid"] != label);
-            match self.words.missing {
-                Some(missing) if statements.len() == count => Err(missing(label)),
+            match self.dialect.unknown_label {
+                Some(unknown_label) if statements.len() == count => Err(unknown_label(label)),
                 _ => Ok(()),
             }
         })
@@ -161,19 +160,19 @@ impl Guarded<'_> {
     ) -> Result<(), Fault> {
         let (auth, principal) = (self.call.auth(), self.call.principal);
         retry_conflicts(|| async {
-            let present = match auth.resource_policy(principal, &self.owner).await {
+            let current = match auth.resource_policy(principal, &self.owner).await {
                 Ok(policy) => Some(policy),
-                Err(denied) if denied.code() == "policy_not_found" => None,
-                Err(denied) => return Err(denied.into()),
+                Err(error) if error.code() == "policy_not_found" => None,
+                Err(error) => return Err(error.into()),
             };
-            let mut document = self.document(present.as_deref())?;
+            let mut document = self.document(current.as_deref())?;
             let mut statements = match document["Statement"].take() {
                 Value::Array(statements) => statements,
-                one => vec![one],
+                single => vec![single],
             };
             change(&mut statements)?;
             let unchanged =
-                present.map_or_else(absent, |policy| unchanged(policy.settings.version));
+                current.map_or_else(absent, |policy| unchanged(policy.settings.version));
             let owner = self.owner.clone();
             if statements.is_empty() {
                 let deleted = auth.delete_resource_policy(principal, owner, &unchanged);
@@ -187,36 +186,36 @@ impl Guarded<'_> {
         .await
     }
 
-    fn document(&self, present: Option<&ResourcePolicy>) -> Result<Value, Fault> {
-        let Some(policy) = present else {
-            return Ok((self.words.empty)(self.call, &self.arn));
+    fn document(&self, current: Option<&ResourcePolicy>) -> Result<Value, Fault> {
+        let Some(policy) = current else {
+            return Ok((self.dialect.default_document)(self.call, &self.arn));
         };
-        let text = self.shown(policy);
+        let text = self.source_document(policy);
         let document = text.and_then(|text| document::value(text.as_bytes()).ok());
         document.ok_or_else(|| {
             let why = "the policy was set through the native API: change it with `millrace queue \
                  policy` or `millrace topic policy`";
-            (self.words.wrong)(why)
+            (self.dialect.invalid_document)(why)
         })
     }
 
     fn statement(&self, request: &Request) -> Value {
         let accounts = request.accounts.iter();
         let accounts = accounts.map(|it| format!("arn:aws:iam::{it}:root"));
-        let prefix = self.words.prefix;
+        let prefix = self.dialect.prefix;
         let actions = request.actions.iter().map(|it| format!("{prefix}:{it}"));
         json!({
             "Sid": request.label,
             "Effect": "Allow",
-            "Principal": { "AWS": one_or_all(accounts.collect()) },
-            "Action": one_or_all(actions.collect()),
+            "Principal": { "AWS": one_or_many(accounts.collect()) },
+            "Action": one_or_many(actions.collect()),
             "Resource": self.arn,
         })
     }
 }
 
 /// AWS writes a list with one item as that item alone.
-fn one_or_all(mut all: Vec<String>) -> Value {
+fn one_or_many(mut all: Vec<String>) -> Value {
     match all.len() {
         1 => all.remove(0).into(),
         _ => all.into(),

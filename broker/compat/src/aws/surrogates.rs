@@ -1,6 +1,7 @@
-//! Halves of surrogate pairs in JSON, which JavaScript writes when it truncates a string.
+//! Handles unpaired UTF-16 surrogates in JSON, which JavaScript produces when it truncates a
+//! string.
 
-/// The JSON text with the escape of U+FFFF in place of each unpaired surrogate.
+/// Replaces the escape of each unpaired surrogate with that of U+FFFF.
 pub(super) fn replace_lone(json: &[u8]) -> Vec<u8> {
     let unit = |at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;

@@ -1,9 +1,9 @@
-//! Rewords the broker's refusals for clients of SQS and SNS, which know neither its JSON pointers
-//! nor the names of its settings.
+//! Rewords the broker's errors for SQS and SNS clients, which know neither its JSON pointers nor
+//! the names of its settings.
 
 use millrace_model::Declined;
 
-/// Fields of the broker, and their names in AWS. The first match counts.
+/// Native field names, and their AWS equivalents. The first match wins.
 const NAMES: [(&str, &str); 21] = [
     ("content_deduplication", "ContentBasedDeduplication"),
     ("dead_letter_sources", "RedriveAllowPolicy"),
@@ -31,7 +31,7 @@ const NAMES: [(&str, &str); 21] = [
 /// Fields whose range ends at the retention period.
 const WITHIN_RETENTION: [&str; 2] = ["delay_seconds", "rewind_seconds"];
 
-/// The detail of a refusal, preceded by the attribute that it is about.
+/// Returns the error's detail with AWS names, prefixed with the affected attribute.
 pub(super) fn message(refusal: &Declined) -> String {
     let mut detail = refusal.detail.clone();
     for (field, name) in NAMES {

@@ -1,9 +1,11 @@
-//! Answers of the query protocol: the shapes of JSON, written as XML.
+//! Encodes query protocol responses as XML, from their JSON shapes.
 
 use millrace_model::document;
 use serde_json::Value;
 
-/// Members of answers of SQS that are lists or maps, and the element of each of their items.
+use super::fault::Fault;
+
+/// The lists and maps in SQS responses, each with the element name of its items.
 const ITEMS: [(&str, &str); 9] = [
     ("Attributes", "Attribute"),
     ("Failed", "BatchResultErrorEntry"),
@@ -16,73 +18,75 @@ const ITEMS: [(&str, &str); 9] = [
     ("queueUrls", "QueueUrl"),
 ];
 
-/// Prefixes of the actions of SQS whose answer has a result element even when the result is empty.
-const QUESTIONS: [&str; 3] = ["Get", "List", "Receive"];
+/// SQS actions with these prefixes have a result element even if the result is empty.
+const READ_PREFIXES: [&str; 3] = ["Get", "List", "Receive"];
 
-/// Members of answers of SNS that are maps.
+/// The members of SNS responses that are maps.
 const MAPS: [&str; 1] = ["Attributes"];
 
-/// How a service writes lists and maps.
+/// How a service encodes lists and maps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lists {
-    /// Each item stands alone, in an element with a name of its own: SQS.
+    /// SQS: the items are sibling elements without a wrapper.
     Flat,
-    /// The items stand in one element, each as `member`, or as `entry` of a map: SNS.
+    /// SNS: one element wraps the items, which are named `member`, or `entry` in a map.
     Wrapped,
 }
 
-/// The answer of `action` with the JSON text of its shape.
-pub(crate) fn answer(
-    (space, lists): (&str, Lists),
+/// The XML conventions of a service.
+#[derive(Clone, Copy)]
+pub(crate) struct Style {
+    pub(crate) namespace: &'static str,
+    pub(crate) lists: Lists,
+}
+
+/// Encodes the response to `action` from the JSON text of its shape.
+pub(crate) fn encode_response(
+    style: Style,
     action: &str,
     shape: &[u8],
-    request: &str,
+    request_id: &str,
 ) -> Vec<u8> {
+    let Style { namespace, lists } = style;
     let shape = document::object(shape).unwrap_or_default();
-    let mut text = format!("<?xml version=\"1.0\"?><{action}Response xmlns=\"{space}\">");
-    // Clients of SNS look for a result even where it is empty.
+    let mut text = format!("<?xml version=\"1.0\"?><{action}Response xmlns=\"{namespace}\">");
+    // SNS clients expect a result element even if it is empty.
     if !shape.is_empty() || lists == Lists::Wrapped {
         open(&mut text, &format!("{action}Result"));
         for (name, value) in &shape {
             match lists {
-                Lists::Flat => member(&mut text, action, name, value),
-                Lists::Wrapped => wrapped(&mut text, name, value),
+                Lists::Flat => write_flat(&mut text, action, name, value),
+                Lists::Wrapped => write_wrapped(&mut text, name, value),
             }
         }
         close(&mut text, &format!("{action}Result"));
-    } else if QUESTIONS.iter().any(|it| action.starts_with(it)) {
+    } else if READ_PREFIXES.iter().any(|it| action.starts_with(it)) {
         text.extend(["<", action, "Result/>"]);
     }
     text.push_str("<ResponseMetadata>");
-    element(&mut text, "RequestId", request);
+    element(&mut text, "RequestId", request_id);
     text.push_str("</ResponseMetadata>");
     close(&mut text, &format!("{action}Response"));
     text.into_bytes()
 }
 
-/// A refusal.
-pub(crate) fn refusal(
-    (space, lists): (&str, Lists),
-    (code, message): (&str, &str),
-    is_senders: bool,
-    request: &str,
-) -> Vec<u8> {
-    let mut text = format!("<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{space}\"><Error>");
-    let kind = if is_senders { "Sender" } else { "Receiver" };
-    element(&mut text, "Type", kind);
-    element(&mut text, "Code", code);
-    element(&mut text, "Message", message);
+pub(crate) fn encode_error(style: Style, fault: &Fault, request_id: &str) -> Vec<u8> {
+    let Style { namespace, lists } = style;
+    let mut text = format!("<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{namespace}\"><Error>");
+    element(&mut text, "Type", fault.party());
+    element(&mut text, "Code", fault.kind.code);
+    element(&mut text, "Message", fault.query_message());
     if lists == Lists::Flat {
         text.push_str("<Detail/>");
     }
     close(&mut text, "Error");
-    element(&mut text, "RequestId", request);
+    element(&mut text, "RequestId", request_id);
     text.push_str("</ErrorResponse>");
     text.into_bytes()
 }
 
-fn member(text: &mut String, action: &str, name: &str, value: &Value) {
-    let item = ITEMS.iter().find(|(own, _)| *own == name);
+fn write_flat(text: &mut String, action: &str, name: &str, value: &Value) {
+    let item = ITEMS.iter().find(|(collection, _)| *collection == name);
     let item = match name {
         "Successful" => format!("{action}ResultEntry"),
         _ => item.map_or(name, |(_, item)| *item).to_owned(),
@@ -91,20 +95,20 @@ fn member(text: &mut String, action: &str, name: &str, value: &Value) {
         Value::Null => {}
         Value::Array(items) => items
             .iter()
-            .for_each(|value| member(text, action, &item, value)),
+            .for_each(|value| write_flat(text, action, &item, value)),
         Value::Object(members) if item != name => {
             let key = if name == "Tags" { "Key" } else { "Name" };
             for (name, value) in members {
                 open(text, &item);
                 element(text, key, name);
-                member(text, action, "Value", value);
+                write_flat(text, action, "Value", value);
                 close(text, &item);
             }
         }
         Value::Object(members) => {
             open(text, name);
             for (name, value) in members {
-                member(text, action, name, value);
+                write_flat(text, action, name, value);
             }
             close(text, name);
         }
@@ -113,26 +117,28 @@ fn member(text: &mut String, action: &str, name: &str, value: &Value) {
     }
 }
 
-fn wrapped(text: &mut String, name: &str, value: &Value) {
+fn write_wrapped(text: &mut String, name: &str, value: &Value) {
     match value {
         Value::Null => {}
         Value::String(value) => element(text, name, value),
         Value::Bool(_) | Value::Number(_) => element(text, name, &value.to_string()),
         Value::Array(items) => {
             open(text, name);
-            items.iter().for_each(|item| wrapped(text, "member", item));
+            items
+                .iter()
+                .for_each(|item| write_wrapped(text, "member", item));
             close(text, name);
         }
         Value::Object(members) => {
             open(text, name);
             for (key, value) in members {
                 if !MAPS.contains(&name) {
-                    wrapped(text, key, value);
+                    write_wrapped(text, key, value);
                     continue;
                 }
                 open(text, "entry");
                 element(text, "key", key);
-                wrapped(text, "value", value);
+                write_wrapped(text, "value", value);
                 close(text, "entry");
             }
             close(text, name);
@@ -140,26 +146,26 @@ fn wrapped(text: &mut String, name: &str, value: &Value) {
     }
 }
 
-/// The character itself, or U+FFFD for one that XML 1.0 cannot hold, not even escaped.
-pub(crate) fn allowed(letter: char) -> char {
-    match letter {
-        '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'.. => letter,
+/// Replaces a character that XML 1.0 cannot represent, even escaped, with U+FFFD.
+pub(crate) fn sanitize(character: char) -> char {
+    match character {
+        '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'.. => character,
         _ => char::REPLACEMENT_CHARACTER,
     }
 }
 
-/// An element with a text.
-pub(crate) fn element(text: &mut String, name: &str, value: &str) {
+/// Appends an element with escaped text.
+fn element(text: &mut String, name: &str, value: &str) {
     open(text, name);
-    for letter in value.chars() {
-        match letter {
+    for character in value.chars() {
+        match character {
             '&' => text.push_str("&amp;"),
             '<' => text.push_str("&lt;"),
             '>' => text.push_str("&gt;"),
             '"' => text.push_str("&quot;"),
             // XML parsers turn an unescaped carriage return into a line feed.
             '\r' => text.push_str("&#xD;"),
-            letter => text.push(allowed(letter)),
+            character => text.push(sanitize(character)),
         }
     }
     close(text, name);
@@ -179,12 +185,19 @@ mod tests {
 
     use super::*;
 
+    fn style(lists: Lists) -> Style {
+        Style {
+            namespace: "urn:x",
+            lists,
+        }
+    }
+
     fn result(action: &str, shape: &Value) -> String {
         written(Lists::Flat, action, shape)
     }
 
     fn written(lists: Lists, action: &str, shape: &Value) -> String {
-        let text = answer(("urn:x", lists), action, shape.to_string().as_bytes(), "7");
+        let text = encode_response(style(lists), action, shape.to_string().as_bytes(), "7");
         let text = String::from_utf8(text).expect("XML is text");
         let (_, rest) = text.split_once("Result>").expect("a result");
         rest.split_once(&format!("</{action}Result>"))
@@ -202,7 +215,7 @@ mod tests {
             ),
             "<QueueUrl>http://a/1</QueueUrl><QueueUrl>http://b?c&amp;d</QueueUrl>"
         );
-        let empty = answer(("urn:x", Lists::Flat), "ReceiveMessage", b"{}", "7");
+        let empty = encode_response(style(Lists::Flat), "ReceiveMessage", b"{}", "7");
         let empty = String::from_utf8(empty).expect("XML is text");
         assert!(empty.contains("<ReceiveMessageResult/>"), "{empty}");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Attributes of queues: the settings of the broker under the names of CMQ.
+//! Maps CMQ queue attributes to the broker's queue settings, and back.
 
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::{DeadLetter, QueueCounters};
@@ -12,10 +12,10 @@ use super::parameters::Parameters;
 use crate::aws::flag;
 use crate::aws::tags::is_reserved;
 
-/// Prefix of the labels that keep settings of CMQ which the broker does not follow.
-const KEPT: &str = "qcs:";
+/// The prefix of labels that store CMQ attributes without a native equivalent.
+const LABEL_PREFIX: &str = "qcs:";
 
-/// Whether messages are traced. It is only stored: `millrace explain` always works.
+/// This attribute is stored but has no effect, because `millrace explain` is always available.
 const TRACE: &str = "trace";
 
 /// The range and the default of `maxMsgHeapNum`, the most entries of a queue.
@@ -27,23 +27,23 @@ const HEAP_DEFAULT: u64 = 100_000_000;
 pub(super) const SIZE_MIN: u64 = 1_024;
 pub(super) const SIZE_DEFAULT: u64 = 65_536;
 
-/// Longest retention, in seconds: 15 days.
+/// The longest retention, in seconds: 15 days.
 const RETENTION_SECONDS_MAX: u64 = 1_296_000;
 
-/// How long a message may wait for a consumer before it is a dead letter, in seconds.
+/// The range of `maxTimeToLive`, after which a waiting message becomes a dead letter.
 const TTL_SECONDS_MIN: u64 = 300;
 const TTL_SECONDS_MAX: u64 = 43_200;
 
-/// Limits that CMQ shows and the broker does not have: messages and bytes a second.
+/// The rate limits that CMQ reports, in messages and bytes per second. They are not enforced.
 pub(super) const QPS: u64 = 5_000;
 const BPS: u64 = 52_428_800;
 
-/// The label of a setting that is kept.
+/// Returns the key of the label that stores the attribute `name`.
 pub(super) fn label(name: &str) -> String {
-    [KEPT, name].concat()
+    [LABEL_PREFIX, name].concat()
 }
 
-/// The settings of a new queue.
+/// Returns CMQ's defaults for a new queue.
 pub(super) fn defaults() -> QueueConfig {
     QueueConfig {
         max_entries: Some(HEAP_DEFAULT),
@@ -52,107 +52,105 @@ pub(super) fn defaults() -> QueueConfig {
     }
 }
 
-/// Sets what a request names.
+/// Applies the attributes in a request to `config`.
 ///
 /// # Errors
-/// What is out of range, or does not go together.
-pub(super) fn set(config: &mut QueueConfig, given: &Parameters) -> Result<(), Fault> {
-    let most = given.number("maxMsgHeapNum", HEAP_MIN, HEAP_MAX)?;
-    config.max_entries = most.or(config.max_entries);
-    let wait = given.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?;
+/// Fails if a value is out of range, or conflicts with another.
+pub(super) fn set(config: &mut QueueConfig, parameters: &Parameters) -> Result<(), Fault> {
+    let max_entries = parameters.number("maxMsgHeapNum", HEAP_MIN, HEAP_MAX)?;
+    config.max_entries = max_entries.or(config.max_entries);
+    let wait = parameters.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?;
     config.wait_seconds = wait.unwrap_or(config.wait_seconds);
     let visibility = limit::VISIBILITY_SECONDS_MAX.into();
-    let visibility = given.number("visibilityTimeout", 1, visibility)?;
+    let visibility = parameters.number("visibilityTimeout", 1, visibility)?;
     config.visibility_seconds = visibility.unwrap_or(config.visibility_seconds);
-    let size = given.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
+    let size = parameters.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
     config.max_message_bytes = size.or(config.max_message_bytes);
-    let least = limit::RETENTION_SECONDS_MIN;
-    let retention = given.number("msgRetentionSeconds", least, RETENTION_SECONDS_MAX)?;
+    let min = limit::RETENTION_SECONDS_MIN;
+    let retention = parameters.number("msgRetentionSeconds", min, RETENTION_SECONDS_MAX)?;
     config.retention_seconds = retention.or(config.retention_seconds);
-    let rewind = given.number("rewindSeconds", 0, RETENTION_SECONDS_MAX)?;
+    let rewind = parameters.number("rewindSeconds", 0, RETENTION_SECONDS_MAX)?;
     config.rewind_seconds = rewind.unwrap_or(config.rewind_seconds);
     let retention = config.retention_seconds.unwrap_or(u64::MAX);
     if config.rewind_seconds > retention {
         let advice = format!("here {} and {retention}", config.rewind_seconds);
         return Err(Fault::new(&Kind::REWIND_SECONDS, advice));
     }
-    set_dead_letter(config, given)?;
-    set_transactions(config, given)?;
-    set_labels(&mut config.labels, given)
+    set_dead_letter(config, parameters)?;
+    set_transactions(config, parameters)?;
+    set_labels(&mut config.labels, parameters)
 }
 
-/// Sets the queue for messages that nobody deletes: those that were received too often (policy 0),
-/// or those that waited too long (policy 1).
-fn set_dead_letter(config: &mut QueueConfig, given: &Parameters) -> Result<(), Fault> {
-    let Some(name) = given.text("deadLetterQueueName") else {
+/// Sets the dead-letter queue, for messages that were received too often (policy 0) or have waited
+/// too long (policy 1).
+fn set_dead_letter(config: &mut QueueConfig, parameters: &Parameters) -> Result<(), Fault> {
+    let Some(name) = parameters.text("deadLetterQueueName") else {
         return Ok(());
     };
     let queue = Name::new(name);
     let queue = queue.map_err(|error| Fault::new(&Kind::QUEUE_NAME, error.to_string()))?;
-    let lacked = |name| given.fault(name, &Kind::LACKED, "required by the policy");
+    let missing = |name| parameters.fault(name, &Kind::REQUIRED, "required by the policy");
     let receives_max = limit::DEAD_LETTER_RECEIVES_MAX;
-    let has_waited = given.number::<u8>("policy", 0, 1)? == Some(1);
-    let receives = given.number("maxReceiveCount", 1, receives_max.into())?;
+    let is_by_age = parameters.number::<u8>("policy", 0, 1)? == Some(1);
+    let receives = parameters.number("maxReceiveCount", 1, receives_max.into())?;
     config.ttl_seconds = None;
-    if has_waited {
-        let least = TTL_SECONDS_MIN;
-        let seconds = given.number("maxTimeToLive", least, TTL_SECONDS_MAX)?;
-        config.ttl_seconds = Some(seconds.ok_or_else(|| lacked("maxTimeToLive"))?);
+    if is_by_age {
+        let min = TTL_SECONDS_MIN;
+        let seconds = parameters.number("maxTimeToLive", min, TTL_SECONDS_MAX)?;
+        config.ttl_seconds = Some(seconds.ok_or_else(|| missing("maxTimeToLive"))?);
     }
     config.dead_letter = Some(DeadLetter {
         queue,
         max_receives: match receives {
             Some(receives) => receives,
-            None if has_waited => receives_max,
-            None => return Err(lacked("maxReceiveCount")),
+            None if is_by_age => receives_max,
+            None => return Err(missing("maxReceiveCount")),
         },
-        expired: has_waited,
+        expired: is_by_age,
     });
     Ok(())
 }
 
-fn set_transactions(config: &mut QueueConfig, given: &Parameters) -> Result<(), Fault> {
-    match given.number::<u8>("transaction", 0, 1)? {
+fn set_transactions(config: &mut QueueConfig, parameters: &Parameters) -> Result<(), Fault> {
+    match parameters.number::<u8>("transaction", 0, 1)? {
         Some(1) => config.transactions = config.transactions.or(Some(Transactions::default())),
         Some(_) => config.transactions = None,
         None => {}
     }
     if let Some(rules) = &mut config.transactions {
-        let most = limit::FIRST_QUERY_SECONDS_MAX.into();
-        let first = given.number("firstQueryInterval", 1, most)?;
+        let max = limit::FIRST_QUERY_SECONDS_MAX.into();
+        let first = parameters.number("firstQueryInterval", 1, max)?;
         rules.first_query_seconds = first.unwrap_or(rules.first_query_seconds);
-        let most = limit::DEAD_LETTER_RECEIVES_MAX.into();
-        let queries = given.number("maxQueryCount", 1, most)?;
+        let max = limit::DEAD_LETTER_RECEIVES_MAX.into();
+        let queries = parameters.number("maxQueryCount", 1, max)?;
         rules.max_queries = queries.unwrap_or(rules.max_queries);
     }
     Ok(())
 }
 
-/// Sets tags, and what is kept only to be shown again.
-///
-/// # Errors
-/// 10350, or 10360.
-pub(super) fn set_labels(labels: &mut Labels, given: &Parameters) -> Result<(), Fault> {
-    if let Some(trace) = given.text(TRACE) {
+/// Stores the tags and the `trace` attribute in labels.
+pub(super) fn set_labels(labels: &mut Labels, parameters: &Parameters) -> Result<(), Fault> {
+    if let Some(trace) = parameters.text(TRACE) {
         let is_on = match trace {
             "" | "0" => Some(false),
             "1" => Some(true),
             word => flag::parse(word),
         };
-        let invalid = || given.fault(TRACE, &Kind::TYPE, "must be true or false");
-        match is_on.ok_or_else(invalid)? {
-            true => labels.0.insert(label(TRACE), "true".to_owned()),
-            false => labels.0.remove(&label(TRACE)),
+        let invalid = || parameters.fault(TRACE, &Kind::TYPE, "must be true or false");
+        if is_on.ok_or_else(invalid)? {
+            labels.0.insert(label(TRACE), "true".to_owned())
+        } else {
+            labels.0.remove(&label(TRACE))
         };
     }
     for at in 0..limit::LABELS_MAX {
-        let text = |part: &str| given.text(&format!("tags.{at}.{part}"));
+        let text = |part: &str| parameters.text(&format!("tags.{at}.{part}"));
         let Some(key) = text("TagKey") else {
             break;
         };
         if is_reserved(key) {
-            let advice = format!("tags that begin with {KEPT} or aws: are reserved");
-            return Err(given.fault("tags", &Kind::RANGE, advice));
+            let advice = format!("tags that begin with {LABEL_PREFIX} or aws: are reserved");
+            return Err(parameters.fault("tags", &Kind::RANGE, advice));
         }
         let value = text("TagValue").unwrap_or_default();
         labels.0.insert(key.to_owned(), value.to_owned());
@@ -160,25 +158,24 @@ pub(super) fn set_labels(labels: &mut Labels, given: &Parameters) -> Result<(), 
     Ok(())
 }
 
-/// The tags among the labels.
+/// Returns the labels that are tags, in CMQ's format.
 pub(super) fn tags(labels: &Labels) -> Value {
     let tags = labels.0.iter().filter(|(key, _)| !is_reserved(key));
     let tags = tags.map(|(key, value)| json!({ "tagKey": key, "tagValue": value }));
     tags.collect()
 }
 
-/// Whether the client has turned tracing on.
+/// Returns whether the client has turned tracing on.
 pub(super) fn trace(labels: &Labels) -> bool {
     labels.get(&label(TRACE)).is_some()
 }
 
-/// The id of a queue.
 pub(super) fn queue_id(queue: &Queue) -> String {
     format!("queue-{:08x}", queue.id.0)
 }
 
-/// All attributes of a queue.
-pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Value {
+/// Returns all attributes of a queue.
+pub(super) fn describe(call: &Call, queue: &Queue, counters: &QueueCounters) -> Value {
     let (config, settings) = (&queue.settings.config, &queue.settings);
     let age = counters.oldest_ready_age_seconds;
     let now = seconds(call.now());
@@ -224,8 +221,8 @@ mod tests {
 
     fn set_to(config: QueueConfig, form: &str) -> Result<QueueConfig, String> {
         let mut config = config;
-        let given = Parameters::of_form(form.as_bytes()).expect("a form");
-        set(&mut config, &given).map_err(|fault| fault.message())?;
+        let parameters = Parameters::from_form(form.as_bytes()).expect("a form");
+        set(&mut config, &parameters).map_err(|fault| fault.message())?;
         assert_eq!(config.problems(), []);
         Ok(config)
     }
@@ -272,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_followed_is_kept() {
+    fn trace_and_tags_are_stored_in_labels() {
         let config = set_to(
             defaults(),
             "trace=True&tags.0.TagKey=team&tags.0.TagValue=a",

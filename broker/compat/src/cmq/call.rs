@@ -1,4 +1,4 @@
-//! One request on its way to its action, and what the action answers.
+//! The input and output of a CMQ action.
 
 use std::ops::Deref;
 
@@ -11,54 +11,51 @@ use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
 use crate::caller::Caller;
 
-/// Longest name of a queue, a topic or a subscription, in bytes.
+/// The longest name of a queue, a topic or a subscription, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// A form in which Tencent Cloud lets clients ask.
+/// A version of the CMQ API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Api {
-    /// Version 2: everything.
-    Old,
-    /// Version 3 under the name of CMQ: settings only.
+    /// Version 2, with both messaging and management actions.
+    V2,
+    /// Version 3 of the service `cmq`, with management actions only.
     Cmq,
-    /// Version 3 under the name of TDMQ, which has taken CMQ over. Its times are milliseconds.
+    /// Version 3 of the service `tdmq`, CMQ's successor. Its times are in milliseconds.
     Tdmq,
 }
 
-/// An action of the API.
 pub(super) type Action = crate::action::Action<Call, Result<Output, Fault>>;
 
-/// An answer: the JSON text of an object.
+/// The members of a response, as the text of a JSON object.
 #[derive(Debug)]
 pub(super) struct Output {
     pub(super) text: Vec<u8>,
-    /// The memory charge of a large answer.
+    /// The memory charge of a large response.
     charge: Option<Charge>,
 }
 
 impl Output {
-    /// The answer with these members.
-    pub(super) fn of<T: Serialize + ?Sized>(members: &T) -> Self {
+    pub(super) fn new<T: Serialize + ?Sized>(members: &T) -> Self {
         let text = serde_json::to_vec(members);
         Self {
-            text: text.expect("members have string keys, and memory takes all"),
+            text: text.expect("members have string keys"),
             charge: None,
         }
     }
 
-    /// An empty answer.
-    pub(super) fn nothing() -> Self {
-        Self::of(&serde_json::json!({}))
+    pub(super) fn empty() -> Self {
+        Self::new(&serde_json::json!({}))
     }
 
-    /// Ties a memory charge to the answer.
-    pub(super) fn held(self, charge: Option<Charge>) -> Self {
+    /// Holds a memory charge until the response is dropped.
+    pub(super) fn with_charge(self, charge: Option<Charge>) -> Self {
         Self { charge, ..self }
     }
 
-    /// Puts the text between `before` and `after`. The result keeps the memory charge.
-    pub(super) fn within(self, before: &str, after: &str) -> Bytes {
-        let whole = [before.as_bytes(), &self.text, after.as_bytes()].concat();
+    /// Returns `prefix` followed by the text. The result keeps the memory charge.
+    pub(super) fn with_prefix(self, prefix: &str) -> Bytes {
+        let whole = [prefix.as_bytes(), &self.text].concat();
         match self.charge {
             Some(charge) => charge.hold(whole),
             None => whole.into(),
@@ -66,7 +63,7 @@ impl Output {
     }
 }
 
-/// A request with what actions need of it.
+/// An authenticated request, as passed to an action.
 pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) api: Api,
@@ -82,35 +79,32 @@ impl Deref for Call {
 }
 
 impl Call {
-    /// A time as the client wants it.
+    /// Converts a time to the unit of the request's API version.
     pub(super) fn time(&self, time: Timestamp) -> u64 {
         match self.api {
             Api::Tdmq => time.0,
-            Api::Old | Api::Cmq => seconds(time),
+            Api::V2 | Api::Cmq => seconds(time),
         }
     }
 
-    /// The account that owns everything, as a number.
+    /// Returns the caller's account number, which CMQ calls a UIN.
     pub(super) fn owner(&self) -> u64 {
         self.settings.account.parse().unwrap_or_default()
     }
 
-    /// The name in a parameter; an invalid one is a fault of this kind.
+    /// Parses the name in `parameter`. An invalid name gives a fault of `kind`.
     pub(super) fn name(&self, parameter: &str, kind: &'static Kind) -> Result<Name, Fault> {
         let name = Name::new(self.parameters.required(parameter)?);
         name.map_err(|error| Fault::new(kind, error.to_string()))
     }
 
-    /// The name of something that is to be created.
-    ///
-    /// # Errors
-    /// 10390, or this kind.
+    /// Parses the name of a new resource, which must also follow CMQ's stricter rules.
     pub(super) fn new_name(&self, parameter: &str, kind: &'static Kind) -> Result<Name, Fault> {
         let text = self.parameters.required(parameter)?;
-        let is_letter = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+        let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
         let is_name = text.len() <= NAME_BYTES_MAX
             && text.starts_with(|it: char| it.is_ascii_alphabetic())
-            && text.bytes().all(is_letter);
+            && text.bytes().all(is_allowed);
         let name = Name::new(text).ok().filter(|_| is_name);
         name.ok_or_else(|| {
             let advice = format!(
@@ -122,7 +116,7 @@ impl Call {
     }
 }
 
-/// Whole seconds since 1970.
+/// Converts a time to Unix seconds.
 pub(super) fn seconds(time: Timestamp) -> u64 {
     time.0 / 1_000
 }

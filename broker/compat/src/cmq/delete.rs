@@ -1,5 +1,5 @@
-//! Deletes messages that were received: only the newest receipt of a message counts, and only while
-//! nobody else can receive the message.
+//! Deletes received messages. Only the latest receipt of a message is valid, and only until its
+//! lease ends.
 
 use millrace_model::problem::excerpt;
 use millrace_model::{Receipt, Refusal};
@@ -12,9 +12,9 @@ use super::message::check_batch;
 /// `DeleteMessage`.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let handle = call.parameters.required("receiptHandle")?;
-    match settled(call, &[handle]).await?.pop() {
+    match acknowledge(call, &[handle]).await?.pop() {
         Some((_, refusal)) => Err(Fault::from(ServiceError::from(refusal))),
-        None => Ok(Output::nothing()),
+        None => Ok(Output::empty()),
     }
 }
 
@@ -22,18 +22,18 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     let handles = call.parameters.list("receiptHandle")?;
     check_batch(call, "receiptHandle", handles.len())?;
-    let refused = settled(call, &handles).await?;
+    let refused = acknowledge(call, &handles).await?;
     let kind = match refused.len() {
-        0 => return Ok(Output::nothing()),
+        0 => return Ok(Output::empty()),
         all if all == handles.len() => &Kind::ALL_FAILED,
         _ => &Kind::SOME_FAILED,
     };
-    let failed = refused.into_iter().map(|(place, refusal)| {
+    let failed = refused.into_iter().map(|(index, refusal)| {
         let fault = Fault::from(ServiceError::from(refusal));
         Failed {
             code: fault.kind.code,
             message: fault.message(),
-            receipt_handle: excerpt(handles[place as usize]),
+            receipt_handle: excerpt(handles[index as usize]),
         }
     });
     let mut fault = Fault::new(kind, "see errorList for the reasons");
@@ -42,7 +42,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
 }
 
 /// Deletes messages. Returns the index and the refusal of each receipt that failed.
-async fn settled(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
+async fn acknowledge(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());
     let (messaging, receipts) = (call.messaging(), receipts.collect());

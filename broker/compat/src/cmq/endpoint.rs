@@ -1,7 +1,7 @@
-//! Where the messages of a subscription go: to a queue, or over HTTP to an endpoint.
+//! The destination of a subscription: a queue, or an HTTP endpoint.
 //!
-//! The endpoint of a subscription has a queue of its own, which posts its messages in the form of
-//! CMQ. So what waits for an endpoint is kept, and tried again, as in every queue that pushes.
+//! Each HTTP subscription has its own push queue, which posts messages in CMQ's format. Undelivered
+//! messages are therefore stored and retried as in any other push queue.
 
 use std::sync::Arc;
 
@@ -13,24 +13,25 @@ use millrace_model::{Name, QueueConfig, SubscriptionConfig};
 use super::call::Call;
 use super::fault::{Fault, Kind};
 
-/// How long messages are tried, in seconds: a day.
+/// Deliveries are retried for one day.
 const RETENTION_SECONDS: u64 = 86_400;
 
-/// How long a message rests after each try, in seconds. `BACKOFF_RETRY` of CMQ gives up after three
-/// more tries; here the message is tried on for the day, ever more rarely.
+/// The retry delays in seconds. CMQ's `BACKOFF_RETRY` gives up after three retries, but the broker
+/// continues with longer delays.
 const BACKOFF: [u64; 6] = [15, 15, 15, 60, 300, 600];
+/// The retry delays of `EXPONENTIAL_DECAY_RETRY`, in seconds.
 const DECAY: [u64; 10] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512];
 
-/// What a message is sent as.
+/// The `notifyContentFormat` of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     /// The body and its metadata, as JSON.
     Json,
-    /// Its body alone.
+    /// The body only.
     Simplified,
 }
 
-/// How often a message is tried again.
+/// The `notifyStrategy` of a subscription, which selects the retry delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Strategy {
     Backoff,
@@ -38,11 +39,7 @@ pub(super) enum Strategy {
 }
 
 impl Content {
-    /// Reads `notifyContentFormat`.
-    ///
-    /// # Errors
-    /// 10530.
-    pub(super) fn read(text: &str) -> Result<Self, Fault> {
+    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
         match text {
             "JSON" => Ok(Self::Json),
             "SIMPLIFIED" => Ok(Self::Simplified),
@@ -53,7 +50,6 @@ impl Content {
         }
     }
 
-    /// As clients write it.
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::Json => "JSON",
@@ -63,11 +59,7 @@ impl Content {
 }
 
 impl Strategy {
-    /// Reads `notifyStrategy`.
-    ///
-    /// # Errors
-    /// 10520.
-    pub(super) fn read(text: &str) -> Result<Self, Fault> {
+    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
         match text {
             "BACKOFF_RETRY" => Ok(Self::Backoff),
             "EXPONENTIAL_DECAY_RETRY" => Ok(Self::Decay),
@@ -79,7 +71,6 @@ impl Strategy {
         }
     }
 
-    /// As clients write it.
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::Backoff => "BACKOFF_RETRY",
@@ -88,16 +79,13 @@ impl Strategy {
     }
 }
 
-/// The name of the queue behind the endpoint of a subscription. Names of CMQ have no dot, so no
-/// queue of a client is called so.
+/// Returns the name of a subscription's push queue. CMQ names have no dots, so it cannot collide
+/// with a client's queue.
 pub(super) fn queue_name(topic: &Name, subscription: &Name) -> Option<Name> {
     Name::new(&format!("{topic}.{subscription}")).ok()
 }
 
-/// Sets how a queue posts its messages. Settings that the subscription does not decide stay.
-///
-/// # Errors
-/// 10500, or 10570.
+/// Applies a subscription's URL, format and strategy to its push queue. Other settings are kept.
 pub(super) fn set(
     config: &mut QueueConfig,
     url: &str,
@@ -119,7 +107,7 @@ pub(super) fn set(
     }
     let new = || Box::new(Push::new(url.to_owned()));
     let push = config.push.get_or_insert_with(new);
-    // An answer 410 pauses the queue, and says nothing about another endpoint.
+    // A 410 response pauses the queue. A new URL resumes it.
     push.paused &= push.url == url;
     url.clone_into(&mut push.url);
     push.format = match content {
@@ -132,12 +120,12 @@ pub(super) fn set(
     }
 }
 
-/// Whether a queue is behind an endpoint of CMQ.
-pub(super) fn is_one(config: &QueueConfig) -> bool {
+/// Returns whether a queue pushes to a CMQ endpoint.
+pub(super) fn is_push_queue(config: &QueueConfig) -> bool {
     content(config).is_some()
 }
 
-/// The form in which such a queue sends its messages.
+/// Returns the format of a push queue, or `None` if it is not a CMQ format.
 pub(super) fn content(config: &QueueConfig) -> Option<Content> {
     match config.push.as_ref()?.format {
         PushFormat::Cmq => Some(Content::Json),
@@ -146,15 +134,16 @@ pub(super) fn content(config: &QueueConfig) -> Option<Content> {
     }
 }
 
-/// How often such a queue tries a message again.
+/// Infers the strategy of a push queue from its retry delays.
 pub(super) fn strategy(config: &QueueConfig) -> Strategy {
-    match config.retry_seconds == BACKOFF {
-        true => Strategy::Backoff,
-        false => Strategy::Decay,
+    if config.retry_seconds == BACKOFF {
+        Strategy::Backoff
+    } else {
+        Strategy::Decay
     }
 }
 
-/// Where a subscription leads, if that is a queue.
+/// Returns the subscription's destination if it is a queue.
 fn destination(config: &SubscriptionConfig) -> Option<&Name> {
     match config.to.iter().next()?.1 {
         DestinationRef::Queue(name) => Some(name),
@@ -162,28 +151,33 @@ fn destination(config: &SubscriptionConfig) -> Option<&Name> {
     }
 }
 
-/// The queue behind the endpoint of a subscription of the request's topic, if there is one. The
-/// name must fit: a subscription to a queue may lead to the queue of another one's endpoint.
-pub(super) fn behind(call: &Call, subscription: &Subscription) -> Option<Arc<Queue>> {
+/// Returns the push queue of a subscription to the request's topic, if it has one. The name is
+/// checked, because a queue subscription may deliver to another subscription's push queue.
+pub(super) fn push_queue(call: &Call, subscription: &Subscription) -> Option<Arc<Queue>> {
     let topic = Name::new(call.parameters.text("topicName")?).ok()?;
-    let own = queue_name(&topic, &subscription.name)?;
-    let name = destination(&subscription.settings.config).filter(|name| **name == own)?;
+    let expected = queue_name(&topic, &subscription.name)?;
+    let name = destination(&subscription.settings.config).filter(|name| **name == expected)?;
     let queue = call.known_queue(name.as_str())?;
-    is_one(&queue.settings.config).then_some(queue)
+    is_push_queue(&queue.settings.config).then_some(queue)
 }
 
-/// Protocol and endpoint of a subscription.
-pub(super) fn of(call: &Call, subscription: &Subscription) -> (&'static str, String) {
-    let Some(name) = destination(&subscription.settings.config) else {
-        // A subscription that was made with the broker's own API may lead to another topic.
-        return ("topic", String::new());
-    };
-    let queue = behind(call, subscription);
+/// The `protocol` and `endpoint` attributes of a subscription.
+pub(super) struct Endpoint {
+    pub(super) protocol: &'static str,
+    /// A URL or a queue name.
+    pub(super) address: String,
+}
+
+pub(super) fn describe(call: &Call, subscription: &Subscription) -> Endpoint {
+    let queue = push_queue(call, subscription);
     let push = queue.and_then(|queue| queue.settings.config.push.clone());
-    match push {
-        Some(push) => ("http", push.url),
-        None => ("queue", name.to_string()),
-    }
+    let (protocol, address) = match (destination(&subscription.settings.config), push) {
+        // A subscription created through the native API may deliver to another topic.
+        (None, _) => ("topic", String::new()),
+        (Some(_), Some(push)) => ("http", push.url),
+        (Some(name), None) => ("queue", name.to_string()),
+    };
+    Endpoint { protocol, address }
 }
 
 #[cfg(test)]
@@ -193,7 +187,7 @@ mod tests {
     #[test]
     fn endpoints_are_queues_that_push() {
         let mut config = QueueConfig::default();
-        assert!(!is_one(&config));
+        assert!(!is_push_queue(&config));
         let url = "http://example.com/hook";
         for content in [Content::Json, Content::Simplified] {
             for strategy in [Strategy::Backoff, Strategy::Decay] {
@@ -215,13 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn words_are_read_as_they_are_written() {
+    fn formats_and_strategies_round_trip() {
         for content in [Content::Json, Content::Simplified] {
-            assert_eq!(Content::read(content.text()).ok(), Some(content));
+            assert_eq!(Content::parse(content.text()).ok(), Some(content));
         }
         for strategy in [Strategy::Backoff, Strategy::Decay] {
-            assert_eq!(Strategy::read(strategy.text()).ok(), Some(strategy));
+            assert_eq!(Strategy::parse(strategy.text()).ok(), Some(strategy));
         }
-        assert!(Content::read("json").is_err() && Strategy::read("").is_err());
+        assert!(Content::parse("json").is_err() && Strategy::parse("").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! Errors as CMQ tells them: a code, and a message that begins with a second, finer one.
+//! CMQ errors, and their mapping from the broker's error codes. The texts are Tencent's, including
+//! their spelling mistakes.
 
 use millrace_model::problem::excerpt;
 use millrace_service::ServiceError;
@@ -9,13 +10,13 @@ use crate::precondition::ProtocolError;
 /// A kind of error (<https://cloud.tencent.com/document/product/406/5903>).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Kind {
-    /// The code, by which SDKs tell errors apart.
+    /// The error code that SDKs check.
     pub(super) code: u32,
-    /// The code of the module, which clients read from the message.
+    /// A more specific code, which clients parse from the start of the message.
     module: u32,
-    /// A sentence; `%` stands for the parameter in question.
+    /// The message, in which `%` stands for the parameter's name.
     text: &'static str,
-    /// The code in the newer API.
+    /// The error code in API version 3.
     pub(super) name: &'static str,
 }
 
@@ -23,10 +24,9 @@ const INVALID: &str = "InvalidParameter";
 const LIMIT: &str = "LimitExceeded";
 const MISSING: &str = "ResourceNotFound";
 const IN_USE: &str = "ResourceInUse";
-const LATER: &str = "FailedOperation.TryLater";
-const SLOWER: &str = "RequestLimitExceeded";
+const TRY_LATER: &str = "FailedOperation.TryLater";
+const THROTTLED: &str = "RequestLimitExceeded";
 
-/// Shorthand for the table.
 const fn kind(code: u32, module: u32, text: &'static str, name: &'static str) -> Kind {
     Kind {
         code,
@@ -51,7 +51,7 @@ impl Kind {
     pub(super) const BATCH: Self =
         kind(4000, 10_370, "% parameter batch size is out of range", INVALID);
     pub(super) const GAPS: Self = kind(4000, 10_380, "% parameter is not consequent", INVALID);
-    pub(super) const LACKED: Self =
+    pub(super) const REQUIRED: Self =
         kind(4000, 10_390, "lacked of required parameter %", "MissingParameter");
     pub(super) const MALFORMED: Self =
         kind(4000, 10_420, "cannot parse %, or request size is more than 1MB", INVALID);
@@ -97,7 +97,7 @@ impl Kind {
         kind(4100, 10_030, "authentication failed", "AuthFailure.SignatureFailure");
     pub(super) const SIZE: Self = kind(4400, 10_230, "exceed maximum message size", LIMIT);
     const FULL: Self = kind(4410, 10_240, "reach maximum retention number of message", LIMIT);
-    const RATE: Self = kind(4420, 10_250, "qps throttling", SLOWER);
+    const RATE: Self = kind(4420, 10_250, "qps throttling", THROTTLED);
     pub(super) const HANDLE: Self = kind(4430, 10_260, "receipt handle is invalid", INVALID);
     const QUEUE_MISSING: Self = kind(4440, 10_100, "queue is not existed, or deleted", MISSING);
     const TOPIC_MISSING: Self = kind(4440, 10_600, "topic is not existed, or deleted", MISSING);
@@ -111,7 +111,7 @@ impl Kind {
     pub(super) const TOPIC_EXISTS: Self = kind(4460, 10_550, "topic is already existed", IN_USE);
     pub(super) const TOTAL: Self = kind(4470, 10_300, "total message size exceed 1MB", LIMIT);
     const BUSY: Self = kind(
-        4480, 10_460, "exceed interface frequency limit, please slow down", SLOWER,
+        4480, 10_460, "exceed interface frequency limit, please slow down", THROTTLED,
     );
     pub(super) const SUBSCRIPTION_EXISTS: Self =
         kind(4490, 10_470, "subscribtion is already existed", IN_USE);
@@ -120,8 +120,8 @@ impl Kind {
     pub(super) const BLANKS: Self =
         kind(4510, 10_570, "url connot contain any blank characters", INVALID);
     const INTERNAL: Self = kind(6000, 10_050, "server internal error", "InternalError");
-    const UNAVAILABLE: Self = kind(6000, 10_050, "server internal error", LATER);
-    const UNKNOWN: Self = kind(6000, 10_090, "send message failed", LATER);
+    const UNAVAILABLE: Self = kind(6000, 10_050, "server internal error", TRY_LATER);
+    const UNKNOWN: Self = kind(6000, 10_090, "send message failed", TRY_LATER);
     pub(super) const BOUND: Self = kind(6000, 10_180, "delete queue failed", IN_USE);
     pub(super) const SOME_FAILED: Self =
         kind(6010, 10_150, "delete message partially failed", "FailedOperation");
@@ -140,18 +140,17 @@ impl Kind {
     pub(super) const NO_MESSAGE: Self = kind(7000, 10_200, "no message", "FailedOperation");
 }
 
-/// Why a request is refused.
+/// The error of a request.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// The kind of error.
     pub(super) kind: &'static Kind,
-    /// The code of the broker, for its metrics.
+    /// The broker's own error code, for metrics.
     pub(super) problem: String,
-    /// The parameter in question, if there is one.
+    /// The name of the invalid parameter, or empty.
     name: String,
-    /// What to do about it.
+    /// The remedy, which is appended to CMQ's text.
     advice: String,
-    /// What failed, when a part of a batch did.
+    /// The failed entries of a batch.
     pub(super) failed: Vec<Failed>,
 }
 
@@ -165,13 +164,12 @@ pub(super) struct Failed {
 }
 
 impl Fault {
-    /// A fault of this kind, with what to do about it.
     pub(super) fn new(kind: &'static Kind, advice: impl Into<String>) -> Self {
-        Self::of("", kind, advice)
+        Self::parameter("", kind, advice)
     }
 
-    /// A fault of the parameter of this name.
-    pub(super) fn of(name: &str, kind: &'static Kind, advice: impl Into<String>) -> Self {
+    /// Creates a fault that names a parameter.
+    pub(super) fn parameter(name: &str, kind: &'static Kind, advice: impl Into<String>) -> Self {
         Self {
             kind,
             problem: "invalid_value".to_owned(),
@@ -181,18 +179,18 @@ impl Fault {
         }
     }
 
-    /// The same fault with a more specific kind.
+    /// Replaces the kind with a more specific one.
     pub(super) fn with_kind(self, kind: &'static Kind) -> Self {
         Self { kind, ..self }
     }
 
-    /// The same fault without advice that only applies to the native API.
+    /// Removes advice that applies only to the native API.
     pub(super) fn without_advice(self, native: &str) -> Self {
         let advice = self.advice.replace(native, "");
         Self { advice, ..self }
     }
 
-    /// A sentence of CMQ, and what to do.
+    /// Returns CMQ's text followed by the advice.
     pub(super) fn text(&self) -> String {
         let text = self.kind.text.replace('%', &self.name);
         match self.advice.as_str() {
@@ -201,7 +199,7 @@ impl Fault {
         }
     }
 
-    /// The message of the older API.
+    /// Returns the message for API version 2, which starts with the module code.
     pub(super) fn message(&self) -> String {
         format!("({}){}", self.kind.module, self.text())
     }
@@ -214,11 +212,11 @@ impl ProtocolError for Fault {
 }
 
 impl From<ServiceError> for Fault {
-    fn from(denied: ServiceError) -> Self {
-        let told = denied.told();
-        let kind = match told.code.as_str() {
+    fn from(error: ServiceError) -> Self {
+        let declined = error.told();
+        let kind = match declined.code.as_str() {
             // An invalid name is reported as a missing resource.
-            "invalid_name" => match told.pointer.as_deref() {
+            "invalid_name" => match declined.pointer.as_deref() {
                 Some("topic") => &Kind::TOPIC_MISSING,
                 Some("subscription") => &Kind::SUBSCRIPTION_MISSING,
                 _ => &Kind::QUEUE_MISSING,
@@ -254,12 +252,12 @@ impl From<ServiceError> for Fault {
             _ => &Kind::REQUEST,
         };
         // The broker's own advice names the setting as the native API does.
-        let advice = match told.code.as_str() {
+        let advice = match declined.code.as_str() {
             "rewind_off" => "set its rewindSeconds".to_owned(),
-            _ => told.detail,
+            _ => declined.detail,
         };
         Self {
-            problem: told.code,
+            problem: declined.code,
             ..Self::new(kind, advice)
         }
     }
@@ -272,24 +270,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_of_the_broker_become_those_of_cmq() {
-        let told = |denied: ServiceError| {
-            let fault = Fault::from(denied);
+    fn broker_errors_map_to_cmq_codes() {
+        let convert = |error: ServiceError| {
+            let fault = Fault::from(error);
             (fault.kind.code, fault.message())
         };
         let missing = Refusal::QueueNotFound("q".to_owned().into());
         let expected = "(10100)queue is not existed, or deleted: there is no queue \"q\"";
-        assert_eq!(told(missing.into()), (4440, expected.to_owned()));
+        assert_eq!(convert(missing.into()), (4440, expected.to_owned()));
         let no_name = ServiceError::problem("topic", "invalid_name", "no");
-        assert_eq!(told(no_name).0, 4440);
-        assert_eq!(told(Unavailable::Overloaded.into()).0, 4480);
-        assert_eq!(told(Unavailable::NoQuorum.into()).0, 6000);
-        assert_eq!(told(Refusal::QueueFull("q".to_owned()).into()).0, 4410);
+        assert_eq!(convert(no_name).0, 4440);
+        assert_eq!(convert(Unavailable::Overloaded.into()).0, 4480);
+        assert_eq!(convert(Unavailable::NoQuorum.into()).0, 6000);
+        assert_eq!(convert(Refusal::QueueFull("q".to_owned()).into()).0, 4410);
     }
 
     #[test]
     fn messages_name_the_parameter_and_say_what_to_do() {
-        let fault = Fault::of("maxMsgSize", &Kind::RANGE, "must be 1 to 2, got 3");
+        let fault = Fault::parameter("maxMsgSize", &Kind::RANGE, "must be 1 to 2, got 3");
         let expected = "(10350)parameter maxMsgSize value or length is out of range: must be 1 to \
                         2, got 3";
         assert_eq!(fault.message(), expected);

@@ -1,4 +1,4 @@
-//! Lists of queues, topics and subscriptions, in pages.
+//! Filters and paginates lists of queues, topics and subscriptions.
 
 use std::sync::Arc;
 
@@ -13,97 +13,103 @@ use super::subscriptions::subscription_id;
 use super::topics::topic_id;
 use crate::caller::ALL;
 
-/// Items of a page when the request names no limit.
+/// The page size if the request has no `limit`.
 const PAGE_DEFAULT: usize = 20;
 
-/// Most queues, topics or sources of a page, and most subscriptions.
+/// The largest `limit` for queues, topics and source queues.
 pub(super) const PAGE_MAX: u64 = 50;
-pub(super) const SUBSCRIPTIONS_MAX: u64 = 100;
+/// The largest `limit` for subscriptions.
+const SUBSCRIPTIONS_MAX: u64 = 100;
 
-/// A part of a list, and how long the list is.
+/// One page of a list, and the length of the whole list.
 pub(super) struct Page<T> {
     pub(super) total: usize,
     pub(super) items: Vec<T>,
 }
 
 impl<T> Page<T> {
-    /// The requested page of the items whose names match the search. `parameter` is the request's
-    /// parameter for such a name, as in `queueName`.
-    ///
-    /// # Errors
-    /// 10350, or 10360.
-    pub(super) fn of(
+    /// Filters `all` by the request's search parameters, and selects the requested page.
+    /// `parameter` is the name filter of this list, such as `queueName`.
+    pub(super) fn select(
         call: &Call,
-        (parameter, most): (&str, u64),
+        parameter: &str,
+        limit_max: u64,
         mut all: Vec<T>,
         name: impl Fn(&T) -> &str,
     ) -> Result<Self, Fault> {
-        let given = &call.parameters;
-        // In the newer API, one name is a filter of its own.
-        let own = given.text(parameter);
-        let (own_word, exact) = match call.api {
-            Api::Old => (None, None),
-            Api::Cmq => (None, own),
-            Api::Tdmq => (own, None),
+        let parameters = &call.parameters;
+        // The name filter is an exact match in `cmq`, and a substring in `tdmq`.
+        let name_filter = parameters.text(parameter);
+        let (substring, exact) = match call.api {
+            Api::V2 => (None, None),
+            Api::Cmq => (None, name_filter),
+            Api::Tdmq => (name_filter, None),
         };
-        let word = given
+        let word = parameters
             .text("searchWord")
-            .or_else(|| given.text("filters.0.Values.0"));
-        let word = word.or(own_word).unwrap_or_default();
-        let listed = given.list(&format!("{parameter}List"))?;
+            .or_else(|| parameters.text("filters.0.Values.0"));
+        let word = word.or(substring).unwrap_or_default();
+        let listed = parameters.list(&format!("{parameter}List"))?;
         all.retain(|item| {
             let name = name(item);
             name.contains(word)
                 && exact.is_none_or(|exact| name == exact)
                 && (listed.is_empty() || listed.contains(&name))
         });
-        let offset = given.number("offset", 0, u32::MAX.into())?.unwrap_or(0);
-        let limit = given.number("limit", 0, most)?.unwrap_or(PAGE_DEFAULT);
+        let offset = parameters
+            .number("offset", 0, u32::MAX.into())?
+            .unwrap_or(0);
+        let limit = parameters
+            .number("limit", 0, limit_max)?
+            .unwrap_or(PAGE_DEFAULT);
         Ok(Self {
             total: all.len(),
             items: all.into_iter().skip(offset).take(limit).collect(),
         })
     }
 
-    /// The page as an answer, under this name.
-    pub(super) fn told(&self, name: &str, item: impl Fn(&T) -> Value) -> Output {
+    /// Builds a response with the items in the member `name`.
+    pub(super) fn to_output(&self, name: &str, item: impl Fn(&T) -> Value) -> Output {
         let items: Value = self.items.iter().map(item).collect();
-        Output::of(&json!({ "totalCount": self.total, name: items }))
+        Output::new(&json!({ "totalCount": self.total, name: items }))
     }
 }
 
-/// The page of queues that a request asks for, without those behind HTTP endpoints.
+/// Returns the requested page of queues, without the push queues of HTTP subscriptions.
 pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
     let mut all = call.catalog().list::<Queue>(call.principal, ALL).await?;
-    all.retain(|queue| !endpoint::is_one(&queue.settings.config));
+    all.retain(|queue| !endpoint::is_push_queue(&queue.settings.config));
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|queue| queue.settings.config.labels.get(key).is_some());
     }
-    Page::of(call, ("queueName", PAGE_MAX), all, |it| it.name.as_str())
+    Page::select(call, "queueName", PAGE_MAX, all, |it| it.name.as_str())
 }
 
-/// The page of topics that a request asks for.
 pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
     let mut all = call.catalog().list::<Topic>(call.principal, ALL).await?;
     if let Some(key) = call.parameters.text("tagKey") {
         all.retain(|topic| topic.settings.config.labels.get(key).is_some());
     }
-    Page::of(call, ("topicName", PAGE_MAX), all, |it| it.name.as_str())
+    Page::select(call, "topicName", PAGE_MAX, all, |it| it.name.as_str())
 }
 
-/// The page of subscriptions that a request asks for.
 pub(super) async fn subscription_page(call: &Call) -> Result<Page<Arc<Subscription>>, Fault> {
     let topic = call.parameters.required("topicName")?;
     let all = call.catalog().subscriptions(call.principal, topic, ALL);
-    let kind = ("subscriptionName", SUBSCRIPTIONS_MAX);
     let all = all.await?.into_iter().map(|(_, subscription)| subscription);
-    Page::of(call, kind, all.collect(), |it| it.name.as_str())
+    Page::select(
+        call,
+        "subscriptionName",
+        SUBSCRIPTIONS_MAX,
+        all.collect(),
+        |it| it.name.as_str(),
+    )
 }
 
 /// `ListQueue`.
 pub(super) async fn queues(call: &Call) -> Result<Output, Fault> {
     let page = queue_page(call).await?;
-    Ok(page.told(
+    Ok(page.to_output(
         "queueList",
         |queue| json!({ "queueId": queue_id(queue), "queueName": queue.name }),
     ))
@@ -112,7 +118,7 @@ pub(super) async fn queues(call: &Call) -> Result<Output, Fault> {
 /// `ListTopic`.
 pub(super) async fn topics(call: &Call) -> Result<Output, Fault> {
     let page = topic_page(call).await?;
-    Ok(page.told(
+    Ok(page.to_output(
         "topicList",
         |topic| json!({ "topicId": topic_id(topic), "topicName": topic.name }),
     ))
@@ -121,13 +127,13 @@ pub(super) async fn topics(call: &Call) -> Result<Output, Fault> {
 /// `ListSubscriptionByTopic`.
 pub(super) async fn subscriptions(call: &Call) -> Result<Output, Fault> {
     let page = subscription_page(call).await?;
-    Ok(page.told("subscriptionList", |subscription| {
-        let (protocol, endpoint) = endpoint::of(call, subscription);
+    Ok(page.to_output("subscriptionList", |subscription| {
+        let endpoint = endpoint::describe(call, subscription);
         json!({
             "subscriptionId": subscription_id(subscription),
             "subscriptionName": subscription.name,
-            "protocol": protocol,
-            "endpoint": endpoint,
+            "protocol": endpoint.protocol,
+            "endpoint": endpoint.address,
         })
     }))
 }

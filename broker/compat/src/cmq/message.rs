@@ -1,4 +1,4 @@
-//! Messages of CMQ as events, and back.
+//! Validates CMQ messages, and converts them to events.
 
 use millrace_model::event::{Attribute, is_extension};
 use millrace_model::limit;
@@ -8,35 +8,31 @@ use super::call::Call;
 use super::fault::{Fault, Kind};
 use crate::aws::message;
 
-/// Most messages of a batch, sent, received or deleted.
+/// The maximum number of messages of a batch, sent, received or deleted.
 pub(super) const BATCH_MAX: usize = 16;
 
-/// Most tags of a message, and of the filter of a subscription.
+/// The maximum number of tags of a message, and of the filter of a subscription.
 pub(super) const TAGS_MAX: usize = 5;
 
-/// Longest tag, in characters.
+/// The longest tag, in characters.
 const TAG_CHARACTERS_MAX: usize = 16;
 
-/// Longest routing key, and longest binding key, in bytes; and how many dots it may have.
+/// The longest routing key, and longest binding key, in bytes; and how many dots it may have.
 const KEY_BYTES_MAX: usize = 64;
 const DOTS_MAX: usize = 15;
 
-/// The message of a request.
-///
-/// # Errors
-/// 10120.
-pub(super) fn one(call: &Call) -> Result<Vec<&str>, Fault> {
-    let given = &call.parameters;
-    let body = given.text("msgBody").or_else(|| given.text("msgContent"));
+/// Returns the body of a single-message request, as a batch of one.
+pub(super) fn single_body(call: &Call) -> Result<Vec<&str>, Fault> {
+    let parameters = &call.parameters;
+    let body = parameters
+        .text("msgBody")
+        .or_else(|| parameters.text("msgContent"));
     let body = body.ok_or_else(|| Fault::new(&Kind::BODY_EMPTY, "send at least 1 byte"))?;
     Ok(vec![body])
 }
 
-/// The messages of a batch.
-///
-/// # Errors
-/// 10390, 10370, 10120, or 10300.
-pub(super) fn several(call: &Call) -> Result<Vec<&str>, Fault> {
+/// Returns the bodies of a batch request.
+pub(super) fn batch_bodies(call: &Call) -> Result<Vec<&str>, Fault> {
     let bodies = call.parameters.list("msgBody")?;
     check_batch(call, "msgBody", bodies.len())?;
     if bodies.iter().any(|body| body.is_empty()) {
@@ -45,24 +41,21 @@ pub(super) fn several(call: &Call) -> Result<Vec<&str>, Fault> {
             "send at least 1 byte in each message",
         ));
     }
-    let most = limit::EVENT_BYTES_MAX;
+    let max = limit::EVENT_BYTES_MAX;
     let bytes = bodies.iter().map(|body| body.len()).sum::<usize>();
-    if bytes > most {
+    if bytes > max {
         let advice = format!("{bytes} bytes in one request: send several requests");
         return Err(Fault::new(&Kind::TOTAL, advice));
     }
     Ok(bodies)
 }
 
-/// Checks how many items a batch has.
-///
-/// # Errors
-/// 10390, or 10370.
+/// Checks the number of items in the list parameter `name`.
 pub(super) fn check_batch(call: &Call, name: &str, count: usize) -> Result<(), Fault> {
     match count {
         0 => Err(call
             .parameters
-            .fault(name, &Kind::LACKED, format!("add {name}.1"))),
+            .fault(name, &Kind::REQUIRED, format!("add {name}.1"))),
         1..=BATCH_MAX => Ok(()),
         _ => {
             let advice = format!("at most {BATCH_MAX} in one request, got {count}");
@@ -71,39 +64,40 @@ pub(super) fn check_batch(call: &Call, name: &str, count: usize) -> Result<(), F
     }
 }
 
-/// A message on its way to `place`, with an id of its own.
-///
-/// # Errors
-/// 10230, if it is larger than `bytes_max`.
+/// The queue or topic that messages are sent to.
+pub(super) struct Destination {
+    /// The `source` of the events.
+    pub(super) source: String,
+    pub(super) bytes_max: usize,
+}
+
+/// Checks the size of a message body, and converts it to an event with a new id.
 pub(super) fn incoming(
     call: &Call,
-    (place, bytes_max): (&str, usize),
-    marks: &[(&str, String)],
+    destination: &Destination,
+    extensions: &[(&str, String)],
     body: &str,
 ) -> Result<Incoming, Fault> {
-    let bytes = body.len();
+    let (bytes, bytes_max) = (body.len(), destination.bytes_max);
     if bytes > bytes_max {
         let advice = format!("the message has {bytes} bytes; the limit is {bytes_max}");
         return Err(Fault::new(&Kind::SIZE, advice));
     }
-    // Clients keep ids as numbers, some of them in 64 bits with a sign.
+    // Some clients store ids as signed 64-bit integers.
     let id = (call.context().entropy().number() >> 1).to_string();
     let now = call.now();
-    let (source, body) = (place.to_owned(), body.to_owned());
+    let (source, body) = (destination.source.clone(), body.to_owned());
     let mut event = message::event(call.context().format(), id, source, now, body);
     let user = call.user().map(|name| ("authid", name));
-    let marks = marks.iter().cloned().chain(user);
-    event.extensions = marks
+    let extensions = extensions.iter().cloned().chain(user);
+    event.extensions = extensions
         .map(|(name, value)| (name.to_owned(), Attribute::Text(value)))
         .collect();
-    // The body alone counts.
+    // Only the body counts towards the size limit.
     Ok(Incoming::of_size(event, bytes))
 }
 
 /// Checks the tags of a message or of a filter.
-///
-/// # Errors
-/// `too_many` when there are too many tags, or 10350.
 pub(super) fn check_tags(
     call: &Call,
     name: &str,
@@ -133,9 +127,6 @@ pub(super) fn check_tags(
 }
 
 /// Checks a routing key, or a binding key.
-///
-/// # Errors
-/// 10350, or 10691.
 pub(super) fn check_key(call: &Call, name: &str, key: &str) -> Result<(), Fault> {
     if key.matches('.').count() > DOTS_MAX {
         let advice = format!(

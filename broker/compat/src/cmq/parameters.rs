@@ -1,4 +1,4 @@
-//! The parameters of a request, in whatever form they come: texts by their names.
+//! Decodes the parameters of a CMQ request, from a form or from JSON, into one flat map.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,56 +9,57 @@ use serde_json::Value;
 
 use super::fault::{Fault, Kind};
 
-/// Most parameters of a request: a batch has 16 messages and a few tags.
+/// The maximum number of parameters of a request: a batch has 16 messages and a few tags.
 const PARAMETERS_MAX: usize = 200;
 
-/// Longest name of a parameter, in bytes, with those of the lists and objects around it.
+/// The maximum length of a flattened parameter name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Texts by their names. Those of a list are `name.0`, `name.1` and so on, and often begin with 1.
+/// Parameter values by name. List items are named `name.0`, `name.1` and so on, and some SDKs count
+/// from 1.
 #[derive(Debug, Default)]
 pub(super) struct Parameters {
-    texts: BTreeMap<String, String>,
-    /// Whether the client writes the names with a capital letter.
-    is_capital: bool,
+    values: BTreeMap<String, String>,
+    /// Whether the client capitalizes names, so that errors should do so too.
+    is_capitalized: bool,
 }
 
 impl Parameters {
-    /// Reads a query, or a form.
+    /// Parses a query string or a form.
     ///
     /// # Errors
-    /// When there are too many, one comes twice, or one is not UTF-8.
-    pub(super) fn of_form(text: &[u8]) -> Result<Self, Fault> {
+    /// Fails if there are too many parameters, or one is repeated or not UTF-8.
+    pub(super) fn from_form(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let pairs = text.split(|it| *it == b'&').filter(|pair| !pair.is_empty());
         for pair in pairs {
             let mut parts = pair.splitn(2, |it| *it == b'=');
             let mut part = || decode(parts.next().unwrap_or_default());
-            let name = part().ok_or_else(|| not_text("a name"))?;
+            let name = part().ok_or_else(|| invalid_utf8("a name"))?;
             check_name(&name)?;
-            let value = part().ok_or_else(|| not_text(&name))?;
-            if all.texts.contains_key(&name) {
+            let value = part().ok_or_else(|| invalid_utf8(&name))?;
+            if all.values.contains_key(&name) {
                 let advice = "send it once, or number the values: name.1, name.2";
-                return Err(Fault::of(&name, &Kind::REPEATED, advice));
+                return Err(Fault::parameter(&name, &Kind::REPEATED, advice));
             }
             all.add(name, value)?;
         }
         Ok(all)
     }
 
-    /// Reads a JSON object, whose lists become those of a form.
+    /// Parses a JSON object, and flattens nested values to dotted names.
     ///
     /// # Errors
-    /// When it is none, or has too many members.
-    pub(super) fn of_json(text: &[u8]) -> Result<Self, Fault> {
+    /// Fails if the text is not a JSON object, or has too many members.
+    pub(super) fn from_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let value = document::parameter(text).map_err(|error| {
             let advice = format!("invalid JSON: {error}");
-            Fault::of("the body", &Kind::MALFORMED, advice)
+            Fault::parameter("the body", &Kind::MALFORMED, advice)
         })?;
         if !value.is_object() {
             let advice = "it must be a JSON object with the parameters";
-            return Err(Fault::of("the body", &Kind::MALFORMED, advice));
+            return Err(Fault::parameter("the body", &Kind::MALFORMED, advice));
         }
         all.flatten(String::new(), value)?;
         Ok(all)
@@ -66,7 +67,7 @@ impl Parameters {
 
     fn flatten(&mut self, name: String, value: Value) -> Result<(), Fault> {
         check_name(&name)?;
-        let below = |part: &str| match name.as_str() {
+        let child_name = |part: &str| match name.as_str() {
             "" => part.to_owned(),
             name => format!("{name}.{part}"),
         };
@@ -76,67 +77,60 @@ impl Parameters {
             Value::Bool(_) | Value::Number(_) => self.add(name, value.to_string()),
             Value::Array(items) => {
                 let mut items = items.into_iter().enumerate();
-                items.try_for_each(|(at, item)| self.flatten(below(&at.to_string()), item))
+                items.try_for_each(|(at, item)| self.flatten(child_name(&at.to_string()), item))
             }
             Value::Object(members) => {
                 let mut members = members.into_iter();
-                members.try_for_each(|(part, value)| self.flatten(below(&part), value))
+                members.try_for_each(|(part, value)| self.flatten(child_name(&part), value))
             }
         }
     }
 
     fn add(&mut self, name: String, value: String) -> Result<(), Fault> {
-        if self.texts.len() >= PARAMETERS_MAX {
+        if self.values.len() >= PARAMETERS_MAX {
             let advice = format!("a request may have at most {PARAMETERS_MAX} parameters");
             return Err(Fault::new(&Kind::REQUEST, advice));
         }
-        self.texts.insert(name, value);
+        self.values.insert(name, value);
         Ok(())
     }
 
-    /// The parameters as they were sent: a signature covers them.
-    pub(super) fn sent(&self) -> &BTreeMap<String, String> {
-        &self.texts
+    /// Returns the parameters as they were sent, for verifying a signature.
+    pub(super) fn raw(&self) -> &BTreeMap<String, String> {
+        &self.values
     }
 
-    /// The same under the names of the older API, which begin with small letters.
-    pub(super) fn small(self) -> Self {
-        let small = |(mut name, value): (String, String)| {
+    /// Converts the names to those of API version 2, which start in lower case.
+    pub(super) fn uncapitalized(self) -> Self {
+        let uncapitalized = |(mut name, value): (String, String)| {
             if let Some(first) = name.get_mut(..1) {
                 first.make_ascii_lowercase();
             }
             (name, value)
         };
         Self {
-            texts: self.texts.into_iter().map(small).collect(),
-            is_capital: true,
+            values: self.values.into_iter().map(uncapitalized).collect(),
+            is_capitalized: true,
         }
     }
 
-    /// A parameter. An empty one is none.
+    /// Returns a parameter. An empty one counts as missing.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        let text = self.texts.get(name).map(String::as_str);
+        let text = self.values.get(name).map(String::as_str);
         text.filter(|text| !text.is_empty())
     }
 
-    /// A parameter that must be there.
-    ///
-    /// # Errors
-    /// 10390.
     pub(super) fn required(&self, name: &str) -> Result<&str, Fault> {
         self.text(name)
-            .ok_or_else(|| self.fault(name, &Kind::LACKED, "add it"))
+            .ok_or_else(|| self.fault(name, &Kind::REQUIRED, "add it"))
     }
 
-    /// A whole number in a range.
-    ///
-    /// # Errors
-    /// 10360, or 10350.
+    /// Parses an optional integer in the range `min..=max`.
     pub(super) fn number<N: TryFrom<u64>>(
         &self,
         name: &str,
-        least: u64,
-        most: u64,
+        min: u64,
+        max: u64,
     ) -> Result<Option<N>, Fault> {
         let Some(text) = self.text(name) else {
             return Ok(None);
@@ -146,30 +140,27 @@ impl Parameters {
             self.fault(name, &Kind::TYPE, advice)
         })?;
         let in_range = u64::try_from(number).ok();
-        let in_range = in_range.filter(|it| (least..=most).contains(it));
+        let in_range = in_range.filter(|it| (min..=max).contains(it));
         let number = in_range
             .and_then(|it| N::try_from(it).ok())
             .ok_or_else(|| {
-                let advice = format!("must be {least} to {most}, got {text}");
+                let advice = format!("must be {min} to {max}, got {text}");
                 self.fault(name, &Kind::RANGE, advice)
             })?;
         Ok(Some(number))
     }
 
-    /// The items of a list: numbered from 0 or 1, without gaps.
-    ///
-    /// # Errors
-    /// 10310, or 10380.
+    /// Returns the items of a list, which must be numbered from 0 or 1 without gaps.
     pub(super) fn list(&self, name: &str) -> Result<Vec<&str>, Fault> {
-        let beginning = format!("{name}.");
-        let from = (Bound::Included(beginning.as_str()), Bound::Unbounded);
+        let prefix = format!("{name}.");
+        let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
         let mut items = Vec::new();
-        for (key, value) in self.texts.range::<str, _>(from) {
-            let Some(number) = key.strip_prefix(&beginning) else {
+        for (key, value) in self.values.range::<str, _>(from) {
+            let Some(number) = key.strip_prefix(&prefix) else {
                 break;
             };
             let number = number.parse::<usize>().map_err(|_| {
-                let advice = format!("number the items: {}1, {0}2", self.shown(&beginning));
+                let advice = format!("number the items: {}1, {0}2", self.client_spelling(&prefix));
                 self.fault(key, &Kind::KEY_FORMAT, advice)
             })?;
             items.push((number, value.as_str()));
@@ -184,19 +175,19 @@ impl Parameters {
         Ok(items.into_iter().map(|(_, value)| value).collect())
     }
 
-    /// What is wrong with a parameter, under the name that the client knows.
+    /// Creates a fault for a parameter, with the name spelled as the client spells it.
     pub(super) fn fault(
         &self,
         name: &str,
         kind: &'static Kind,
         advice: impl Into<String>,
     ) -> Fault {
-        Fault::of(&self.shown(name), kind, advice)
+        Fault::parameter(&self.client_spelling(name), kind, advice)
     }
 
-    fn shown(&self, name: &str) -> String {
+    fn client_spelling(&self, name: &str) -> String {
         let mut name = name.to_owned();
-        if let Some(first) = name.get_mut(..1).filter(|_| self.is_capital) {
+        if let Some(first) = name.get_mut(..1).filter(|_| self.is_capitalized) {
             first.make_ascii_uppercase();
         }
         name
@@ -220,9 +211,9 @@ fn decode(text: &[u8]) -> Option<String> {
     Some(text.into_owned())
 }
 
-fn not_text(name: &str) -> Fault {
+fn invalid_utf8(name: &str) -> Fault {
     let advice = "text must be valid UTF-8: encode binary data as base64";
-    Fault::of(name, &Kind::MALFORMED, advice)
+    Fault::parameter(name, &Kind::MALFORMED, advice)
 }
 
 #[cfg(test)]
@@ -230,7 +221,7 @@ mod tests {
     use super::*;
 
     fn form(text: &str) -> Parameters {
-        Parameters::of_form(text.as_bytes()).expect("a form")
+        Parameters::from_form(text.as_bytes()).expect("a form")
     }
 
     fn code<T: std::fmt::Debug>(result: Result<T, Fault>) -> String {
@@ -244,12 +235,12 @@ mod tests {
             form("msgBody=hello+%E4%B8%96%E7%95%8C+%26+%3D+%25%2B&routingKey=&delaySeconds=0");
         assert_eq!(form.text("msgBody"), Some("hello 世界 & = %+"));
         assert_eq!((form.text("routingKey"), form.text("no")), (None, None));
-        assert_eq!(form.sent().get("routingKey").map(String::as_str), Some(""));
-        assert_eq!(code(Parameters::of_form(b"a=1&a=2")), "(10330)");
-        assert_eq!(code(Parameters::of_form(b"a=%ff")), "(10420)");
+        assert_eq!(form.raw().get("routingKey").map(String::as_str), Some(""));
+        assert_eq!(code(Parameters::from_form(b"a=1&a=2")), "(10330)");
+        assert_eq!(code(Parameters::from_form(b"a=%ff")), "(10420)");
         let many = (0..=PARAMETERS_MAX).map(|at| format!("p{at}=1&"));
         let many = many.collect::<String>();
-        assert_eq!(code(Parameters::of_form(many.as_bytes())), "(10000)");
+        assert_eq!(code(Parameters::from_form(many.as_bytes())), "(10000)");
     }
 
     #[test]
@@ -271,7 +262,7 @@ mod tests {
     fn json_has_the_same_shape_under_capital_names() {
         let text = br#"{"TopicName": "t", "MsgTag": ["a", "b"], "Trace": true, "Limit": null,
                         "Filters": [{"Name": "QueueName", "Values": ["x"]}]}"#;
-        let json = Parameters::of_json(text).expect("JSON").small();
+        let json = Parameters::from_json(text).expect("JSON").uncapitalized();
         assert_eq!(json.text("topicName"), Some("t"));
         assert_eq!(json.list("msgTag").expect("a list"), ["a", "b"]);
         assert_eq!(json.text("filters.0.Values.0"), Some("x"));
@@ -284,10 +275,10 @@ mod tests {
             missing.text(),
             "lacked of required parameter QueueName: add it"
         );
-        assert_eq!(code(Parameters::of_json(b"[]")), "(10420)");
+        assert_eq!(code(Parameters::from_json(b"[]")), "(10420)");
         let long = "x".repeat(NAME_BYTES_MAX);
         let text = format!(r#"{{"{long}": {{"{long}": 1}}}}"#);
-        assert_eq!(code(Parameters::of_json(text.as_bytes())), "(10000)");
+        assert_eq!(code(Parameters::from_json(text.as_bytes())), "(10000)");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Queues: create, show, change, rewind, empty, delete.
+//! The CMQ actions that manage queues.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         .catalog()
         .put::<Queue>(call.principal, name, config, &new);
     match put.await {
-        Ok(put) => Ok(Output::of(&json!({ "queueId": queue_id(&put.thing) }))),
-        Err(denied) if denied.code() == "precondition_failed" => {
+        Ok(put) => Ok(Output::new(&json!({ "queueId": queue_id(&put.thing) }))),
+        Err(error) if error.code() == "precondition_failed" => {
             let advice = "use SetQueueAttributes to change the existing queue";
             Err(Fault::new(&Kind::QUEUE_EXISTS, advice))
         }
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -39,10 +39,10 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
     let counted = call.catalog().counted_queue(call.principal, name).await?;
-    let mut shown = attributes::of(call, &counted.queue, &counted.counters);
+    let mut description = attributes::describe(call, &counted.queue, &counted.counters);
     // The SDKs for Python and PHP read it under this name.
-    shown["rewindmsgNum"] = counted.counters.rewindable.into();
-    Ok(Output::of(&shown))
+    description["rewindmsgNum"] = counted.counters.rewindable.into();
+    Ok(Output::new(&description))
 }
 
 /// `SetQueueAttributes`.
@@ -55,7 +55,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let mut config = queue.settings.config.clone();
     attributes::set(&mut config, &call.parameters)?;
     call.update(&*queue, config).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `UnbindDeadLetter`: removes the dead-letter policy of a queue.
@@ -74,7 +74,7 @@ async fn unbind_once(call: &Call) -> Result<Output, Fault> {
         config.ttl_seconds = None;
     }
     call.update(&*queue, config).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 async fn queue(call: &Call, parameter: &str) -> Result<Arc<Queue>, Fault> {
@@ -84,14 +84,14 @@ async fn queue(call: &Call, parameter: &str) -> Result<Arc<Queue>, Fault> {
 
 /// `RewindQueue`.
 pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
-    let given = &call.parameters;
+    let parameters = &call.parameters;
     let queue = queue(call, "queueName").await?;
-    given.required("startConsumeTime")?;
-    let since = given.number::<u64>("startConsumeTime", 0, u64::MAX)?;
+    parameters.required("startConsumeTime")?;
+    let since = parameters.number::<u64>("startConsumeTime", 0, u64::MAX)?;
     let (since, now) = (since.unwrap_or_default(), seconds(call.now()));
-    let kept = queue.settings.config.rewind_seconds;
-    let oldest = now.saturating_sub(kept);
-    if kept > 0 && !(oldest..=now).contains(&since) {
+    let rewind_seconds = queue.settings.config.rewind_seconds;
+    let oldest = now.saturating_sub(rewind_seconds);
+    if rewind_seconds > 0 && !(oldest..=now).contains(&since) {
         let advice = format!("startConsumeTime must be {oldest} to {now}, got {since}");
         return Err(Fault::new(&Kind::REWIND_TIME, advice));
     }
@@ -100,25 +100,26 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     call.messaging()
         .rewind(call.principal, name, to, None)
         .await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `ClearQueue`.
 pub(super) async fn clear(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
     call.messaging().purge(call.principal, name, None).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
-/// `DeleteQueue`. Subscriptions to the queue end with it; a queue that takes dead letters stays.
+/// `DeleteQueue`. Also deletes the subscriptions to the queue. A dead-letter queue that is in use
+/// cannot be deleted.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let (catalog, principal) = (call.catalog(), call.principal);
     let name = call.name("queueName", &Kind::QUEUE_NAME)?;
     let any = Precondition::default();
     match catalog.delete::<Queue>(principal, name.clone(), &any).await {
-        Ok(()) => return Ok(Output::nothing()),
-        Err(denied) if denied.code() == "in_use" => {}
-        Err(denied) => return Err(denied.into()),
+        Ok(()) => return Ok(Output::empty()),
+        Err(error) if error.code() == "in_use" => {}
+        Err(error) => return Err(error.into()),
     }
     let sources = catalog
         .dead_letter_sources(principal, name.as_str())
@@ -129,5 +130,5 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         return Err(Fault::new(&Kind::BOUND, advice));
     }
     catalog.delete_used_queue(principal, name).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }

@@ -1,4 +1,4 @@
-//! Receives messages.
+//! `ReceiveMessage` and `BatchReceiveMessage`.
 
 use std::time::Instant;
 
@@ -12,7 +12,7 @@ use super::call::{Call, Output, seconds};
 use super::fault::{Fault, Kind};
 use super::message::BATCH_MAX;
 
-/// A message as its consumer gets it. Times are seconds since 1970.
+/// A message in a receive response. Times are in Unix seconds.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Message {
@@ -36,54 +36,54 @@ struct Messages {
 
 /// `ReceiveMessage`.
 pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
-    let (messages, received) = received(call, 1).await?;
-    let one = messages.first().map(Output::of);
-    let one = one.ok_or_else(|| Fault::new(&Kind::NO_MESSAGE, ""))?;
-    Ok(one.held(received.charge))
+    let received = receive_some(call, 1).await?;
+    let message = received.messages.first().map(to_message);
+    let message = message.ok_or_else(|| Fault::new(&Kind::NO_MESSAGE, ""))?;
+    Ok(Output::new(&message).with_charge(received.charge))
 }
 
 /// `BatchReceiveMessage`.
 pub(super) async fn receive_batch(call: &Call) -> Result<Output, Fault> {
-    let most = call.parameters.number("numOfMsg", 1, BATCH_MAX as u64)?;
-    let most = most.ok_or_else(|| {
+    let max = call.parameters.number("numOfMsg", 1, BATCH_MAX as u64)?;
+    let max = max.ok_or_else(|| {
         let advice = format!("ask for 1 to {BATCH_MAX} messages");
-        call.parameters.fault("numOfMsg", &Kind::LACKED, advice)
+        call.parameters.fault("numOfMsg", &Kind::REQUIRED, advice)
     })?;
-    let (msg_info_list, received) = received(call, most).await?;
-    Ok(Output::of(&Messages { msg_info_list }).held(received.charge))
+    let received = receive_some(call, max).await?;
+    let msg_info_list = received.messages.iter().map(to_message).collect();
+    Ok(Output::new(&Messages { msg_info_list }).with_charge(received.charge))
 }
 
-/// Receives at least one message.
-async fn received(call: &Call, max: u32) -> Result<(Vec<Message>, Received), Fault> {
-    let given = &call.parameters;
-    let queue = given.required("queueName")?;
+/// Receives up to `max` messages. CMQ reports an empty queue as an error.
+async fn receive_some(call: &Call, max: u32) -> Result<Received, Fault> {
+    let parameters = &call.parameters;
+    let queue = parameters.required("queueName")?;
     let request = ReceiveRequest {
         max,
-        wait_seconds: given.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?,
+        wait_seconds: parameters.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?,
         visibility_seconds: None,
         max_per_key: None,
     };
-    let begun = Instant::now();
-    let left = || call.visit.left(begun);
+    let started = Instant::now();
+    let left = || call.request.left(started);
     let received = call
         .messaging()
         .receive(&call.principal, queue, request, left);
-    let mut received = received.await?;
+    let received = received.await?;
     if received.messages.is_empty() {
         return Err(Fault::new(&Kind::NO_MESSAGE, ""));
     }
-    let messages = std::mem::take(&mut received.messages);
-    Ok((messages.iter().map(told).collect(), received))
+    Ok(received)
 }
 
-fn told(leased: &Leased) -> Message {
+fn to_message(leased: &Leased) -> Message {
     let lease = &leased.lease;
     let event = Event::from_json(leased.event.clone()).unwrap_or_default();
     let tags = event.attribute("tags").unwrap_or_default();
     let tags = tags.split(',').filter(|tag| !tag.is_empty());
     Message {
         msg_body: event.message_text(),
-        // The id of the event stays the same from topic to queue, and as a dead letter.
+        // The event id stays the same from topic to queue, and in a dead-letter queue.
         msg_id: event.id.clone(),
         receipt_handle: lease.receipt.to_string(),
         enqueue_time: seconds(lease.enqueued_at),

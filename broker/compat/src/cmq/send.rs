@@ -7,47 +7,49 @@ use super::call::{Api, Call, Output};
 use super::fault::{Fault, Kind};
 use super::message;
 
-/// Longest delay of a message, in seconds.
+/// The longest delay of a message, in seconds.
 const DELAY_SECONDS_MAX: u64 = 3_600;
 
 /// `SendMessage`.
 pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
-    let sent = sent(call, message::one(call)?).await?;
-    Ok(told_one(call, &sent))
+    let ids = send_bodies(call, message::single_body(call)?).await?;
+    Ok(single_output(call, &ids))
 }
 
 /// `BatchSendMessage`.
 pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
-    let sent = sent(call, message::several(call)?).await?;
-    Ok(told_all(&sent))
+    let ids = send_bodies(call, message::batch_bodies(call)?).await?;
+    Ok(batch_output(&ids))
 }
 
-/// Tells the id of a message.
-pub(super) fn told_one(call: &Call, ids: &[String]) -> Output {
+/// Builds the response for a single message.
+pub(super) fn single_output(call: &Call, ids: &[String]) -> Output {
     let id = ids.first();
     match call.api {
-        Api::Tdmq => Output::of(&json!({ "result": true, "msgId": id })),
-        Api::Old | Api::Cmq => Output::of(&json!({ "msgId": id })),
+        Api::Tdmq => Output::new(&json!({ "result": true, "msgId": id })),
+        Api::V2 | Api::Cmq => Output::new(&json!({ "msgId": id })),
     }
 }
 
-/// Tells the ids of messages.
-pub(super) fn told_all(ids: &[String]) -> Output {
+/// Builds the response for a batch.
+pub(super) fn batch_output(ids: &[String]) -> Output {
     let ids = ids.iter().map(|id| json!({ "msgId": id }));
-    Output::of(&json!({ "msgList": ids.collect::<Value>() }))
+    Output::new(&json!({ "msgList": ids.collect::<Value>() }))
 }
 
-/// Sends messages, and gives their ids. When one of them is refused, so is the request.
-async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
-    let given = &call.parameters;
-    let name = given.required("queueName")?;
+/// Sends messages, and returns their ids. If any message is refused, the request fails.
+async fn send_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
+    let parameters = &call.parameters;
+    let name = parameters.required("queueName")?;
     let queue = call.messaging().queue_for_events(call.principal, name);
     let queue = queue.await?;
-    let delay = given.number::<u64>("delaySeconds", 0, DELAY_SECONDS_MAX);
+    let delay = parameters.number::<u64>("delaySeconds", 0, DELAY_SECONDS_MAX);
     let delay = delay.map_err(|fault| fault.with_kind(&Kind::DELAY))?;
-    let place = format!("/queues/{name}");
-    let place = (place.as_str(), queue.settings.config.event_bytes_max());
-    let event = |body| message::incoming(call, place, &[], body).map(Ok);
+    let destination = message::Destination {
+        source: format!("/queues/{name}"),
+        bytes_max: queue.settings.config.event_bytes_max(),
+    };
+    let event = |body| message::incoming(call, &destination, &[], body).map(Ok);
     let events = bodies.into_iter().map(event).collect::<Result<_, _>>()?;
     let options = Options {
         delay_ms: delay.map(|seconds| seconds * 1_000),
@@ -56,16 +58,16 @@ async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
     // Held until the messages are stored.
     let _permit = call.admit()?;
     let published = call.messaging().send(&queue, events, options).await?;
-    ids(published.events())
+    accepted_ids(published.events())
 }
 
-/// The ids of events that were accepted.
-pub(super) fn ids<'a>(
+/// Returns the ids of the events, or the error of the first one that was refused.
+pub(super) fn accepted_ids<'a>(
     events: impl Iterator<Item = (Option<&'a str>, &'a EventResult)>,
 ) -> Result<Vec<String>, Fault> {
     let id = |(id, event): (Option<&str>, &EventResult)| match &event.result {
         Ok(_) => Ok(id.unwrap_or_default().to_owned()),
-        Err(denied) => Err(denied.clone().into()),
+        Err(error) => Err(error.clone().into()),
     };
     events.map(id).collect()
 }

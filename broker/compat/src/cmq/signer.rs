@@ -1,4 +1,4 @@
-//! Who asks: whoever has signed the request.
+//! Authenticates CMQ requests by their signatures.
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -10,92 +10,90 @@ use millrace_trust::{qcloud, tc3};
 use super::fault::{Fault, Kind};
 use super::parameters::Parameters;
 
-/// How far the clock of a client may be off, in seconds.
-const CLOCK_OFF_SECONDS_MAX: u64 = 5 * 60;
+/// The largest accepted difference between the client's clock and the broker's.
+const CLOCK_SKEW_SECONDS_MAX: u64 = 5 * 60;
 
-/// What the ids of access keys begin with.
-const SECRET_ID: &str = "AKID";
+/// The prefix of access key ids.
+const SECRET_ID_PREFIX: &str = "AKID";
 
-/// Finds out who sends a request with these parameters and this body.
-///
-/// # Errors
-/// 10030, 10450, or what keeps the node from telling.
+/// Authenticates a request by its TC3 or version 2 signature, or else by the gateway's usual
+/// methods.
 pub(super) async fn principal(
-    visit: &mut AdapterRequest,
+    request: &mut AdapterRequest,
     parameters: &Parameters,
     body: &[u8],
 ) -> Result<Principal, Fault> {
-    let who =
-        if let Some(read) = tc3::Authorization::read(text(&visit.head.headers, "authorization")) {
-            new_signer(visit, read, body).await
-        } else if let Some(key) = parameters.text("SecretId") {
-            old_signer(visit, key, parameters).await
-        } else {
-            return Ok(visit.principal(body).await?);
-        };
+    let authorization = header_text(&request.head.headers, "authorization");
+    let who = if let Some(read) = tc3::Authorization::read(authorization) {
+        verify_tc3(request, read, body).await
+    } else if let Some(key) = parameters.text("SecretId") {
+        verify_v2(request, key, parameters).await
+    } else {
+        return Ok(request.principal(body).await?);
+    };
     let who = match who {
-        // SDKs sign always, with whatever key they have.
-        Err(_) if visit.is_open() => Who::Anybody,
+        // SDKs always sign, so a broker without authentication must accept any key.
+        Err(_) if request.is_open() => Who::Anybody,
         who => who?,
     };
-    Ok(visit.recognized(who)?)
+    Ok(request.recognized(who)?)
 }
 
 /// Verifies a TC3 signature, which covers headers and body, and returns the signer.
-async fn new_signer(
-    visit: &AdapterRequest,
+async fn verify_tc3(
+    request: &AdapterRequest,
     read: Result<tc3::Authorization<'_>, Wrong>,
     body: &[u8],
 ) -> Result<Who, Fault> {
-    let (head, service) = (&visit.head, visit.service());
-    let authorization = read.map_err(denied)?;
-    check_time(service, text(&head.headers, "x-tc-timestamp"))?;
+    let (head, service) = (&request.head, request.service());
+    let authorization = read.map_err(invalid_credentials)?;
+    check_time(service, header_text(&head.headers, "x-tc-timestamp"))?;
     let signer = service.auth().signer(authorization.key).await?;
     let names = ["content-type", "host", "x-tc-action", "x-tc-timestamp"];
-    let mut headers = names.map(|name| (name, text(&head.headers, name)));
+    let mut headers = names.map(|name| (name, header_text(&head.headers, name)));
     // The SDK for Node.js sends the port, and signs the host without it.
-    let hosts = visit.hosts().chain(visit.hosts_without_port());
+    let hosts = request.hosts().chain(request.hosts_without_port());
     verify_any(hosts, |host| {
         headers[1].1 = host;
-        let request = Request {
+        let signed = Request {
             method: head.method.as_str(),
             path: head.uri.path(),
             query: head.uri.query().unwrap_or(""),
             headers: &headers,
             body,
         };
-        authorization.verify(&signer.secret, request)
+        authorization.verify(&signer.secret, signed)
     })?;
     Ok(signer.who)
 }
 
-/// Verifies a signature of the older kind, which covers the parameters, and returns the signer.
-async fn old_signer(
-    visit: &AdapterRequest,
+/// Verifies a version 2 signature, which covers the parameters, and returns the signer.
+async fn verify_v2(
+    request: &AdapterRequest,
     key: &str,
     parameters: &Parameters,
 ) -> Result<Who, Fault> {
-    let (head, service) = (&visit.head, visit.service());
-    if !key.starts_with(SECRET_ID) {
+    let (head, service) = (&request.head, request.service());
+    if !key.starts_with(SECRET_ID_PREFIX) {
         let advice = "create a SecretId and SecretKey with `millrace key create USER --access-key`";
         return Err(Fault::new(&Kind::SECRET_ID, advice));
     }
     check_time(service, parameters.text("Timestamp").unwrap_or_default())?;
     let signer = service.auth().signer(key).await?;
-    verify_any(visit.hosts(), |host| {
-        let request = qcloud::Request {
+    verify_any(request.hosts(), |host| {
+        let signed = qcloud::Request {
             method: head.method.as_str(),
             host,
             path: head.uri.path(),
-            parameters: parameters.sent(),
+            parameters: parameters.raw(),
         };
-        request.verify(&signer.secret)
+        signed.verify(&signer.secret)
     })?;
     Ok(signer.who)
 }
 
-/// A header, or nothing.
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+/// Returns a header's value, or `""` if it is missing.
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     let value = headers.get(name).and_then(|value| value.to_str().ok());
     value.unwrap_or_default()
 }
@@ -107,13 +105,15 @@ fn verify_any<'a>(
 ) -> Result<(), ServiceError> {
     let mut results = hosts.map(verify);
     let decided = results.find(|result| *result != Err(Wrong::Mismatch));
-    decided.unwrap_or(Err(Wrong::Mismatch)).map_err(denied)
+    decided
+        .unwrap_or(Err(Wrong::Mismatch))
+        .map_err(invalid_credentials)
 }
 
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     let now = service.context().clock().now().0 / 1_000;
     let signed_at = signed_at.parse::<u64>().ok();
-    if signed_at.is_some_and(|it| now.abs_diff(it) <= CLOCK_OFF_SECONDS_MAX) {
+    if signed_at.is_some_and(|it| now.abs_diff(it) <= CLOCK_SKEW_SECONDS_MAX) {
         return Ok(());
     }
     let detail = format!(
@@ -127,8 +127,8 @@ fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     ))
 }
 
-fn denied(wrong: Wrong) -> ServiceError {
-    let detail = match wrong {
+fn invalid_credentials(failure: Wrong) -> ServiceError {
+    let detail = match failure {
         Wrong::Incomplete(why) => why,
         Wrong::Mismatch => {
             "the request was not signed with the SecretKey of its SecretId, or was signed for a \

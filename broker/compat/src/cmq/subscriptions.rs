@@ -1,4 +1,4 @@
-//! Subscriptions: create, show, change, delete.
+//! The CMQ actions that manage subscriptions.
 
 use std::sync::Arc;
 
@@ -16,41 +16,40 @@ use super::message::{TAGS_MAX, check_key, check_tags};
 use super::topics::{Filtering, filtering, topic};
 use crate::precondition::{retry_conflicts, unchanged};
 
-/// The label with the strategy of a subscription to a queue, which has no use for one.
+/// The label that stores `notifyStrategy` for a queue subscription, where it has no effect.
 const STRATEGY: &str = "notifyStrategy";
 
-/// The id of a subscription.
 pub(super) fn subscription_id(subscription: &Subscription) -> String {
     format!("subsc-{:08x}", subscription.id.0)
 }
 
 /// `Subscribe`.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
-    let given = &call.parameters;
-    let (topic, protocol) = (topic(call).await?, given.required("protocol")?);
+    let parameters = &call.parameters;
+    let (topic, protocol) = (topic(call).await?, parameters.required("protocol")?);
     let name = call.new_name("subscriptionName", &Kind::SUBSCRIPTION_NAME)?;
-    let endpoint = given.required("endpoint")?;
+    let endpoint = parameters.required("endpoint")?;
     let filter = filter(call, &topic)?;
     let strategy = strategy(call)?.unwrap_or(Strategy::Decay);
     let subscription = match protocol {
         "queue" => {
-            check_content_of_queue(call)?;
+            check_queue_format(call)?;
             let to = Name::new(endpoint);
             let to = to.map_err(|error| Fault::new(&Kind::ENDPOINT, error.to_string()))?;
             let config = config(&to, filter.as_ref(), Some(strategy));
-            put_new(call, &topic, name, config).await?
+            create_subscription(call, &topic, name, config).await?
         }
-        "http" | "https" => create_endpoint(call, &topic, (name, filter), strategy).await?,
+        "http" | "https" => create_endpoint(call, &topic, name, filter.as_ref(), strategy).await?,
         _ => {
             let advice = format!("must be queue, http or https, got {protocol:?}");
             return Err(Fault::new(&Kind::PROTOCOL, advice));
         }
     };
     let id = subscription_id(&subscription);
-    Ok(Output::of(&json!({ "subscriptionId": id })))
+    Ok(Output::new(&json!({ "subscriptionId": id })))
 }
 
-/// A subscription to a queue, with the defaults of the broker's own API.
+/// Builds a subscription to the queue `to`, with the native defaults.
 fn config(
     to: &Name,
     filter: Option<&FilterConfig>,
@@ -58,7 +57,7 @@ fn config(
 ) -> SubscriptionConfig {
     let config = json!({ "to": { "queue": to }, "filter": filter });
     let mut config: SubscriptionConfig =
-        serde_json::from_value(config).expect("a destination is enough");
+        serde_json::from_value(config).expect("only the destination is required");
     if let Some(strategy) = strategy {
         let strategy = strategy.text().to_owned();
         config.labels.0.insert(label(STRATEGY), strategy);
@@ -66,48 +65,49 @@ fn config(
     config
 }
 
-async fn put_new(
+async fn create_subscription(
     call: &Call,
     topic: &Topic,
     name: Name,
     config: SubscriptionConfig,
 ) -> Result<Arc<Subscription>, Fault> {
     let created = call.subscribe(topic, name, config).await;
-    created.map_err(|denied| match denied.code() {
-        "precondition_failed" => exists(),
-        "limit_reached" => Fault::from(denied).with_kind(&Kind::SUBSCRIPTIONS),
-        _ => denied.into(),
+    created.map_err(|error| match error.code() {
+        "precondition_failed" => already_exists(),
+        "limit_reached" => Fault::from(error).with_kind(&Kind::SUBSCRIPTIONS),
+        _ => error.into(),
     })
 }
 
-fn exists() -> Fault {
+fn already_exists() -> Fault {
     let advice = "use SetSubscriptionAttributes to change it";
     Fault::new(&Kind::SUBSCRIPTION_EXISTS, advice)
 }
 
-/// Creates a subscription with the queue that posts to its endpoint.
+/// Creates an HTTP subscription and its push queue.
 async fn create_endpoint(
     call: &Call,
     topic: &Topic,
-    (name, filter): (Name, Option<FilterConfig>),
+    name: Name,
+    filter: Option<&FilterConfig>,
     strategy: Strategy,
 ) -> Result<Arc<Subscription>, Fault> {
     let url = call.parameters.required("endpoint")?;
     let content = content(call)?.unwrap_or(Content::Json);
     let queue = endpoint::queue_name(&topic.name, &name);
     let queue = queue.ok_or_else(|| Fault::new(&Kind::SUBSCRIPTION_NAME, "use a shorter name"))?;
-    let mut behind = QueueConfig::default();
-    endpoint::set(&mut behind, url, content, strategy)?;
-    let put = call.create::<Queue>(queue.clone(), behind);
-    put.await.map_err(|denied| match denied.code() {
-        "precondition_failed" => exists(),
-        _ => denied.into(),
+    let mut queue_config = QueueConfig::default();
+    endpoint::set(&mut queue_config, url, content, strategy)?;
+    let put = call.create::<Queue>(queue.clone(), queue_config);
+    put.await.map_err(|error| match error.code() {
+        "precondition_failed" => already_exists(),
+        _ => error.into(),
     })?;
-    let created = put_new(call, topic, name, config(&queue, filter.as_ref(), None)).await;
+    let created = create_subscription(call, topic, name, config(&queue, filter, None)).await;
     if created.is_err() {
         let any = Precondition::default();
         let deleted = call.catalog().delete::<Queue>(call.principal, queue, &any);
-        // The client is told why there is no subscription, whatever comes of the deletion.
+        // The client gets the subscription's error even if this cleanup fails.
         drop(deleted.await);
     }
     created
@@ -116,29 +116,29 @@ async fn create_endpoint(
 /// `GetSubscriptionAttributes`.
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
-    let mut attributes = of(call, &subscription).await?;
+    let mut attributes = describe(call, &subscription).await?;
     // The SDK for Python reads `filterTags`; those for Java, PHP and C++ read `filterTag`.
     attributes["filterTag"] = attributes["filterTags"].clone();
-    Ok(Output::of(&attributes))
+    Ok(Output::new(&attributes))
 }
 
 async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
-    let given = &call.parameters;
-    let topic = given.required("topicName")?;
-    let name = given.required("subscriptionName")?;
+    let parameters = &call.parameters;
+    let topic = parameters.required("topicName")?;
+    let name = parameters.required("subscriptionName")?;
     Ok(call.subscription(topic, name).await?)
 }
 
-/// All attributes of a subscription.
-pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value, Fault> {
+/// Returns all attributes of a subscription.
+pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result<Value, Fault> {
     let (config, settings) = (&subscription.settings.config, &subscription.settings);
-    let (protocol, endpoint) = endpoint::of(call, subscription);
+    let endpoint = endpoint::describe(call, subscription);
     let (mut waiting, mut content) = (0, Content::Simplified);
     let mut strategy = config
         .labels
         .get(&label(STRATEGY))
         .unwrap_or(Strategy::Decay.text());
-    if let Some(queue) = endpoint::behind(call, subscription) {
+    if let Some(queue) = endpoint::push_queue(call, subscription) {
         let counted = call
             .catalog()
             .counted_queue(call.principal, queue.name.as_str());
@@ -154,8 +154,8 @@ pub(super) async fn of(call: &Call, subscription: &Subscription) -> Result<Value
         "subscriptionName": subscription.name,
         "topicOwner": call.owner(),
         "msgCount": waiting,
-        "protocol": protocol,
-        "endpoint": endpoint,
+        "protocol": endpoint.protocol,
+        "endpoint": endpoint.address,
         "notifyStrategy": strategy,
         "notifyContentFormat": content.text(),
         "createTime": call.time(settings.created_at),
@@ -178,24 +178,24 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
         Err(fault) if fault.kind == &Kind::BINDING_KEY => config.filter,
         filter => filter?.or(config.filter),
     };
-    match endpoint::behind(call, &subscription) {
+    match endpoint::push_queue(call, &subscription) {
         Some(queue) => change_endpoint(call, &queue).await?,
         None => {
-            check_content_of_queue(call)?;
+            check_queue_format(call)?;
             if let Some(strategy) = strategy(call)? {
                 let strategy = strategy.text().to_owned();
                 config.labels.0.insert(label(STRATEGY), strategy);
             }
         }
     }
-    put(call, &topic.name, &subscription, config).await
+    update(call, &topic.name, &subscription, config).await
 }
 
 async fn change_endpoint(call: &Call, queue: &Queue) -> Result<(), Fault> {
     let mut config = queue.settings.config.clone();
-    let own = config.push.as_ref().map(|push| push.url.clone());
-    let own = own.unwrap_or_default();
-    let url = call.parameters.text("endpoint").unwrap_or(&own);
+    let current_url = config.push.as_ref().map(|push| push.url.clone());
+    let current_url = current_url.unwrap_or_default();
+    let url = call.parameters.text("endpoint").unwrap_or(&current_url);
     let content = content(call)?.or(endpoint::content(&config));
     let strategy = strategy(call)?.unwrap_or(endpoint::strategy(&config));
     endpoint::set(&mut config, url, content.unwrap_or(Content::Json), strategy)?;
@@ -214,11 +214,11 @@ async fn clear_tags_once(call: &Call) -> Result<Output, Fault> {
     let (topic, subscription) = (topic(call).await?, subscription(call).await?);
     let mut config = subscription.settings.config.clone();
     config.filter = config.filter.filter(|filter| filter.tags.is_none());
-    put(call, &topic.name, &subscription, config).await
+    update(call, &topic.name, &subscription, config).await
 }
 
-/// Changes a subscription that nobody has changed since it was read.
-async fn put(
+/// Updates a subscription, unless it has changed since it was read.
+async fn update(
     call: &Call,
     topic: &Name,
     subscription: &Subscription,
@@ -229,19 +229,19 @@ async fn put(
     call.catalog()
         .put_subscription(call.principal, topic, name, config, &unchanged)
         .await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
-/// `Unsubscribe`. What waits for an endpoint is dropped.
+/// `Unsubscribe`. Drops the messages that an HTTP endpoint has not yet received.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
     let (catalog, principal) = (call.catalog(), call.principal);
-    if let Some(queue) = endpoint::behind(call, &subscription) {
-        // The subscription goes with the queue, as do all others that lead only there.
+    if let Some(queue) = endpoint::push_queue(call, &subscription) {
+        // Deleting the queue also deletes every subscription that delivers only to it.
         catalog
             .delete_used_queue(principal, queue.name.clone())
             .await?;
-        return Ok(Output::nothing());
+        return Ok(Output::empty());
     }
     let topic = Name::new(call.parameters.required("topicName")?);
     let topic =
@@ -249,21 +249,21 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let any = Precondition::default();
     let deleted = catalog.delete_subscription(principal, topic, subscription.name.clone(), &any);
     deleted.await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 fn strategy(call: &Call) -> Result<Option<Strategy>, Fault> {
     let text = call.parameters.text("notifyStrategy");
-    text.map(Strategy::read).transpose()
+    text.map(Strategy::parse).transpose()
 }
 
 fn content(call: &Call) -> Result<Option<Content>, Fault> {
     let text = call.parameters.text("notifyContentFormat");
-    text.map(Content::read).transpose()
+    text.map(Content::parse).transpose()
 }
 
-/// Queues get messages as they are.
-fn check_content_of_queue(call: &Call) -> Result<(), Fault> {
+/// Refuses the `JSON` format for a queue subscription, because queues receive messages unchanged.
+fn check_queue_format(call: &Call) -> Result<(), Fault> {
     match content(call)? {
         Some(Content::Json) => {
             let advice = "leave notifyContentFormat out, or send SIMPLIFIED";
@@ -273,12 +273,16 @@ fn check_content_of_queue(call: &Call) -> Result<(), Fault> {
     }
 }
 
-/// The filter that a request asks for: binding keys or tags, depending on the topic.
+/// Parses the request's filter, which has binding keys or tags depending on the topic.
 fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
-    let given = &call.parameters;
+    let parameters = &call.parameters;
     let owned = |all: Vec<&str>| all.into_iter().map(str::to_owned).collect::<Vec<_>>();
-    let tags = [given.list("filterTag")?, given.list("filterTags")?].concat();
-    let keys = given.list("bindingKey")?;
+    let tags = [
+        parameters.list("filterTag")?,
+        parameters.list("filterTags")?,
+    ]
+    .concat();
+    let keys = parameters.list("bindingKey")?;
     if filtering(&topic.settings.config) == Filtering::Keys {
         if keys.is_empty() {
             let advice = "the topic was created with filterType 2";
@@ -296,9 +300,9 @@ fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
         }));
     }
     if tags.is_empty() && !keys.is_empty() {
-        // Without a filter, the subscription would take everything.
+        // Ignoring the keys would subscribe to every message.
         let advice = "the topic filters by tags: create it with filterType 2 to use binding keys";
-        return Err(given.fault("bindingKey", &Kind::RANGE, advice));
+        return Err(parameters.fault("bindingKey", &Kind::RANGE, advice));
     }
     check_tags(call, "filterTag", &tags, &Kind::TAGS)?;
     Ok((!tags.is_empty()).then(|| FilterConfig {

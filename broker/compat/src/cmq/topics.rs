@@ -1,4 +1,4 @@
-//! Topics: create, show, change, delete.
+//! The CMQ actions that manage topics.
 
 use std::sync::Arc;
 
@@ -12,23 +12,20 @@ use super::call::{Call, Output};
 use super::fault::{Fault, Kind};
 use crate::precondition::retry_conflicts;
 
-/// The label that says what the subscriptions of a topic filter by.
+/// The label that stores `filterType`: 1 for tags, or 2 for routing keys.
 const FILTER_TYPE: &str = "filterType";
 
 /// The largest `msgRetentionSeconds` that a request may set. Also reported for a topic that has no
 /// time limit.
 const RETENTION_SECONDS_MAX: u64 = 86_400;
 
-/// What the subscriptions of a topic filter by.
+/// The message property that a topic's subscriptions filter by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Filtering {
-    /// The tags of messages.
     Tags,
-    /// The routing keys of messages.
     Keys,
 }
 
-/// What the subscriptions of a topic filter by.
 pub(super) fn filtering(config: &TopicConfig) -> Filtering {
     match config.labels.get(&label(FILTER_TYPE)) {
         Some("2") => Filtering::Keys,
@@ -36,7 +33,6 @@ pub(super) fn filtering(config: &TopicConfig) -> Filtering {
     }
 }
 
-/// The id of a topic.
 pub(super) fn topic_id(topic: &Topic) -> String {
     format!("topic-{:08x}", topic.id.0)
 }
@@ -54,29 +50,29 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         labels.insert(label(FILTER_TYPE), "2".to_owned());
     }
     match call.create::<Topic>(name, config).await {
-        Ok(topic) => Ok(Output::of(&json!({ "topicId": topic_id(&topic) }))),
-        Err(denied) => Err(match denied.code() {
+        Ok(topic) => Ok(Output::new(&json!({ "topicId": topic_id(&topic) }))),
+        Err(error) => Err(match error.code() {
             "precondition_failed" => {
                 Fault::new(&Kind::TOPIC_EXISTS, "use SetTopicAttributes to change it")
             }
-            "limit_reached" => Fault::from(denied).with_kind(&Kind::TOPICS),
-            _ => denied.into(),
+            "limit_reached" => Fault::from(error).with_kind(&Kind::TOPICS),
+            _ => error.into(),
         }),
     }
 }
 
 /// Copies the attributes that the request gives into `config`. The others keep their values.
 fn set(call: &Call, config: &mut TopicConfig) -> Result<(), Fault> {
-    let given = &call.parameters;
-    let size = given.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
+    let parameters = &call.parameters;
+    let size = parameters.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
     config.max_message_bytes = size.or(config.max_message_bytes);
-    let least = limit::RETENTION_SECONDS_MIN;
-    let retention = given.number("msgRetentionSeconds", least, RETENTION_SECONDS_MAX)?;
+    let min = limit::RETENTION_SECONDS_MIN;
+    let retention = parameters.number("msgRetentionSeconds", min, RETENTION_SECONDS_MAX)?;
     config.retention_seconds = retention.or(config.retention_seconds);
-    set_labels(&mut config.labels, given)
+    set_labels(&mut config.labels, parameters)
 }
 
-/// The topic that a request names.
+/// Returns the topic that the request names.
 pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
     let name = call.parameters.required("topicName")?;
     Ok(call.get::<Topic>(name).await?)
@@ -92,17 +88,17 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
     let mut config = topic.settings.config.clone();
     set(call, &mut config)?;
     call.update(&*topic, config).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `GetTopicAttributes`.
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let topic = topic(call).await?;
-    Ok(Output::of(&of(call, &topic)))
+    Ok(Output::new(&describe(call, &topic)))
 }
 
-/// All attributes of a topic.
-pub(super) fn of(call: &Call, topic: &Topic) -> Value {
+/// Returns all attributes of a topic.
+pub(super) fn describe(call: &Call, topic: &Topic) -> Value {
     let (config, settings) = (&topic.settings.config, &topic.settings);
     let filter_type = match filtering(config) {
         Filtering::Tags => 1,
@@ -131,12 +127,12 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let any = Precondition::default();
     let deleted = call.catalog().delete::<Topic>(call.principal, name, &any);
     match deleted.await {
-        Ok(()) => Ok(Output::nothing()),
-        Err(denied) if denied.code() == "in_use" => {
-            let fault = Fault::from(denied).with_kind(&Kind::HAS_SUBSCRIPTIONS);
+        Ok(()) => Ok(Output::empty()),
+        Err(error) if error.code() == "in_use" => {
+            let fault = Fault::from(error).with_kind(&Kind::HAS_SUBSCRIPTIONS);
             // CMQ has no such parameter.
             Err(fault.without_advice(", or use cascade=true"))
         }
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error.into()),
     }
 }

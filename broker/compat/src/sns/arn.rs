@@ -1,4 +1,4 @@
-//! The names of topics and subscriptions.
+//! Formats and parses the ARNs of topics and subscriptions.
 
 use millrace_model::Name;
 
@@ -9,22 +9,27 @@ use crate::aws::fault::Fault;
 /// The number of parts in the ARN of a topic.
 const PARTS: usize = 6;
 
+/// The names in the ARN of a subscription.
+#[derive(Clone)]
+pub(super) struct SubscriptionArn {
+    pub(super) topic: Name,
+    pub(super) name: Name,
+}
+
 impl Call {
-    /// The ARN of a topic.
     pub(super) fn topic_arn(&self, name: &str) -> String {
-        let (region, account) = (&self.asked.region, &self.settings.account);
+        let (region, account) = (&self.head.region, &self.settings.account);
         format!("arn:aws:sns:{region}:{account}:{name}")
     }
 
-    /// The ARN of a subscription.
     pub(super) fn subscription_arn(&self, topic: &str, name: &str) -> String {
         format!("{}:{name}", self.topic_arn(topic))
     }
 
-    /// The topic that a parameter names.
+    /// Returns the topic name in `arn`. `parameter` is the name to use in errors.
     ///
     /// # Errors
-    /// `InvalidParameter`, or `NotFound` when the topic is of somebody else.
+    /// `InvalidParameter`, or `NotFound` if the topic belongs to another account.
     pub(super) fn topic_of<'a>(
         &self,
         parameter: &str,
@@ -37,38 +42,40 @@ impl Call {
         }
     }
 
-    /// Topic and name of the subscription that a request names; `None` when it cannot be one of
-    /// ours.
+    /// Parses the ARN of a subscription. Returns `None` if it cannot exist in the caller's account.
     ///
     /// # Errors
     /// `InvalidParameter`.
-    pub(super) fn subscription_of(&self, arn: Option<&str>) -> Result<Option<(Name, Name)>, Fault> {
-        let own = match parts("SubscriptionArn", arn)?[..] {
+    pub(super) fn subscription_of(
+        &self,
+        arn: Option<&str>,
+    ) -> Result<Option<SubscriptionArn>, Fault> {
+        let names = match parts("SubscriptionArn", arn)?[..] {
             [_, _, _, _, _, _] => return Err(fault::parameter("SubscriptionId")),
             ["arn", _, "sns", _, account, topic, name] if account == self.settings.account => {
                 Name::new(topic).ok().zip(Name::new(name).ok())
             }
             _ => None,
         };
-        Ok(own)
+        Ok(names.map(|(topic, name)| SubscriptionArn { topic, name }))
     }
 }
 
-/// The parts of an ARN.
+/// Splits an ARN at its colons.
 ///
 /// # Errors
 /// `InvalidParameter`.
 pub(super) fn parts<'a>(parameter: &str, arn: Option<&'a str>) -> Result<Vec<&'a str>, Fault> {
     let Some(arn) = arn else {
-        let what = format!("{parameter} Reason: no value for required parameter");
-        return Err(fault::parameter(what));
+        let reason = format!("{parameter} Reason: no value for required parameter");
+        return Err(fault::parameter(reason));
     };
     let parts: Vec<_> = arn.split(':').collect();
     if parts.len() < PARTS {
         let count = parts.len();
-        let what =
+        let reason =
             format!("{parameter} Reason: An ARN must have at least {PARTS} elements, not {count}");
-        return Err(fault::parameter(what));
+        return Err(fault::parameter(reason));
     }
     Ok(parts)
 }

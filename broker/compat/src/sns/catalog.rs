@@ -12,8 +12,8 @@ use crate::aws::fault::Fault;
 use crate::caller::ALL;
 use crate::precondition::retry_conflicts;
 
-/// The name of a subscription: a digest of topic, protocol and consumer. So concurrent requests to
-/// subscribe one consumer create only one subscription.
+/// Derives a subscription's name from its topic, protocol and consumer, so that concurrent requests
+/// for one consumer create only one subscription.
 pub(super) fn subscription_name(
     topic: &Topic,
     protocol: &str,
@@ -26,7 +26,7 @@ pub(super) fn subscription_name(
     Name::new(&id.to_string()).map_err(|_| fault::parameter("Endpoint"))
 }
 
-/// All subscriptions of a topic. The caller must have authorized access to the topic.
+/// Returns all subscriptions of a topic. The caller must have authorized access to the topic.
 pub(super) async fn subscriptions(
     call: &Call,
     topic: &str,

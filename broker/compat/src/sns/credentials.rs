@@ -1,11 +1,11 @@
-//! The user and password in the URL of an HTTP endpoint. They become a sealed `Authorization`
-//! header of the endpoint's queue; everything else has the URL with a masked password.
+//! The user and password in the URL of an HTTP endpoint. They are stored as an encrypted
+//! `Authorization` header of the endpoint's push queue. Everywhere else, the password is masked.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
 
-/// What SNS shows in place of a password.
+/// SNS shows this in place of a password.
 const MASK: &str = "****";
 
 /// The URL of an endpoint, split at its credentials.
@@ -17,8 +17,8 @@ pub(super) struct EndpointUrl<'a> {
 }
 
 impl<'a> EndpointUrl<'a> {
-    /// Splits a URL. A user without a password stays in the location, where it is refused later:
-    /// such a user is often a token, which would be shown.
+    /// Splits a URL. A user without a password stays in `location`, and is refused later, because
+    /// such a user is often a token that would not be masked.
     pub(super) fn new(url: &'a str) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -32,7 +32,7 @@ impl<'a> EndpointUrl<'a> {
         }
     }
 
-    /// The URL that clients see, and that identifies the subscription.
+    /// Returns the URL that clients see, and that identifies the subscription.
     pub(super) fn masked(&self) -> String {
         match self.credentials {
             Some((user, _)) => format!("{}://{user}:{MASK}@{}", self.scheme, self.location),
@@ -40,18 +40,18 @@ impl<'a> EndpointUrl<'a> {
         }
     }
 
-    /// The URL that requests go to.
+    /// Returns the URL to which notifications are posted.
     pub(super) fn without_credentials(&self) -> String {
         format!("{}://{}", self.scheme, self.location)
     }
 
-    /// Whether this URL is one that the broker has shown, and so lacks the password.
+    /// Returns whether the password is the mask, as in a URL copied from a response.
     pub(super) fn is_masked(&self) -> bool {
         self.credentials
             .is_some_and(|(_, password)| password == MASK)
     }
 
-    /// The value of the `Authorization` header, if the URL has a password.
+    /// Returns the `Authorization` header, if the URL has a password.
     pub(super) fn authorization(&self) -> Option<String> {
         let (user, password) = self.credentials.filter(|_| !self.is_masked())?;
         let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();

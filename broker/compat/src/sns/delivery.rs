@@ -7,26 +7,23 @@ use serde_json::{Value, json};
 
 use super::labels::label;
 
-/// The attribute.
 pub(super) const NAME: &str = "DeliveryPolicy";
 
-/// The media type of requests when no policy names another one.
-const TEXT: &str = "text/plain; charset=UTF-8";
+/// The default media type of notifications.
+const DEFAULT_MEDIA_TYPE: &str = "text/plain; charset=UTF-8";
 
-/// Most retries.
 const RETRIES_MAX: u32 = 100;
 
-/// Longest delay between two tries, in seconds.
 const DELAY_SECONDS_MAX: u32 = 3_600;
 
-/// Most retries that get a delay of their own in the `retry_seconds` of a queue.
+/// The number of retries that get their own delay in a queue's `retry_seconds`.
 const DELAYS_MAX: usize = 31;
 
-/// How long an event rests after each try past the retries of its policy, in seconds. SNS drops the
-/// event then.
-const LATER_SECONDS: u64 = 512;
+/// The delay between attempts after the policy's retries are used up. SNS would drop the message
+/// instead.
+const EXHAUSTED_DELAY_SECONDS: u64 = 512;
 
-/// A retry policy as it was set. SNS shows what was left out as null.
+/// A retry policy as the client set it. SNS returns omitted fields as null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RetryPolicy {
@@ -39,7 +36,7 @@ struct RetryPolicy {
     backoff_function: Option<Backoff>,
 }
 
-/// A retry policy with its defaults.
+/// A retry policy with the defaults filled in.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Retries {
@@ -52,7 +49,7 @@ struct Retries {
     backoff_function: Backoff,
 }
 
-/// How delays grow. The broker lets them grow evenly.
+/// How delays grow. The broker treats all of these as linear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Backoff {
@@ -62,14 +59,14 @@ enum Backoff {
     Exponential,
 }
 
-/// How fast to post.
+/// The rate limit of deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Throttle {
     max_receives_per_second: Option<u32>,
 }
 
-/// What requests look like.
+/// The format of the requests to the endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Request {
@@ -81,14 +78,14 @@ struct Request {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Policy {
     healthy_retry_policy: Option<RetryPolicy>,
-    /// Deprecated in SNS, like `guaranteed`: both are only shown again.
+    /// This field and `guaranteed` are deprecated in SNS. They are stored but have no effect.
     sickly_retry_policy: Option<JsonDocument>,
     throttle_policy: Option<Throttle>,
     request_policy: Option<Request>,
     guaranteed: Option<JsonDocument>,
 }
 
-/// The policy of a topic, for all subscriptions without one of their own.
+/// The policy of a topic, which applies to subscriptions without their own.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct OfTopic {
@@ -117,20 +114,20 @@ impl Defaults {
 
 impl Retries {
     fn check(self) -> Result<(), String> {
-        let own = [
+        let phase_retries = [
             self.num_max_delay_retries,
             self.num_no_delay_retries,
             self.num_min_delay_retries,
         ];
-        let own = own.into_iter().fold(0, u32::saturating_add);
-        let (least, most) = (self.min_delay_target, self.max_delay_target);
-        if self.num_retries > RETRIES_MAX || own > self.num_retries {
+        let phase_retries = phase_retries.into_iter().fold(0, u32::saturating_add);
+        let (min, max) = (self.min_delay_target, self.max_delay_target);
+        if self.num_retries > RETRIES_MAX || phase_retries > self.num_retries {
             return Err(format!(
                 "numRetries must be at most {RETRIES_MAX}, and at least the sum of the other \
                  retry counts"
             ));
         }
-        if least == 0 || least > most || most > DELAY_SECONDS_MAX {
+        if min == 0 || min > max || max > DELAY_SECONDS_MAX {
             return Err(format!(
                 "minDelayTarget must be at least 1, and maxDelayTarget between that and \
                  {DELAY_SECONDS_MAX}"
@@ -139,47 +136,43 @@ impl Retries {
         Ok(())
     }
 
-    /// Seconds between the tries.
+    /// Returns the delay in seconds before each retry. SNS has four phases: no delay, the minimum
+    /// delay, a growing delay, and the maximum delay.
     fn delays(self) -> Vec<u64> {
-        let (least, most) = (self.min_delay_target, self.max_delay_target);
+        let (min_delay, max_delay) = (self.min_delay_target, self.max_delay_target);
         let early = self.num_no_delay_retries + self.num_min_delay_retries;
         let growing = self.num_retries - early - self.num_max_delay_retries;
-        let delay = |at: u32| match at {
-            at if at < self.num_no_delay_retries => 0,
-            at if at < early => least,
-            at if at < early + growing => {
-                least + (most - least) * (at - early) / growing.saturating_sub(1).max(1)
+        let delay = |retry: u32| match retry {
+            retry if retry < self.num_no_delay_retries => 0,
+            retry if retry < early => min_delay,
+            retry if retry < early + growing => {
+                min_delay
+                    + (max_delay - min_delay) * (retry - early) / growing.saturating_sub(1).max(1)
             }
-            _ => most,
+            _ => max_delay,
         };
-        let delays = (0..self.num_retries).map(|at| delay(at).into());
+        let delays = (0..self.num_retries).map(|retry| delay(retry).into());
         delays.take(DELAYS_MAX).collect()
     }
 }
 
 impl Policy {
-    /// Reads the policy of a subscription.
-    ///
-    /// # Errors
-    /// What is wrong with it.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
-        let wrong = |error: serde_json::Error| format!("failed to parse JSON. {error}");
-        document::check_values(text.as_bytes()).map_err(wrong)?;
-        let policy: Self = serde_json::from_str(text).map_err(wrong)?;
+    /// Parses and validates the policy of a subscription.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let invalid = |error: serde_json::Error| format!("failed to parse JSON. {error}");
+        document::check_values(text.as_bytes()).map_err(invalid)?;
+        let policy: Self = serde_json::from_str(text).map_err(invalid)?;
         policy.retries().check()?;
         Ok(policy)
     }
 
-    /// Checks what the queue of an endpoint would refuse. Not a part of `read`, which must accept
-    /// stored policies.
-    ///
-    /// # Errors
-    /// What is wrong with the rate or the media type.
+    /// Checks the rate and media type, which the push queue would refuse if invalid. This is
+    /// separate from `parse`, which must accept stored policies.
     pub(super) fn check_requests(&self) -> Result<(), String> {
-        let most = limit::EVENTS_PER_SECOND_MAX;
+        let max = limit::EVENTS_PER_SECOND_MAX;
         let rate = self.per_second();
-        if rate.is_some_and(|rate| rate == 0 || rate > most) {
-            return Err(format!("maxReceivesPerSecond must be 1 to {most}"));
+        if rate.is_some_and(|rate| rate == 0 || rate > max) {
+            return Err(format!("maxReceivesPerSecond must be 1 to {max}"));
         }
         let is_header = |text: &str| {
             (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len())
@@ -192,20 +185,20 @@ impl Policy {
     }
 
     fn retries(&self) -> Retries {
-        let own = self.healthy_retry_policy.unwrap_or_default();
+        let policy = self.healthy_retry_policy.unwrap_or_default();
         Retries {
-            min_delay_target: own.min_delay_target.unwrap_or(20),
-            max_delay_target: own.max_delay_target.unwrap_or(20),
-            num_retries: own.num_retries.unwrap_or(3),
-            num_max_delay_retries: own.num_max_delay_retries.unwrap_or(0),
-            num_no_delay_retries: own.num_no_delay_retries.unwrap_or(0),
-            num_min_delay_retries: own.num_min_delay_retries.unwrap_or(0),
-            backoff_function: own.backoff_function.unwrap_or(Backoff::Linear),
+            min_delay_target: policy.min_delay_target.unwrap_or(20),
+            max_delay_target: policy.max_delay_target.unwrap_or(20),
+            num_retries: policy.num_retries.unwrap_or(3),
+            num_max_delay_retries: policy.num_max_delay_retries.unwrap_or(0),
+            num_no_delay_retries: policy.num_no_delay_retries.unwrap_or(0),
+            num_min_delay_retries: policy.num_min_delay_retries.unwrap_or(0),
+            backoff_function: policy.backoff_function.unwrap_or(Backoff::Linear),
         }
     }
 
-    /// The effective policy: this policy of a subscription, merged with the topic's defaults.
-    pub(super) fn at(self, topic: &TopicConfig) -> Self {
+    /// Returns the effective policy, by merging this subscription policy with the topic's defaults.
+    pub(super) fn with_topic_defaults(self, topic: &TopicConfig) -> Self {
         let defaults = defaults(topic);
         if defaults.disable_subscription_overrides == Some(true) {
             return defaults.policy();
@@ -219,28 +212,33 @@ impl Policy {
         }
     }
 
-    /// Seconds between the tries of an event, and how many tries the policy has.
-    pub(super) fn tries(&self) -> (Vec<u64>, u32) {
-        let retries = self.retries();
-        let mut delays = retries.delays();
-        delays.push(LATER_SECONDS);
-        (delays, retries.num_retries + 1)
+    /// Returns the push queue's `retry_seconds`.
+    pub(super) fn retry_seconds(&self) -> Vec<u64> {
+        let mut delays = self.retries().delays();
+        delays.push(EXHAUSTED_DELAY_SECONDS);
+        delays
     }
 
-    /// Most events a second.
+    /// Returns the number of delivery attempts, including the first.
+    pub(super) fn attempts(&self) -> u32 {
+        self.retries().num_retries + 1
+    }
+
+    /// Returns the maximum deliveries per second.
     pub(super) fn per_second(&self) -> Option<u32> {
         self.throttle_policy?.max_receives_per_second
     }
 
-    /// The media type of requests.
     pub(super) fn content_type(&self) -> Option<String> {
         self.request_policy.as_ref()?.header_content_type.clone()
     }
 
-    /// The request policy with its default.
+    /// Returns the request policy with the default media type filled in.
     fn request(&self) -> Request {
         Request {
-            header_content_type: self.content_type().or_else(|| Some(TEXT.to_owned())),
+            header_content_type: self
+                .content_type()
+                .or_else(|| Some(DEFAULT_MEDIA_TYPE.to_owned())),
         }
     }
 
@@ -255,13 +253,13 @@ impl Policy {
         })
     }
 
-    /// `DeliveryPolicy` of a subscription.
-    pub(super) fn shown(&self) -> String {
+    /// Returns the subscription attribute `DeliveryPolicy`.
+    pub(super) fn to_attribute(&self) -> String {
         self.document().to_string()
     }
 
-    /// `EffectiveDeliveryPolicy` of a subscription: with defaults for what the policy leaves out.
-    pub(super) fn shown_complete(&self) -> String {
+    /// Returns the subscription attribute `EffectiveDeliveryPolicy`, which includes the defaults.
+    pub(super) fn to_effective_attribute(&self) -> String {
         let mut document = self.document();
         document["healthyRetryPolicy"] = json!(self.retries());
         document["requestPolicy"] = json!(self.request());
@@ -270,38 +268,35 @@ impl Policy {
 }
 
 fn defaults(topic: &TopicConfig) -> Defaults {
-    let own = topic.labels.get(&label(NAME));
-    let own = own.and_then(|text| serde_json::from_str::<OfTopic>(text).ok());
-    own.and_then(|own| own.http).unwrap_or_default()
+    let policy = topic.labels.get(&label(NAME));
+    let policy = policy.and_then(|text| serde_json::from_str::<OfTopic>(text).ok());
+    policy.and_then(|policy| policy.http).unwrap_or_default()
 }
 
-/// Checks the policy of a topic, and gives it as AWS shows it.
-///
-/// # Errors
-/// What is wrong with it.
-pub(super) fn read_topic(text: &str) -> Result<String, String> {
-    let wrong = |error: serde_json::Error| format!("failed to parse JSON. {error}");
-    let mut shown = document::parameter(text.as_bytes()).map_err(wrong)?;
-    let policy: OfTopic = serde_json::from_str(text).map_err(wrong)?;
+/// Validates the policy of a topic, and returns it as AWS would.
+pub(super) fn parse_topic_policy(text: &str) -> Result<String, String> {
+    let invalid = |error: serde_json::Error| format!("failed to parse JSON. {error}");
+    let mut normalized = document::parameter(text.as_bytes()).map_err(invalid)?;
+    let policy: OfTopic = serde_json::from_str(text).map_err(invalid)?;
     let policy = policy.http.unwrap_or_default().policy();
     policy.retries().check()?;
     policy.check_requests()?;
-    if let Some(http) = shown.get_mut("http").and_then(Value::as_object_mut) {
+    if let Some(http) = normalized.get_mut("http").and_then(Value::as_object_mut) {
         http.retain(|_, value| !value.is_null());
         let overrides = http.entry("disableSubscriptionOverrides");
         overrides.or_insert(false.into());
     }
-    Ok(shown.to_string())
+    Ok(normalized.to_string())
 }
 
-/// `EffectiveDeliveryPolicy` of a topic.
-pub(super) fn of_topic(topic: &TopicConfig) -> String {
+/// Returns the topic attribute `EffectiveDeliveryPolicy`.
+pub(super) fn effective_topic_policy(topic: &TopicConfig) -> String {
     let defaults = defaults(topic);
-    let is_binding = defaults.disable_subscription_overrides == Some(true);
+    let overrides_disabled = defaults.disable_subscription_overrides == Some(true);
     let policy = defaults.policy();
     let mut http = json!({
         "defaultHealthyRetryPolicy": policy.retries(),
-        "disableSubscriptionOverrides": is_binding,
+        "disableSubscriptionOverrides": overrides_disabled,
         "defaultRequestPolicy": policy.request(),
     });
     if let Some(throttle) = policy.throttle_policy {
@@ -316,55 +311,60 @@ mod tests {
 
     fn delays(retries: &serde_json::Value) -> Vec<u64> {
         let policy = json!({ "healthyRetryPolicy": retries }).to_string();
-        Policy::read(&policy).expect("a policy").tries().0
+        Policy::parse(&policy).expect("a policy").retry_seconds()
     }
 
     #[test]
-    fn an_event_is_tried_as_the_policy_says_and_now_and_then_later() {
-        assert_eq!(Policy::default().tries(), (vec![20, 20, 20, 512], 4));
+    fn delays_follow_the_policy_and_continue_after_it() {
+        assert_eq!(Policy::default().retry_seconds(), [20, 20, 20, 512]);
+        assert_eq!(Policy::default().attempts(), 4);
         let all = json!({"numRetries": 6, "numNoDelayRetries": 1, "numMinDelayRetries": 1,
             "numMaxDelayRetries": 1, "minDelayTarget": 1, "maxDelayTarget": 5});
         assert_eq!(delays(&all), [0, 1, 1, 3, 5, 5, 512]);
         assert_eq!(delays(&json!({"numRetries": 0})), [512]);
         assert_eq!(delays(&json!({"numRetries": 100})).len(), 32);
-        for wrong in [
+        for invalid in [
             json!({"numRetries": 101}),
             json!({"numRetries": 1, "numMaxDelayRetries": 2}),
             json!({"numRetries": 1, "numMaxDelayRetries": u32::MAX, "numNoDelayRetries": 1}),
             json!({"minDelayTarget": 30}),
             json!({"minDelayTarget": 0}),
         ] {
-            let policy = json!({ "healthyRetryPolicy": wrong }).to_string();
-            assert!(Policy::read(&policy).is_err(), "{policy}");
+            let policy = json!({ "healthyRetryPolicy": invalid }).to_string();
+            assert!(Policy::parse(&policy).is_err(), "{policy}");
         }
     }
 
     #[test]
     fn a_delay_of_more_than_an_hour_is_refused() {
-        for (most, is_good) in [(3_600, true), (3_601, false), (u32::MAX, false)] {
-            let retries = json!({ "maxDelayTarget": most });
-            let own = json!({ "healthyRetryPolicy": retries }).to_string();
-            assert_eq!(Policy::read(&own).is_ok(), is_good, "{own}");
+        for (max, is_good) in [(3_600, true), (3_601, false), (u32::MAX, false)] {
+            let retries = json!({ "maxDelayTarget": max });
+            let document_text = json!({ "healthyRetryPolicy": retries }).to_string();
+            assert_eq!(
+                Policy::parse(&document_text).is_ok(),
+                is_good,
+                "{document_text}"
+            );
             let topic = json!({"http": {"defaultHealthyRetryPolicy": retries}}).to_string();
-            assert_eq!(read_topic(&topic).is_ok(), is_good, "{topic}");
+            assert_eq!(parse_topic_policy(&topic).is_ok(), is_good, "{topic}");
         }
     }
 
     #[test]
     fn the_policy_of_the_topic_holds_where_the_subscription_has_none() {
         let mut topic = TopicConfig::default();
-        let own =
+        let document_text =
             r#"{"http": {"defaultRequestPolicy": {"headerContentType": "application/json"}}}"#;
-        let shown = read_topic(own).expect("a policy");
+        let normalized = parse_topic_policy(document_text).expect("a policy");
         assert!(
-            shown.contains("\"disableSubscriptionOverrides\":false"),
-            "{shown}"
+            normalized.contains("\"disableSubscriptionOverrides\":false"),
+            "{normalized}"
         );
-        topic.labels.0.insert(label(NAME), own.to_owned());
-        let throttled = Policy::read(r#"{"throttlePolicy": {"maxReceivesPerSecond": 7}}"#);
-        let policy = throttled.expect("a policy").at(&topic);
+        topic.labels.0.insert(label(NAME), document_text.to_owned());
+        let throttled = Policy::parse(r#"{"throttlePolicy": {"maxReceivesPerSecond": 7}}"#);
+        let policy = throttled.expect("a policy").with_topic_defaults(&topic);
         assert_eq!(policy.per_second(), Some(7));
         assert_eq!(policy.content_type().as_deref(), Some("application/json"));
-        assert!(of_topic(&topic).contains("application/json"));
+        assert!(effective_topic_policy(&topic).contains("application/json"));
     }
 }

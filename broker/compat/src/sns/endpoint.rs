@@ -1,8 +1,8 @@
-//! HTTP endpoints: each has a queue of its own, which pushes its messages to the endpoint.
+//! HTTP endpoints, each of which has its own push queue.
 //!
-//! An endpoint first gets a confirmation request, the *question*. Its subscription takes no
-//! messages until the endpoint follows the link in the question. The link has a signed token, so
-//! the broker stores nothing about the question.
+//! A new endpoint first gets a confirmation request, and its subscription receives no messages
+//! until the endpoint follows the link in it. The link contains a signed token, so the broker does
+//! not need to store the request.
 
 use std::sync::Arc;
 
@@ -26,48 +26,50 @@ use crate::aws::fault::Fault;
 use crate::caller::ALL;
 use crate::precondition::{absent, retry_conflicts, unchanged};
 
-/// The prefix of the names of these queues.
-const QUEUE: &str = "sns-";
+/// The name prefix of push queues.
+const QUEUE_PREFIX: &str = "sns-";
 
 /// How long an endpoint may take to confirm, in milliseconds: two days.
 const CONFIRM_MS: u64 = 2 * 86_400_000;
 
-/// What an endpoint is asked.
+/// The type of a confirmation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Question {
-    /// Whether it wants the messages.
+pub(super) enum Confirmation {
+    /// Asks the endpoint to confirm a new subscription.
     Subscribe,
-    /// Whether it wants them again, after somebody has ended the subscription by its link.
+    /// Offers to restore a subscription that was ended through its unsubscribe link.
     Unsubscribe,
 }
 
-/// The queue of a subscription to an endpoint.
+/// Returns the name of a subscription's push queue.
 pub(super) fn queue_name(subscription: &Name) -> Result<Name, Fault> {
-    let name = [QUEUE, subscription.as_str()].concat();
+    let name = [QUEUE_PREFIX, subscription.as_str()].concat();
     Name::new(&name).map_err(|_| fault::parameter("SubscriptionArn"))
 }
 
-/// Whether a subscription leads to an endpoint through a queue of its own. Its name must be the
-/// digest of topic, protocol and URL, so a forged subscription cannot claim another one's queue.
-pub(super) fn has_own_queue(call: &Call, topic: &Topic, subscription: &Subscription) -> bool {
-    let (protocol, url) = settings::consumer(call, &subscription.settings.config);
-    let name = catalog::subscription_name(topic, &protocol, &url);
-    protocol.starts_with("http") && name.is_ok_and(|name| name == subscription.name)
+/// Returns whether a subscription has a push queue. Its name must be the digest of its topic,
+/// protocol and URL, so that a forged subscription cannot claim another one's queue.
+pub(super) fn has_push_queue(call: &Call, topic: &Topic, subscription: &Subscription) -> bool {
+    let consumer = settings::consumer(call, &subscription.settings.config);
+    let name = catalog::subscription_name(topic, &consumer.protocol, &consumer.endpoint);
+    consumer.protocol.starts_with("http") && name.is_ok_and(|name| name == subscription.name)
 }
 
-/// The certificate of the endpoint with this id.
+/// Returns the signing certificate of the subscription `id`.
 pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<String> {
-    let name = format!("{QUEUE}{id}");
+    let name = format!("{QUEUE_PREFIX}{id}");
     let queue = service.catalog().get::<Queue>(Principal::BROKER, &name);
     let queue = queue.await.ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
     let sealing = service.auth().sealing_keys();
-    let key = sealing.iter().find_map(|own| open(own, &key.bytes()))?;
+    let key = sealing
+        .iter()
+        .find_map(|sealing_key| open(sealing_key, &key.bytes()))?;
     Notary::new(&key)?.certificate()
 }
 
-/// A new key that signs the notifications of an endpoint. `None` without shared secrets; `token`
-/// fails then too, so no question is sent.
+/// Generates the key that signs an endpoint's notifications. Returns `None` if the nodes share no
+/// secret. In that case `token` fails too, so no confirmation request is sent.
 async fn new_key(service: &Service) -> Option<SigningKey> {
     let sealing = *service.auth().sealing_keys().first()?;
     let key = tokio::task::spawn_blocking(Notary::new_key).await;
@@ -83,51 +85,53 @@ fn set_authorization(service: &Service, push: &mut Push, authorization: Option<&
     }
 }
 
-/// Creates the queue of an endpoint. An existing queue stays as it is.
+/// Creates the push queue of an endpoint. An existing queue is left unchanged.
 pub(super) async fn create(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     config: &SubscriptionConfig,
     authorization: Option<&str>,
 ) -> Result<(), Fault> {
     let mut queue = QueueConfig::default();
-    set(call, (topic, name), config, &mut queue);
+    set(call, topic, name, config, &mut queue);
     if let Some(push) = &mut queue.push {
         push.signing_key = new_key(call.service()).await;
         set_authorization(call.service(), push, authorization);
     }
     match call.create::<Queue>(queue_name(name)?, queue).await {
         Ok(_) => Ok(()),
-        Err(denied) if denied.code() == "precondition_failed" => Ok(()),
-        Err(denied) if denied.code() == "invalid_url" => {
-            let what = format!("Endpoint Reason: the URL {denied}");
-            Err(fault::parameter(what))
+        Err(error) if error.code() == "precondition_failed" => Ok(()),
+        Err(error) if error.code() == "invalid_url" => {
+            let reason = format!("Endpoint Reason: the URL {error}");
+            Err(fault::parameter(reason))
         }
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error.into()),
     }
 }
 
-/// Gives the queue of an endpoint the settings of its changed subscription.
+/// Updates a push queue after its subscription has changed.
 pub(super) async fn change(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     config: &SubscriptionConfig,
 ) -> Result<(), Fault> {
-    let apply = |queue: &mut QueueConfig| set(call, (topic, name), config, queue);
+    let apply = |queue: &mut QueueConfig| set(call, topic, name, config, queue);
     edit(call, call.principal, name, apply).await
 }
 
-/// Applies the `DeliveryPolicy` of a topic to the queues of its endpoints. The right to change the
-/// topic covers that, except where changing a queue is explicitly denied.
+/// Applies a topic's `DeliveryPolicy` to its push queues. The permission to change the topic
+/// suffices, unless changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
     let topic: Arc<Topic> = call.catalog().get(Principal::BROKER, topic).await?;
     let all = catalog::subscriptions(call, topic.name.as_str()).await?;
     for subscription in all {
-        if !has_own_queue(call, &topic, &subscription) {
+        if !has_push_queue(call, &topic, &subscription) {
             continue;
         }
-        let own = queue_name(&subscription.name)?;
-        let resource = Resource::Queue(own.as_str());
+        let push_queue = queue_name(&subscription.name)?;
+        let resource = Resource::Queue(push_queue.as_str());
         if is_denied(call, Action::Put, resource) {
             continue;
         }
@@ -139,8 +143,8 @@ pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), F
     Ok(())
 }
 
-/// Resumes the queue of an endpoint that answered 410 Gone, when it is subscribed again. A new
-/// password replaces the stored one.
+/// Resumes a push queue that a 410 response has paused, when its endpoint is subscribed again. A
+/// new password replaces the stored one.
 pub(super) async fn resume(
     call: &Call,
     subscription: &Name,
@@ -155,46 +159,47 @@ pub(super) async fn resume(
     resumed.await
 }
 
-/// Changes a part of the queue of an endpoint, and retries after a concurrent change. A missing
-/// queue counts as one with the defaults.
+/// Changes a push queue's configuration, and retries after a concurrent change. A missing queue
+/// starts from the defaults.
 async fn edit(
     call: &Call,
     principal: Principal,
     subscription: &Name,
     change: impl Fn(&mut QueueConfig),
 ) -> Result<(), Fault> {
-    let own = queue_name(subscription)?;
+    let push_queue = queue_name(subscription)?;
     retry_conflicts(|| async {
-        let (present, unchanged) = match call.known_queue(own.as_str()) {
+        let (current, unchanged) = match call.known_queue(push_queue.as_str()) {
             Some(queue) => (
                 queue.settings.config.clone(),
                 unchanged(queue.settings.version),
             ),
             None => (QueueConfig::default(), absent()),
         };
-        let mut config = present.clone();
+        let mut config = current.clone();
         change(&mut config);
-        if config == present {
+        if config == current {
             return Ok(());
         }
         let put = call
             .catalog()
-            .put::<Queue>(principal, own.clone(), config, &unchanged);
+            .put::<Queue>(principal, push_queue.clone(), config, &unchanged);
         put.await?;
         Ok(())
     })
     .await
 }
 
-/// Sets the settings of a queue that its subscription decides. The others stay.
+/// Applies a subscription's settings to its push queue. Other settings are kept.
 fn set(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     config: &SubscriptionConfig,
     queue: &mut QueueConfig,
 ) {
-    let (_, url) = settings::consumer(call, config);
-    queue.dead_letter = settings::dead_letters(call, config).map(|queue| DeadLetter {
+    let url = settings::consumer(call, config).endpoint;
+    queue.dead_letter = settings::dead_letter_queue(call, config).map(|queue| DeadLetter {
         queue,
         max_receives: 1,
         expired: false,
@@ -207,34 +212,33 @@ fn set(
     set_delivery(&settings::delivery_policy(topic, config), queue);
 }
 
-/// Sets the settings of an endpoint's queue that a delivery policy decides.
+/// Applies a delivery policy to a push queue.
 fn set_delivery(policy: &delivery::Policy, queue: &mut QueueConfig) {
     let Some(push) = &mut queue.push else {
         return;
     };
     push.max_per_second = policy.per_second();
     push.content_type = policy.content_type();
-    let (retry_seconds, tries) = policy.tries();
-    queue.retry_seconds = retry_seconds;
+    queue.retry_seconds = policy.retry_seconds();
     if let Some(dead_letter) = &mut queue.dead_letter {
-        dead_letter.max_receives = tries;
+        dead_letter.max_receives = policy.attempts();
     }
 }
 
 /// Deletes the queue of a deleted subscription, if it had one. An earlier, interrupted request may
 /// have deleted the subscription.
 pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Result<(), Fault> {
-    let own = [QUEUE, subscription.as_str()].concat();
-    match call.known_queue(&own) {
+    let push_queue = [QUEUE_PREFIX, subscription.as_str()].concat();
+    match call.known_queue(&push_queue) {
         Some(queue) => remove_queue(call, topic, &queue).await,
         None => Ok(()),
     }
 }
 
-/// Deletes the queues of all subscriptions of a topic that is gone, as [`remove`] does.
+/// Deletes the push queues of a deleted topic.
 pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
     let all = Span {
-        prefix: QUEUE,
+        prefix: QUEUE_PREFIX,
         ..ALL
     };
     for queue in call.catalog().list::<Queue>(Principal::BROKER, all).await? {
@@ -245,7 +249,7 @@ pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
 
 /// Deletes a queue if it was made for an endpoint of the topic.
 async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fault> {
-    if !is_of(queue, topic) {
+    if !belongs_to(queue, topic) {
         return Ok(());
     }
     // The right to end the subscription covers its queue, unless that is explicitly denied.
@@ -258,27 +262,27 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
         .catalog()
         .delete_used_queue(principal, queue.name.clone());
     match deleted.await {
-        Err(denied) if denied.code() != "queue_not_found" => Err(denied.into()),
+        Err(error) if error.code() != "queue_not_found" => Err(error.into()),
         _ => Ok(()),
     }
 }
 
-/// Whether a policy explicitly denies an action to the caller.
+/// Returns whether a policy explicitly denies an action to the caller.
 fn is_denied(call: &Call, action: Action, resource: Resource<'_>) -> bool {
     let (auth, principal) = (call.auth(), call.principal);
     auth.check_not_denied(principal, action, resource).is_err()
 }
 
-/// Whether a queue is that of a subscription of the topic: its name and its ARN say the same.
-fn is_of(queue: &Queue, topic: &Name) -> bool {
+/// Returns whether `queue` is a push queue of `topic`. Its name and subscription ARN must agree.
+fn belongs_to(queue: &Queue, topic: &Name) -> bool {
     let push = queue.settings.config.push.as_ref();
     let arn = push.and_then(|push| push.subscription_arn.as_deref());
     let mut parts = arn.unwrap_or_default().rsplit(':');
-    let subscription = queue.name.as_str().strip_prefix(QUEUE);
+    let subscription = queue.name.as_str().strip_prefix(QUEUE_PREFIX);
     subscription.is_some() && parts.next() == subscription && parts.next() == Some(topic.as_str())
 }
 
-/// Deletes the subscriptions of a topic that nobody confirmed in time.
+/// Deletes the subscriptions of a topic that were not confirmed in time.
 pub(super) async fn remove_unconfirmed(call: &Call, topic: &Topic) -> Result<(), Fault> {
     let now = call.now();
     for subscription in catalog::subscriptions(call, topic.name.as_str()).await? {
@@ -291,48 +295,50 @@ pub(super) async fn remove_unconfirmed(call: &Call, topic: &Topic) -> Result<(),
     Ok(())
 }
 
-/// Sends a question to the queue of a subscription, which posts it.
-pub(super) async fn ask(
+/// Sends a confirmation request through the subscription's push queue.
+pub(super) async fn send_confirmation(
     call: &Call,
     topic: &Topic,
     name: &Name,
-    question: Question,
+    confirmation: Confirmation,
 ) -> Result<(), Fault> {
     let token = token(call, topic.name.as_str(), name)?;
-    let event = event(call, (topic, name), (question, &token));
-    let own = queue_name(name)?;
+    let event = confirmation_event(call, topic, name, confirmation, &token);
+    let push_queue = queue_name(name)?;
     let (messaging, events) = (call.messaging(), vec![Ok(Incoming::new(event))]);
-    let queue = messaging.queue_for_events(Principal::BROKER, own.as_str());
+    let queue = messaging.queue_for_events(Principal::BROKER, push_queue.as_str());
     let queue = queue.await?;
     let sent = messaging.send(&queue, events, Options::default());
     for (_, result) in sent.await?.events() {
-        if let Err(denied) = &result.result {
-            return Err(denied.clone().into());
+        if let Err(error) = &result.result {
+            return Err(error.clone().into());
         }
     }
     Ok(())
 }
 
-fn event(
+fn confirmation_event(
     call: &Call,
-    (topic, name): (&Topic, &Name),
-    (question, token): (Question, &str),
+    topic: &Topic,
+    name: &Name,
+    confirmation: Confirmation,
+    token: &str,
 ) -> Event {
     let now = call.now();
     let id = call.context().entropy().uuid(now).to_string();
     let topic_name = topic.name.as_str();
     let arn = call.topic_arn(topic_name);
-    let base = &call.asked.base_url;
+    let base = &call.head.base_url;
     let subscription = call.subscription_arn(topic_name, name.as_str());
-    let (kind, message) = match question {
-        Question::Subscribe => (
+    let (kind, message) = match confirmation {
+        Confirmation::Subscribe => (
             "SubscriptionConfirmation",
             format!(
                 "You have chosen to subscribe to the topic {arn}.\nTo confirm the subscription, \
                  visit the SubscribeURL included in this message."
             ),
         ),
-        Question::Unsubscribe => (
+        Confirmation::Unsubscribe => (
             "UnsubscribeConfirmation",
             format!(
                 "You have chosen to deactivate subscription {subscription}.\nTo cancel this \
@@ -341,7 +347,7 @@ fn event(
             ),
         ),
     };
-    let told = json!({
+    let body = json!({
         "Type": kind,
         "MessageId": id,
         "Token": token,
@@ -359,12 +365,12 @@ fn event(
         kind: NOTIFICATION.to_owned(),
         time: Some(rfc3339::text(now)),
         content_type: Some("application/json".to_owned()),
-        data: Data::Json(told.to_string().into()),
+        data: Data::Json(body.to_string().into()),
         ..Event::default()
     }
 }
 
-/// A token that names the subscription to confirm and its own expiry time.
+/// Creates a signed token that names the subscription and expires after [`CONFIRM_MS`].
 fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     let until = call.now().plus_ms(CONFIRM_MS);
     let text = ConfirmToken::text(topic, name.as_str(), until);
@@ -373,17 +379,17 @@ fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     Ok(ConfirmToken { id, until, stamp }.to_string())
 }
 
-/// The subscription of a topic that a token confirms.
+/// Verifies a confirmation token, and returns the name of its subscription.
 ///
 /// # Errors
 /// `InvalidParameter` when the token is malformed, is for another topic, or has expired.
-pub(super) fn confirmed(call: &Call, topic: &str, token: &str) -> Result<Name, Fault> {
+pub(super) fn verify_token(call: &Call, topic: &str, token: &str) -> Result<Name, Fault> {
     let token = ConfirmToken::parse(token).ok_or_else(|| fault::plain("Invalid token"))?;
     let ConfirmToken { id, until, stamp } = token;
-    let wrong = || fault::parameter("Token");
-    let id = Uuid::parse_str(id).map_err(|_| wrong())?;
-    let name = Name::new(&id.to_string()).map_err(|_| wrong())?;
+    let invalid = || fault::parameter("Token");
+    let id = Uuid::parse_str(id).map_err(|_| invalid())?;
+    let name = Name::new(&id.to_string()).map_err(|_| invalid())?;
     let text = ConfirmToken::text(topic, name.as_str(), until);
-    let is_good = until >= call.now() && call.auth().is_stamped(&text, stamp);
-    is_good.then_some(name).ok_or_else(wrong)
+    let is_valid = until >= call.now() && call.auth().is_stamped(&text, stamp);
+    is_valid.then_some(name).ok_or_else(invalid)
 }

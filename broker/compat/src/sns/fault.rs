@@ -1,4 +1,4 @@
-//! Errors as SNS tells them.
+//! SNS errors, and their translation from SQS error codes.
 
 use millrace_model::problem::excerpt;
 
@@ -28,17 +28,17 @@ pub(super) const BATCH_REPEATS: &Kind = &kind("BatchEntryIdsNotDistinct", 400);
 pub(super) const BATCH_TOO_LONG: &Kind = &kind("BatchRequestTooLong", 400);
 pub(super) const BATCH_TOO_MANY: &Kind = &kind("TooManyEntriesInBatchRequest", 400);
 
-/// A parameter is wrong.
-pub(super) fn parameter(what: impl AsRef<str>) -> Fault {
-    Fault::new(PARAMETER, ["Invalid parameter: ", what.as_ref()].concat())
+/// Creates an `InvalidParameter` error.
+pub(super) fn parameter(reason: impl AsRef<str>) -> Fault {
+    Fault::new(PARAMETER, ["Invalid parameter: ", reason.as_ref()].concat())
 }
 
-/// A parameter is wrong, and the message lacks the usual prefix `Invalid parameter:`.
+/// Creates an `InvalidParameter` error without the usual message prefix.
 pub(super) fn plain(message: impl Into<String>) -> Fault {
     Fault::new(PARAMETER, message)
 }
 
-/// A member that the API model requires is missing. `path` names it as AWS does.
+/// Creates the error for a missing required member. `path` names it as AWS does.
 pub(super) fn null(path: &str) -> Fault {
     let message = format!(
         "1 validation error detected: Value null at '{path}' failed to satisfy constraint: Member \
@@ -47,16 +47,17 @@ pub(super) fn null(path: &str) -> Fault {
     Fault::new(VALIDATION, message)
 }
 
-/// The action that sets an attribute. The error messages of the two kinds differ.
+/// The kind of action that sets an attribute, which decides the wording of errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum SetBy {
     /// `CreateTopic` or `Subscribe`.
     Create,
+    /// `SetTopicAttributes` or `SetSubscriptionAttributes`.
     Set,
 }
 
-impl By {
-    /// The value of an attribute of a topic or subscription is wrong.
+impl SetBy {
+    /// Creates the error for an invalid attribute value.
     pub(super) fn invalid(self, why: &str) -> Fault {
         match self {
             Self::Create => parameter(format!("Attributes Reason: {why}")),
@@ -64,7 +65,7 @@ impl By {
         }
     }
 
-    /// A topic or subscription has no attribute of this name.
+    /// Creates the error for an unknown attribute name.
     pub(super) fn unknown(self, name: &str) -> Fault {
         match self {
             Self::Create => self.invalid(&format!("Unknown attribute {}", excerpt(name))),
@@ -73,43 +74,38 @@ impl By {
     }
 }
 
-/// An attribute of a message is wrong.
+/// Creates the error for an invalid message attribute.
 pub(super) fn attribute(message: impl Into<String>) -> Fault {
     Fault::new(ATTRIBUTE, message)
 }
 
-/// The resource that a request names does not exist.
 pub(super) fn missing(message: &str) -> Fault {
     Fault::new(MISSING, message)
 }
 
-/// There is no such topic.
 pub(super) fn no_topic() -> Fault {
     missing("Topic does not exist")
 }
 
-/// There is no such subscription.
 pub(super) fn no_subscription() -> Fault {
     missing("Subscription does not exist")
 }
 
-/// The resource of a request about tags does not exist.
+/// Creates the error with which the tagging actions report a missing topic.
 pub(super) fn no_resource() -> Fault {
     Fault::new(RESOURCE, "Resource does not exist")
 }
 
-/// The caller is not authorized.
-pub(super) fn denied(message: impl Into<String>) -> Fault {
+pub(super) fn unauthorized(message: impl Into<String>) -> Fault {
     Fault::new(DENIED, message)
 }
 
-/// There would be too many tags.
 pub(super) fn too_many_tags() -> Fault {
     let message = "Could not complete request: tag quota of per resource exceeded";
     Fault::new(TAGS, message)
 }
 
-/// An entry has an invalid id, which fails the whole batch.
+/// Creates the error for an invalid entry id, which fails the whole batch.
 pub(super) fn batch_has_wrong_id(id: &str) -> Fault {
     let why = match id.len() {
         0 => "is empty",
@@ -121,10 +117,10 @@ pub(super) fn batch_has_wrong_id(id: &str) -> Fault {
     Fault::new(BATCH_ID, message)
 }
 
-/// Translates a fault to the codes of SNS. Refusals of the broker arrive with the codes of SQS.
-pub(super) fn told(fault: Fault) -> Fault {
+/// Translates a fault to SNS's codes. The broker's errors are converted to SQS's codes first.
+pub(super) fn translate(fault: Fault) -> Fault {
     let problem = fault.problem.as_str();
-    let own = match (problem, fault.kind.code) {
+    let translated = match (problem, fault.kind.code) {
         ("topic_not_found", _) => no_topic(),
         ("subscription_not_found", _) => no_subscription(),
         ("message_too_large", _) => parameter("Message too long"),
@@ -143,7 +139,7 @@ pub(super) fn told(fault: Fault) -> Fault {
     };
     Fault {
         problem: fault.problem,
-        ..own
+        ..translated
     }
 }
 
@@ -155,8 +151,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_broker_says_has_the_codes_of_sns() {
-        let code = |denied: ServiceError| told(denied.into()).kind.code;
+    fn broker_errors_map_to_sns_codes() {
+        let code = |error: ServiceError| translate(error.into()).kind.code;
         assert_eq!(
             code(Refusal::TopicNotFound("t".to_owned()).into()),
             "NotFound"
@@ -170,6 +166,6 @@ mod tests {
             code(ServiceError::problem("/push/url", "invalid_url", "no")),
             "InvalidParameter"
         );
-        assert_eq!(told(no_resource()).kind.code, "ResourceNotFound");
+        assert_eq!(translate(no_resource()).kind.code, "ResourceNotFound");
     }
 }

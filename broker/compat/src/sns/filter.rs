@@ -1,7 +1,7 @@
-//! `FilterPolicy`: the policies of SNS as filters of the broker.
+//! Translates SNS `FilterPolicy` documents to the broker's filters.
 //!
-//! The filters of the broker allow more than SNS does. So this module checks policies against the
-//! limits of SNS, and refuses them with the error messages of SNS.
+//! Native filters allow more than SNS does, so this module also enforces SNS's limits, with SNS's
+//! error messages.
 
 use std::net::IpAddr;
 
@@ -13,34 +13,34 @@ use serde_json::{Map, Value, json};
 /// The attribute of a subscription that holds the policy.
 pub(super) const NAME: &str = "FilterPolicy";
 
-/// The attribute that says what a policy looks at.
+/// The attribute that selects the part of a message that the policy matches.
 pub(super) const SCOPE: &str = "FilterPolicyScope";
 
-/// The scope of policies that look at the attributes of a message. This is the default.
+/// The default scope, which matches message attributes.
 pub(super) const ATTRIBUTES: &str = "MessageAttributes";
 
-/// The scope of policies that look at the text of a message, which is JSON.
+/// The scope that matches a JSON message body.
 pub(super) const BODY: &str = "MessageBody";
 
 /// The error for a nested policy in the scope `MessageAttributes`.
 pub(super) const NESTED: &str =
     "Filter policy scope MessageAttributes does not support nested filter policy";
 
-/// Most keys at the top level of a policy.
+/// The maximum number of keys at the top level of a policy.
 const KEYS_MAX: usize = 5;
 
-/// Most combinations of values in a policy: the product, over all arrays, of the length of the
-/// array times its depth. The top level has depth 1. The branches of `$or` add up, at the depth
-/// of the `$or` (SNS Developer Guide, "AND/OR logic").
+/// The maximum number of combinations of values in a policy: the product, over all arrays, of the
+/// length of the array times its depth. The top level has depth 1. The branches of `$or` add up, at
+/// the depth of the `$or` (SNS Developer Guide, "AND/OR logic").
 const COMBINATIONS_MAX: usize = 150;
 
 /// SNS compares numbers to this many decimal places.
 const PLACES: usize = 5;
 
-/// The numbers with `PLACES` decimal places make this many steps from 0 to 1.
-const STEPS: f64 = 100_000.0;
+/// 10 to the power of [`PLACES`].
+const SCALE: f64 = 100_000.0;
 
-/// Whether a policy is `{}`, which removes the policy.
+/// Returns whether a policy is `{}`, which removes the policy.
 pub(super) fn is_empty(text: &str) -> bool {
     let inner = text
         .trim()
@@ -60,8 +60,8 @@ pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, St
         return Err("Filter is not an object".to_owned());
     };
     if let Some(problem) = exact::problem(text.as_bytes()) {
-        let place = problem.pointer.trim_start_matches('/');
-        return Err(format!("{place} {}", problem.detail));
+        let path = problem.pointer.trim_start_matches('/');
+        return Err(format!("{path} {}", problem.detail));
     }
     if members.is_empty() {
         return Ok(None);
@@ -84,14 +84,14 @@ pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, St
     };
     match filter.problems().into_iter().next() {
         Some(problem) => {
-            let place = problem.pointer.trim_start_matches("/filter/match/");
-            Err(format!("{place} {}", problem.detail))
+            let path = problem.pointer.trim_start_matches("/filter/match/");
+            Err(format!("{path} {}", problem.detail))
         }
         None => Ok(Some(filter)),
     }
 }
 
-/// Whether a member of a policy is the operator `$or`, and not a key of that name.
+/// Returns whether a member of a policy is the operator `$or`, and not a key of that name.
 fn is_or(name: &str, items: &[Value]) -> bool {
     name == "$or" && items.iter().all(Value::is_object)
 }
@@ -111,9 +111,9 @@ fn combinations(members: &Map<String, Value>, depth: usize) -> usize {
     members.iter().map(count).fold(1, usize::saturating_mul)
 }
 
-/// Checks the members of a policy, and translates them into the form of the broker.
+/// Validates the members of a policy, and translates them to a native filter.
 fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, Value>, String> {
-    let mut own = Map::new();
+    let mut translated = Map::new();
     for (name, value) in members {
         let value = match value {
             Value::Object(inner) if is_body => translate(inner, is_body)?.into(),
@@ -131,12 +131,12 @@ fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, V
             }
             _ => return Err(format!("\"{name}\" must be an object or an array")),
         };
-        own.insert(name, value);
+        translated.insert(name, value);
     }
-    Ok(own)
+    Ok(translated)
 }
 
-/// Checks one condition of a policy, and translates it into the form of the broker.
+/// Validates one condition, and translates it to its native form.
 fn condition(item: Value) -> Result<Value, String> {
     match item {
         Value::Number(number) => {
@@ -144,7 +144,7 @@ fn condition(item: Value) -> Result<Value, String> {
             Ok(range.unwrap_or(Value::Number(number)))
         }
         Value::Object(operation) => {
-            check(&operation)?;
+            check_operation(&operation)?;
             Ok(operation.into())
         }
         Value::Array(_) => {
@@ -154,21 +154,22 @@ fn condition(item: Value) -> Result<Value, String> {
     }
 }
 
-/// The condition for a number with more than five decimal places, of which SNS ignores the rest:
-/// the range of all numbers that are equal to it up to the fifth place. `None` for other numbers.
+/// Returns the range of numbers that equal `number` in their first five decimal places, because SNS
+/// ignores further places. Returns `None` if `number` has at most five.
 fn range_around(number: f64) -> Option<Value> {
-    // The text decides, because arithmetic is not exact: 19.99 × 100,000 is 1998999.9999999998.
+    // Count places in the text, because floats are inexact: 19.99 × 100,000 is 1998999.9999999998.
     let text = number.to_string();
     let (whole, places) = text.split_once('.').filter(|it| it.1.len() > PLACES)?;
     let step: f64 = format!("{whole}{}", &places[..PLACES]).parse().ok()?;
-    let (from, low, to, high) = match number < 0.0 {
-        true => (">", step - 1.0, "<=", step),
-        false => (">=", step, "<", step + 1.0),
+    let (from, low, to, high) = if number < 0.0 {
+        (">", step - 1.0, "<=", step)
+    } else {
+        (">=", step, "<", step + 1.0)
     };
-    Some(json!({ "numeric": [from, low / STEPS, to, high / STEPS] }))
+    Some(json!({ "numeric": [from, low / SCALE, to, high / SCALE] }))
 }
 
-fn check(operation: &Map<String, Value>) -> Result<(), String> {
+fn check_operation(operation: &Map<String, Value>) -> Result<(), String> {
     let mut members = operation.iter();
     let (Some((operator, operand)), None) = (members.next(), members.next()) else {
         return Err("Only one key allowed in match expression".to_owned());
@@ -180,17 +181,17 @@ fn check(operation: &Map<String, Value>) -> Result<(), String> {
         "prefix" | "suffix" | "equals-ignore-case" | "wildcard" if !operand.is_string() => {
             Err(format!("{operator} match pattern must be a string"))
         }
-        "cidr" => network(operand),
-        "numeric" => numeric(operand.as_array().map_or(&[], Vec::as_slice)),
-        "anything-but" => operand.as_object().map_or(Ok(()), negated),
+        "cidr" => check_cidr(operand),
+        "numeric" => check_numeric(operand.as_array().map_or(&[], Vec::as_slice)),
+        "anything-but" => operand.as_object().map_or(Ok(()), check_negated),
         "exists" | "prefix" | "suffix" | "equals-ignore-case" | "wildcard" => Ok(()),
         other => Err(format!("Unrecognized match type {other}")),
     }
 }
 
 /// Checks the operand of `cidr`. The broker's filter checks the length of the mask.
-fn network(operand: &Value) -> Result<(), String> {
-    // SNS names `prefix` here.
+fn check_cidr(operand: &Value) -> Result<(), String> {
+    // SNS's message says `prefix` here too.
     let text = operand
         .as_str()
         .ok_or("prefix match pattern must be a string")?;
@@ -206,17 +207,17 @@ fn network(operand: &Value) -> Result<(), String> {
 }
 
 /// Checks the operation that `anything-but` negates.
-fn negated(operation: &Map<String, Value>) -> Result<(), String> {
+fn check_negated(operation: &Map<String, Value>) -> Result<(), String> {
     let known = ["prefix", "suffix", "wildcard"];
     let other = operation.keys().find(|it| !known.contains(&it.as_str()));
     match other {
         Some(other) => Err(format!("Unsupported anything-but pattern: {other}")),
-        None => check(operation),
+        None => check_operation(operation),
     }
 }
 
 /// Checks `["=", 5]`, `["<", 5]` or `[">", 0, "<=", 5]`.
-fn numeric(items: &[Value]) -> Result<(), String> {
+fn check_numeric(items: &[Value]) -> Result<(), String> {
     let operator = match items.first() {
         None => return Err("Invalid member in numeric match: ]".to_owned()),
         Some(Value::String(operator)) => operator.as_str(),
@@ -246,9 +247,10 @@ fn numeric(items: &[Value]) -> Result<(), String> {
     if items.len() > 4 {
         return Err("Too many terms in numeric range expression".to_owned());
     }
-    match low < high {
-        true => Ok(()),
-        false => Err("Bottom must be less than top".to_owned()),
+    if low < high {
+        Ok(())
+    } else {
+        Err("Bottom must be less than top".to_owned())
     }
 }
 

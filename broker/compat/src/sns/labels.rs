@@ -3,7 +3,7 @@
 /// The prefix of these labels.
 pub(super) const PREFIX: &str = "aws:sns:";
 
-/// The key of the label that stores an attribute.
+/// Returns the key of the label that stores an attribute.
 pub(super) fn label(attribute: &str) -> String {
     [PREFIX, attribute].concat()
 }

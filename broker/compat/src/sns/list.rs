@@ -1,25 +1,25 @@
-//! Pagination of answers, and reading of lists in requests.
+//! Pagination of SNS list responses.
 
 use millrace_service::Span;
 
 use super::fault;
 use crate::aws::fault::Fault;
 
-pub(super) use crate::aws::list::{read, token};
+pub(super) use crate::aws::list::{encode_token, read};
 
-/// Items of a page.
+/// The number of items per page.
 pub(super) const PAGE: usize = 100;
 
-/// The name after which a page begins.
+/// Decodes a `NextToken` to the name after which the page starts.
 ///
 /// # Errors
-/// `InvalidParameter` when this is no token.
-pub(super) fn after(token: Option<&str>) -> Result<String, Fault> {
-    let name = crate::aws::list::after(token.unwrap_or_default());
+/// `InvalidParameter` for an invalid token.
+pub(super) fn decode_token(token: Option<&str>) -> Result<String, Fault> {
+    let name = crate::aws::list::decode_token(token.unwrap_or_default());
     name.ok_or_else(|| fault::parameter("NextToken Reason: Invalid or expired next token"))
 }
 
-/// The page that begins after this name.
+/// Selects the page that starts after the name `after`.
 pub(super) fn span(after: &str) -> Span<'_> {
     Span {
         prefix: "",

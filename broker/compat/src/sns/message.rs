@@ -1,4 +1,4 @@
-//! Messages on their way to a topic.
+//! Validates SNS messages, and converts them to events.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,14 +17,13 @@ use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::message::{self, Attribute, Attributes};
 
-/// Most attributes of a message: an event has room for them and for its own.
+/// This many attributes fit into an event together with the broker's own extensions.
 const ATTRIBUTES_MAX: usize = 50;
 
-/// Longest subject, in characters.
+/// The longest subject, in characters.
 const SUBJECT_MAX: usize = 99;
 
-/// How many sequence numbers each millisecond has.
-const NUMBERS_A_MS: u64 = 1_000_000;
+const SEQUENCES_PER_MS: u64 = 1_000_000;
 
 /// A message to be published.
 #[derive(Default, Deserialize)]
@@ -41,15 +40,15 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// The bytes that count: text and attributes.
+    /// Returns the size that counts towards limits: the text and the attributes.
     pub(super) fn size(&self) -> usize {
         let attributes = self.message_attributes.iter();
         let attributes = attributes.map(|(name, attribute)| attribute.size(name));
         self.message.len() + attributes.sum::<usize>()
     }
 
-    /// Checks the content of the message. `path` is its place in the request, with a dot at the
-    /// end; empty outside a batch.
+    /// Validates the message's content. `path` is its position in a batch request with a trailing
+    /// dot, or empty for a single message.
     ///
     /// # Errors
     /// `ValidationError`, `InvalidParameter`, or `ParameterValueInvalid`.
@@ -90,60 +89,66 @@ impl Message {
         Ok(())
     }
 
-    fn check_order(&self, topic: &Topic) -> Result<(), Fault> {
+    fn check_fifo_ids(&self, topic: &Topic) -> Result<(), Fault> {
         let config = &topic.settings.config;
-        let ids = [&self.message_deduplication_id, &self.message_group_id];
-        if let Some((name, _)) = message::invalid_id(ids) {
+        let deduplication_id = self.message_deduplication_id.as_deref();
+        if let Err(invalid) = message::check_ids(deduplication_id, self.message_group_id.as_deref())
+        {
+            let name = invalid.parameter;
             return Err(fault::parameter(format!(
                 "The {name} parameter can only include alphanumeric and punctuation \
                  characters. 1 to 128 in length"
             )));
         }
-        let is_known = self.message_deduplication_id.is_some();
-        let what = match config.key_required {
-            true if self.message_group_id.is_none() => {
-                "The MessageGroupId parameter is required for FIFO topics"
-            }
-            true if !is_known && !config.content_deduplication => {
-                "The topic should either have ContentBasedDeduplication enabled or \
-                 MessageDeduplicationId provided explicitly"
-            }
-            false if is_known => {
-                "MessageDeduplicationId Reason: The request includes MessageDeduplicationId \
-                 parameter that is not valid for this topic type"
-            }
-            _ => return Ok(()),
+        let has_deduplication_id = self.message_deduplication_id.is_some();
+        let is_fifo = config.key_required;
+        let reason = if is_fifo && self.message_group_id.is_none() {
+            "The MessageGroupId parameter is required for FIFO topics"
+        } else if is_fifo && !has_deduplication_id && !config.content_deduplication {
+            "The topic should either have ContentBasedDeduplication enabled or \
+             MessageDeduplicationId provided explicitly"
+        } else if !is_fifo && has_deduplication_id {
+            "MessageDeduplicationId Reason: The request includes MessageDeduplicationId \
+             parameter that is not valid for this topic type"
+        } else {
+            return Ok(());
         };
-        Err(fault::parameter(what))
+        Err(fault::parameter(reason))
     }
 
-    /// The message as an event.
+    /// Converts the message to an event.
     ///
     /// # Errors
-    /// `InvalidParameter` when it should have texts for several protocols, and has none, or
-    /// when its group or deduplication id does not suit the topic.
-    pub(super) fn event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
+    /// `InvalidParameter` if the text does not fit `MessageStructure`, or the group id or
+    /// deduplication id does not suit the topic.
+    pub(super) fn into_event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
         let config = &topic.settings.config;
         let structure = self.message_structure.as_deref();
-        let structured = structure.map(|it| texts(&self.message, it)).transpose()?;
-        self.check_order(topic)?;
-        let (text, texts) = structured.unwrap_or((self.message, None));
-        let content = || message::hex(&Sha256::digest(text.as_bytes()));
+        let structured = structure
+            .map(|it| parse_texts(&self.message, it))
+            .transpose()?;
+        self.check_fifo_ids(topic)?;
+        let texts = structured.unwrap_or(Texts {
+            default: self.message,
+            by_protocol: None,
+        });
+        let content_digest = || message::hex(&Sha256::digest(texts.default.as_bytes()));
         let is_fifo = config.key_required;
-        let known = self.message_deduplication_id;
-        let known = known.or_else(|| is_fifo.then(content));
+        let deduplication_id = self.message_deduplication_id;
+        let deduplication_id = deduplication_id.or_else(|| is_fifo.then(content_digest));
 
         let source = ["/topics/", topic.name.as_str()].concat();
-        let mut event = message::event(call.context().format(), id, source, now, text);
+        let format = call.context().format();
+        let mut event = message::event(format, id, source, now, texts.default);
         event.subject = self.subject;
         for (name, value) in [
-            (TEXTS, texts),
+            (TEXTS, texts.by_protocol),
             (SEQUENCE, is_fifo.then(|| sequence(now.0))),
             ("partitionkey", self.message_group_id),
-            ("deduplicationid", known),
-            ("awstraceheader", call.asked.trace.clone()),
+            ("deduplicationid", deduplication_id),
+            ("awstraceheader", call.head.trace.clone()),
             ("authid", call.user()),
         ] {
             if let Some(value) = value {
@@ -151,24 +156,31 @@ impl Message {
                 event.extensions.push(extension);
             }
         }
-        message::put(call.context().format(), &mut event, self.message_attributes);
+        message::add_attributes(format, &mut event, self.message_attributes);
         Ok(event)
     }
 }
 
-/// A number that is larger than all before: 20 digits, of which the first are the time. So the
-/// numbers of several nodes are in order as far as their clocks are.
+/// Returns a 20-digit sequence number that increases on this node. It starts with the time, so
+/// numbers from different nodes are ordered as well as their clocks agree.
 fn sequence(now_ms: u64) -> String {
     static LAST: AtomicU64 = AtomicU64::new(0);
-    let least = now_ms * NUMBERS_A_MS;
-    let next = |last: u64| Some(least.max(last + 1));
+    let floor = now_ms * SEQUENCES_PER_MS;
+    let next = |last: u64| Some(floor.max(last + 1));
     let last = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     let number = next(last.unwrap_or_else(|last| last)).unwrap_or_default();
     format!("{number:020}")
 }
 
-/// Parses a message with `MessageStructure`: the default text, and the texts per protocol as JSON.
-fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fault> {
+/// The texts of a message with `MessageStructure`.
+#[derive(Debug, PartialEq, Eq)]
+struct Texts {
+    default: String,
+    /// A JSON object with the texts for the supported protocols, if there are any.
+    by_protocol: Option<String>,
+}
+
+fn parse_texts(message: &str, structure: &str) -> Result<Texts, Fault> {
     if structure != "json" {
         let message = "MessageStructure must be 'json' if provided";
         return Err(fault::plain(message));
@@ -179,13 +191,14 @@ fn texts(message: &str, structure: &str) -> Result<(String, Option<String>), Fau
     let default = text("default").ok_or_else(|| {
         fault::parameter("Message Structure - No default entry in JSON message body")
     })?;
-    let own = ["sqs", "http", "https"].map(|name| (name, text(name)));
-    let own = own
-        .into_iter()
-        .filter_map(|(name, text)| Some((name, text?)));
-    let own: BTreeMap<_, _> = own.collect();
-    let own = (!own.is_empty()).then(|| message::extension_json(&own));
-    Ok((default.to_owned(), own))
+    let protocols = ["sqs", "http", "https"].into_iter();
+    let by_protocol: BTreeMap<_, _> = protocols
+        .filter_map(|name| Some((name, text(name)?)))
+        .collect();
+    Ok(Texts {
+        default: default.to_owned(),
+        by_protocol: (!by_protocol.is_empty()).then(|| message::extension_json(&by_protocol)),
+    })
 }
 
 fn invalid_type(name: &str) -> String {
@@ -195,23 +208,23 @@ fn invalid_type(name: &str) -> String {
     )
 }
 
-/// Checks an attribute, in the words of SNS.
+/// Validates a message attribute, with SNS's error messages.
 fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
-    let wrong = name
+    let invalid_character = name
         .chars()
         .find(|it| !it.is_ascii_alphanumeric() && !"_-.".contains(*it));
-    let (kind, own) = (attribute.kind(), &attribute.data_type);
-    let (field, other) = match kind {
+    let (kind, full_type) = (attribute.kind(), &attribute.data_type);
+    let (field, unused_value) = match kind {
         "Binary" => ("Binary", &attribute.string_value),
         _ => ("String", &attribute.binary_value),
     };
     let message = if name.is_empty() || name.len() >= limit::NAME_BYTES_MAX {
         "Length of message attribute name must be less than 256 bytes.".to_owned()
-    } else if let Some(letter) = wrong {
+    } else if let Some(character) = invalid_character {
         format!(
             "Invalid non-alphanumeric character '#x{:X}' was found in the message attribute name. \
              Can only include alphanumeric characters, hyphens, underscores, or dots.",
-            u32::from(letter)
+            u32::from(character)
         )
     } else if name.starts_with('.') {
         "Invalid message attribute name starting with character '.' was found.".to_owned()
@@ -221,12 +234,12 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
         "Message attribute name can not have successive '.' character.".to_owned()
     } else if !["Binary", "Number", "String"].contains(&kind) {
         invalid_type(name)
-    } else if other.as_ref().is_some_and(|it| !it.is_empty()) {
-        format!("The message attribute '{name}' with type '{own}' must use field '{field}'.")
+    } else if unused_value.as_ref().is_some_and(|it| !it.is_empty()) {
+        format!("The message attribute '{name}' with type '{full_type}' must use field '{field}'.")
     } else if attribute.bytes().is_none() {
         format!(
             "The message attribute '{name}' must contain non-empty message attribute value for \
-             message attribute type '{own}'."
+             message attribute type '{full_type}'."
         )
     } else if !attribute.is_number_or_text() {
         format!("Could not cast message attribute '{name}' value to number.")
@@ -250,13 +263,16 @@ mod tests {
 
     #[test]
     fn a_message_may_have_a_text_for_each_protocol() {
-        let own = |message: &str| texts(message, "json").map_err(|fault| fault.message);
-        let texts = own(r#"{"default": "a", "sqs": "ü", "email": "c", "http": 1}"#);
-        let kept = r#"{"sqs":"ü"}"#.to_owned();
-        assert_eq!(texts, Ok(("a".to_owned(), Some(kept))));
-        assert_eq!(own(r#"{"default": "a"}"#), Ok(("a".to_owned(), None)));
-        for wrong in ["", "[]", r#"{"sqs": "a"}"#, r#"{"default": {}}"#] {
-            assert!(own(wrong).is_err(), "{wrong}");
+        let parse = |message: &str| parse_texts(message, "json").map_err(|fault| fault.message);
+        let expected = |by_protocol: Option<&str>| Texts {
+            default: "a".to_owned(),
+            by_protocol: by_protocol.map(str::to_owned),
+        };
+        let parsed = parse(r#"{"default": "a", "sqs": "ü", "email": "c", "http": 1}"#);
+        assert_eq!(parsed, Ok(expected(Some(r#"{"sqs":"ü"}"#))));
+        assert_eq!(parse(r#"{"default": "a"}"#), Ok(expected(None)));
+        for invalid in ["", "[]", r#"{"sqs": "a"}"#, r#"{"default": {}}"#] {
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Who else may use a topic.
+//! SNS `AddPermission` and `RemovePermission`, and the default policy of a topic.
 
 use millrace_model::Name;
 use millrace_model::auth::access::PolicyOwner;
@@ -8,11 +8,11 @@ use super::fault;
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
-use crate::aws::permissions::{Guarded, Request, Words};
+use crate::aws::permissions::{PolicyDialect, PolicyEditor, Request};
 
-const WORDS: &Words = &Words {
+const DIALECT: &PolicyDialect = &PolicyDialect {
     prefix: "SNS",
-    shared: &[
+    grantable: &[
         "AddPermission",
         "DeleteTopic",
         "GetTopicAttributes",
@@ -23,14 +23,14 @@ const WORDS: &Words = &Words {
         "SetTopicAttributes",
         "Subscribe",
     ],
-    unknown: |_| fault::parameter("Policy statement action out of service scope!"),
-    exists: |_| fault::parameter("Statement already exists"),
-    missing: None,
-    wrong: |why| fault::parameter(format!("Policy Reason: {why}")),
-    empty: default,
+    unknown_action: |_| fault::parameter("Policy statement action out of service scope!"),
+    duplicate_label: |_| fault::parameter("Statement already exists"),
+    unknown_label: None,
+    invalid_document: |why| fault::parameter(format!("Policy Reason: {why}")),
+    default_document: default,
 };
 
-/// The policy that AWS gives to a new topic. It says that the account may use its own topic.
+/// Returns the policy that AWS gives a new topic, which allows access from the topic's own account.
 pub(super) fn default(call: &Call, arn: &str) -> Value {
     let actions = [
         "SNS:GetTopicAttributes",
@@ -53,31 +53,33 @@ pub(super) fn default(call: &Call, arn: &str) -> Value {
     json!({ "Version": "2008-10-17", "Id": "__default_policy_ID", "Statement": [statement] })
 }
 
-/// The policy of a topic.
-pub(super) fn of(call: &Call, name: Name) -> Guarded<'_> {
-    Guarded {
+pub(super) fn editor(call: &Call, name: Name) -> PolicyEditor<'_> {
+    PolicyEditor {
         call,
-        words: WORDS,
+        dialect: DIALECT,
         arn: call.topic_arn(name.as_str()),
         owner: PolicyOwner::Topic(name),
     }
 }
 
-fn asked<'a>(call: &'a Call, request: &Request) -> Result<Guarded<'a>, Fault> {
+fn requested_editor<'a>(call: &'a Call, request: &Request) -> Result<PolicyEditor<'a>, Fault> {
     let name = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    Ok(of(call, Name::new(name).map_err(|_| fault::no_topic())?))
+    Ok(editor(
+        call,
+        Name::new(name).map_err(|_| fault::no_topic())?,
+    ))
 }
 
 /// `AddPermission`.
 pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    asked(call, &request)?.add(&request).await?;
-    Ok(Output::nothing())
+    requested_editor(call, &request)?.add(&request).await?;
+    Ok(Output::empty())
 }
 
 /// `RemovePermission`.
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    asked(call, &request)?.remove(&request).await?;
-    Ok(Output::nothing())
+    requested_editor(call, &request)?.remove(&request).await?;
+    Ok(Output::empty())
 }

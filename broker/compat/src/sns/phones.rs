@@ -1,5 +1,5 @@
-//! Phones and mobile apps. The broker delivers to neither, so no number has opted out and there are
-//! no apps. Actions that create apps or endpoints are not served.
+//! The SMS and mobile push actions. The broker supports neither, so no number has opted out and no
+//! apps exist. Actions that create apps or endpoints are not supported.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -9,7 +9,7 @@ use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 
-/// Digits of a number, at least and at most.
+/// The valid number of digits in a phone number.
 const DIGITS: std::ops::RangeInclusive<usize> = 2..=15;
 
 #[derive(Default, Deserialize)]
@@ -21,8 +21,8 @@ struct Request {
     endpoint_arn: Option<String>,
 }
 
-/// Whether a text is a phone number with a country code. A single `-`, `.` or `/` may separate
-/// digits.
+/// Returns whether a text is a phone number with a country code. A single `-`, `.` or `/` may
+/// separate digits.
 pub(super) fn is_number(text: &str) -> bool {
     let number = text.strip_prefix('+').unwrap_or(text);
     let mut parts = number.split(['-', '.', '/']);
@@ -34,35 +34,34 @@ pub(super) fn is_number(text: &str) -> bool {
 
 /// `CheckIfPhoneNumberIsOptedOut`.
 pub(super) async fn is_opted_out(call: &Call) -> Result<Output, Fault> {
-    check(call)?;
-    Ok(Output::of(&json!({ "isOptedOut": false })))
+    check_phone_number(call)?;
+    Ok(Output::new(&json!({ "isOptedOut": false })))
 }
 
 /// `OptInPhoneNumber`.
 pub(super) async fn opt_in(call: &Call) -> Result<Output, Fault> {
-    check(call)?;
-    Ok(Output::nothing())
+    check_phone_number(call)?;
+    Ok(Output::empty())
 }
 
-fn check(call: &Call) -> Result<(), Fault> {
+fn check_phone_number(call: &Call) -> Result<(), Fault> {
     let request: Request = call.input()?;
-    match is_number(&request.phone_number) {
-        true => Ok(()),
-        false => {
-            let what = "PhoneNumber Reason: input incorrectly formatted";
-            Err(fault::parameter(what))
-        }
+    if !is_number(&request.phone_number) {
+        return Err(fault::parameter(
+            "PhoneNumber Reason: input incorrectly formatted",
+        ));
     }
+    Ok(())
 }
 
 /// `ListPhoneNumbersOptedOut`.
 pub(super) async fn opted_out(_: &Call) -> Result<Output, Fault> {
-    Ok(Output::of(&json!({ "phoneNumbers": [] })))
+    Ok(Output::new(&json!({ "phoneNumbers": [] })))
 }
 
 /// `ListPlatformApplications`.
 pub(super) async fn apps(_: &Call) -> Result<Output, Fault> {
-    Ok(Output::of(&json!({ "PlatformApplications": [] })))
+    Ok(Output::new(&json!({ "PlatformApplications": [] })))
 }
 
 /// `GetPlatformApplicationAttributes` and `ListEndpointsByPlatformApplication`.

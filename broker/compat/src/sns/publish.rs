@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::message::Message;
 use super::{attributes, fault, list};
 use crate::aws::action::Output;
-use crate::aws::batch::{ENTRIES_MAX, is_id};
+use crate::aws::batch::{ENTRIES_MAX, is_valid_id};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::caller;
 
+/// The parameters of `Publish`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct One {
@@ -26,6 +27,7 @@ struct One {
     message: Message,
 }
 
+/// The parameters of `PublishBatch`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Several {
@@ -34,7 +36,7 @@ struct Several {
     entries: Vec<Message>,
 }
 
-/// A message that was published.
+/// The result for a published message.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Published {
@@ -45,7 +47,7 @@ struct Published {
     sequence_number: Option<String>,
 }
 
-/// A message of a batch that was not published.
+/// The result for a refused batch entry.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Failed {
@@ -57,30 +59,47 @@ struct Failed {
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Done {
+struct BatchResult {
     successful: Vec<Published>,
     failed: Vec<Failed>,
 }
 
+/// A message that has been converted to an event.
+struct Prepared {
+    event: Event,
+    /// The size of the original message, which counts towards limits.
+    bytes: usize,
+}
+
+impl Prepared {
+    fn new(call: &Call, topic: &Topic, message: Message) -> Result<Self, Fault> {
+        let bytes = message.size();
+        let event = message.into_event(call, topic)?;
+        Ok(Self { event, bytes })
+    }
+}
+
 /// `Publish`.
 pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
-    let one: One = call.input()?;
-    if one.phone_number.is_some() {
-        let what = "PhoneNumber Reason: the broker does not support SMS";
-        return Err(fault::parameter(what));
+    let request: One = call.input()?;
+    if request.phone_number.is_some() {
+        let reason = "PhoneNumber Reason: the broker does not support SMS";
+        return Err(fault::parameter(reason));
     }
-    let arn = one.topic_arn.as_deref().or(one.target_arn.as_deref());
+    let arn = request
+        .topic_arn
+        .as_deref()
+        .or(request.target_arn.as_deref());
     if arn.is_some_and(|arn| arn.contains(":endpoint/")) {
-        let what = "TargetArn Reason: No endpoint found for the target arn specified";
-        return Err(fault::parameter(what));
+        let reason = "TargetArn Reason: No endpoint found for the target arn specified";
+        return Err(fault::parameter(reason));
     }
     let topic = topic(call, arn).await?;
-    one.message.check(call, &topic, "")?;
-    let bytes = one.message.size();
-    let event = one.message.event(call, &topic)?;
-    let published = send(call, &topic, vec![(event, bytes)]).await?.pop();
+    request.message.check(call, &topic, "")?;
+    let event = Prepared::new(call, &topic, request.message)?;
+    let published = send(call, &topic, vec![event]).await?.pop();
     let published = published.ok_or_else(|| fault::parameter("Empty message"))?;
-    Ok(Output::of(&published?))
+    Ok(Output::new(&published?))
 }
 
 async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
@@ -89,42 +108,39 @@ async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
     Ok(topic.await?)
 }
 
-/// `PublishBatch`. One invalid message fails the whole request, as in SNS. Only refusals of the
-/// broker fail single entries.
+/// `PublishBatch`. As in SNS, one invalid message fails the whole request. Only the broker's own
+/// refusals fail single entries.
 pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
-    let several: Several = call.input()?;
-    let topic = topic(call, several.topic_arn.as_deref()).await?;
-    check_batch(&topic, &several.entries)?;
-    let ids: Vec<_> = several.entries.iter().map(|it| it.id.clone()).collect();
-    for (number, message) in (1..).zip(&several.entries) {
+    let batch: Several = call.input()?;
+    let topic = topic(call, batch.topic_arn.as_deref()).await?;
+    check_batch(&topic, &batch.entries)?;
+    let ids: Vec<_> = batch.entries.iter().map(|it| it.id.clone()).collect();
+    for (number, message) in (1..).zip(&batch.entries) {
         let path = format!("publishBatchRequestEntries.{number}.member.");
         message.check(call, &topic, &path)?;
     }
-    let events = several.entries.into_iter();
-    let events = events.map(|message| {
-        let bytes = message.size();
-        Ok((message.event(call, &topic)?, bytes))
-    });
+    let events = batch.entries.into_iter();
+    let events = events.map(|message| Prepared::new(call, &topic, message));
     let events = events.collect::<Result<Vec<_>, Fault>>()?;
-    let mut done = Done::default();
+    let mut response = BatchResult::default();
     for (id, published) in ids.into_iter().zip(send(call, &topic, events).await?) {
         match published {
-            Ok(published) => done.successful.push(Published {
+            Ok(published) => response.successful.push(Published {
                 id: Some(id),
                 ..published
             }),
             Err(fault) => {
-                let fault = fault::told(fault);
-                done.failed.push(Failed {
+                let fault = fault::translate(fault);
+                response.failed.push(Failed {
                     id,
                     code: fault.kind.code,
-                    sender_fault: fault.is_senders(),
+                    sender_fault: fault.is_sender_fault(),
                     message: fault.message,
                 });
             }
         }
     }
-    Ok(Output::of(&done))
+    Ok(Output::new(&response))
 }
 
 fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
@@ -136,11 +152,11 @@ fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
         let message = "The batch request contains more entries than permissible.";
         return Err(Fault::new(fault::BATCH_TOO_MANY, message));
     }
-    if let Some(entry) = entries.iter().find(|it| !is_id(&it.id)) {
+    if let Some(entry) = entries.iter().find(|it| !is_valid_id(&it.id)) {
         return Err(fault::batch_has_wrong_id(&entry.id));
     }
-    let repeats = |(at, it): (usize, &Message)| entries[..at].iter().any(|own| own.id == it.id);
-    if entries.iter().enumerate().any(repeats) {
+    let is_repeated = |index: usize| entries[..index].iter().any(|it| it.id == entries[index].id);
+    if (0..entries.len()).any(is_repeated) {
         let message = "Two or more batch entries in the request have the same Id.";
         return Err(Fault::new(fault::BATCH_REPEATS, message));
     }
@@ -152,31 +168,30 @@ fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Publishes events, each with the bytes that count: one result for each of them.
+/// Publishes events, and returns a result for each.
 async fn send(
     call: &Call,
     topic: &Arc<Topic>,
-    events: Vec<(Event, usize)>,
+    events: Vec<Prepared>,
 ) -> Result<Vec<Result<Published, Fault>>, Fault> {
-    let own: Vec<_> = events.iter().map(|(event, _)| published(event)).collect();
+    let provisional: Vec<_> = events.iter().map(|it| to_result(&it.event)).collect();
     let events = events.into_iter();
-    let events = events.map(|(event, bytes)| Ok(Incoming::of_size(event, bytes)));
-    let knows_retries = attributes::knows_retries(&topic.settings.config);
+    let events = events.map(|it| Ok(Incoming::of_size(it.event, it.bytes)));
+    let deduplicates_retries = attributes::deduplicates_retries(&topic.settings.config);
     let options = Options {
-        deduplication: knows_retries.then(|| call.once(0)).flatten(),
+        deduplication: deduplicates_retries.then(|| call.retry_key(0)).flatten(),
         ..Options::default()
     };
     let events = events.collect();
-    let done = caller::publish(call.service(), call.principal, topic, events, options).await?;
+    let outcome = caller::publish(call.service(), call.principal, topic, events, options).await?;
     let mut results = Vec::new();
-    for ((_, result), own) in done.events().zip(own) {
-        results.push(told(call, topic, result, own).await);
+    for ((_, result), provisional) in outcome.events().zip(provisional) {
+        results.push(resolve_duplicate(call, topic, result, provisional).await);
     }
     Ok(results)
 }
 
-/// The answer about an event that was published.
-fn published(event: &Event) -> Published {
+fn to_result(event: &Event) -> Published {
     Published {
         id: None,
         message_id: event.id.clone(),
@@ -184,23 +199,24 @@ fn published(event: &Event) -> Published {
     }
 }
 
-/// A duplicate has the id and the number of the first message, as long as the topic keeps that.
-async fn told(
+/// Returns the result for one event. A duplicate gets the id and sequence number of the original
+/// message, as long as the topic retains it.
+async fn resolve_duplicate(
     call: &Call,
     topic: &Topic,
     result: &EventResult,
-    own: Published,
+    provisional: Published,
 ) -> Result<Published, Fault> {
     let accepted = result.result.as_ref().map_err(Clone::clone)?;
     if !accepted.is_duplicate {
-        return Ok(own);
+        return Ok(provisional);
     }
     let name = topic.name.as_str();
-    let first = call
+    let original = call
         .messaging()
         .topic_event(Principal::BROKER, name, accepted.sequence);
-    let first = first.await.ok();
-    let stored = first.and_then(|first| Some(first.items.into_iter().next()?.1));
-    let first = stored.and_then(|stored| Event::from_json(stored).ok());
-    Ok(first.as_ref().map_or(own, published))
+    let original = original.await.ok();
+    let stored = original.and_then(|original| Some(original.items.into_iter().next()?.1));
+    let original = stored.and_then(|stored| Event::from_json(stored).ok());
+    Ok(original.as_ref().map_or(provisional, to_result))
 }

@@ -5,7 +5,6 @@ use serde::Deserialize;
 
 use crate::aws::call::Call;
 
-/// The attribute.
 pub(super) const NAME: &str = "RedrivePolicy";
 
 #[derive(Deserialize)]
@@ -14,10 +13,7 @@ struct Policy {
     dead_letter_target_arn: String,
 }
 
-/// The queue that a policy names. `is_fifo` says that the subscribed queue is a FIFO queue.
-///
-/// # Errors
-/// What is wrong with the policy.
+/// Returns the dead-letter queue in a policy. It must be a FIFO queue if `is_fifo` is set.
 pub(super) fn queue(call: &Call, text: &str, is_fifo: bool) -> Result<Name, String> {
     let policy: Policy =
         serde_json::from_str(text).map_err(|error| format!("failed to parse JSON. {error}"))?;

@@ -1,4 +1,4 @@
-//! Attributes of subscriptions: the settings of the broker under the names of SNS.
+//! Maps SNS subscription attributes to the broker's subscription settings and labels, and back.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,27 @@ use millrace_model::jobs::cursor::Run;
 use millrace_model::messaging::notification::unsubscribe_text;
 use millrace_model::{Labels, Name, Notification, SubscriptionConfig, document};
 
-use super::fault::By;
+use super::fault::SetBy;
 use super::labels::label;
 use super::{certificate, delivery, filter, redrive};
 use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::flag;
 
-/// The attribute that says whether messages are delivered as they are.
+/// The attribute that turns off SNS's JSON envelope.
 const RAW: &str = "RawMessageDelivery";
 
 /// The attribute with the address of the consumer.
 const ENDPOINT: &str = "Endpoint";
 
-/// The protocol of queues.
-pub(super) const QUEUES: &str = "sqs";
+/// The `Protocol` of queue subscriptions.
+pub(super) const SQS_PROTOCOL: &str = "sqs";
 
-/// Whether only a signed request may end the subscription.
-const GUARDED: &str = "AuthenticateOnUnsubscribe";
+/// The label that makes unsubscribing require a signed request.
+const SIGNATURE_REQUIRED: &str = "AuthenticateOnUnsubscribe";
 
-/// Attributes that are kept for clients to read again, whatever else they do.
-const KEPT_NAMES: [&str; 5] = [
+/// Attributes whose text is stored in labels, so that clients can read it back.
+const LABEL_NAMES: [&str; 5] = [
     delivery::NAME,
     filter::NAME,
     filter::SCOPE,
@@ -37,18 +37,21 @@ const KEPT_NAMES: [&str; 5] = [
     "SubscriptionRoleArn",
 ];
 
-/// A subscription of `protocol` that leads to a queue. `endpoint` is what clients call it.
+/// Builds a subscription that delivers to `queue`. `protocol` and `endpoint` are the values that
+/// clients see.
 pub(super) fn new(
     call: &Call,
-    (topic, name): (&Topic, &Name),
-    (protocol, endpoint): (&str, &str),
+    topic: &Topic,
+    name: &Name,
+    protocol: &str,
+    endpoint: &str,
     queue: Name,
 ) -> SubscriptionConfig {
     let mut labels = Labels::default();
     labels.0.insert(label(ENDPOINT), endpoint.to_owned());
     let notification = Notification {
         // An SQS subscription outlives its queue. An HTTP subscription needs its own queue.
-        loose: protocol == QUEUES,
+        loose: protocol == SQS_PROTOCOL,
         ..notification(call, topic, name, protocol)
     };
     SubscriptionConfig {
@@ -71,9 +74,9 @@ pub(super) fn new(
 fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Notification {
     let topic_name = topic.name.as_str();
     let arn = call.subscription_arn(topic_name, name.as_str());
-    let base = &call.asked.base_url;
+    let base = &call.head.base_url;
     let link = format!("{base}/?Action=Unsubscribe&SubscriptionArn={arn}");
-    // Where the nodes share no secret, only a signed request ends the subscription.
+    // If the nodes share no secret, the link has no token and works only when signed.
     let text = unsubscribe_text(topic_name, name.as_str());
     let link = match call.auth().stamp(&text) {
         Ok(stamp) => format!("{link}&Token={stamp}"),
@@ -99,35 +102,42 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
 /// `InvalidParameter`.
 pub(super) fn set(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     config: &mut SubscriptionConfig,
-    (by, attributes): (By, &BTreeMap<String, String>),
+    by: SetBy,
+    attributes: &BTreeMap<String, String>,
 ) -> Result<(), Fault> {
-    let wrong = |attribute: &str, why: &str| by.invalid(&format!("{attribute}: {why}"));
-    let (protocol, endpoint) = consumer(call, config);
-    let is_fifo =
-        topic.settings.config.key_required && protocol == QUEUES && endpoint.ends_with(".fifo");
+    let invalid = |attribute: &str, why: &str| by.invalid(&format!("{attribute}: {why}"));
+    let Consumer { protocol, endpoint } = consumer(call, config);
+    let is_fifo = topic.settings.config.key_required
+        && protocol == SQS_PROTOCOL
+        && endpoint.ends_with(".fifo");
     for (attribute, value) in attributes {
-        let wrong = |why: String| wrong(attribute, &why);
+        let invalid = |why: String| invalid(attribute, &why);
         match attribute.as_str() {
             RAW => {
-                let is_raw = flag(value).map_err(wrong)?;
-                let own = || Box::new(notification(call, topic, name, QUEUES));
-                config.notification.get_or_insert_with(own).raw = is_raw;
+                let is_raw = flag(value).map_err(invalid)?;
+                let default_notification =
+                    || Box::new(notification(call, topic, name, SQS_PROTOCOL));
+                config
+                    .notification
+                    .get_or_insert_with(default_notification)
+                    .raw = is_raw;
                 continue;
             }
             delivery::NAME if !value.is_empty() => {
-                let policy = delivery::Policy::read(value).map_err(wrong)?;
-                policy.check_requests().map_err(wrong)?;
+                let policy = delivery::Policy::parse(value).map_err(invalid)?;
+                policy.check_requests().map_err(invalid)?;
             }
             redrive::NAME if !value.is_empty() => {
-                redrive::queue(call, value, is_fifo).map_err(wrong)?;
+                redrive::queue(call, value, is_fifo).map_err(invalid)?;
             }
             filter::SCOPE if !["", filter::ATTRIBUTES, filter::BODY].contains(&value.as_str()) => {
                 let why = "Please use either MessageBody or MessageAttributes";
-                return Err(wrong(format!("Invalid value [{value}]. {why}")));
+                return Err(invalid(format!("Invalid value [{value}]. {why}")));
             }
-            other if KEPT_NAMES.contains(&other) => {}
+            other if LABEL_NAMES.contains(&other) => {}
             _ => return Err(by.unknown(attribute)),
         }
         if is_unset(attribute, value) {
@@ -138,20 +148,20 @@ pub(super) fn set(
     }
     let is_set = |name: &&str| attributes.contains_key(*name);
     if is_set(&redrive::NAME) {
-        let dead_letter = dead_letters(call, config);
+        let dead_letter = dead_letter_queue(call, config);
         let notification = config.notification.iter_mut().filter(|it| it.loose);
         notification.for_each(|it| it.dead_letter.clone_from(&dead_letter));
     }
     if [filter::NAME, filter::SCOPE].iter().any(is_set) {
-        config.filter = filter_of(config).map_err(|why| match why.as_str() {
+        config.filter = translate_filter(config).map_err(|why| match why.as_str() {
             filter::NESTED => by.invalid(filter::NESTED),
-            why => wrong(filter::NAME, why),
+            why => invalid(filter::NAME, why),
         })?;
     }
     Ok(())
 }
 
-/// Whether a value stands for no value. The default scope is not stored.
+/// Returns whether `value` means that the attribute is not set. The default scope is not stored.
 fn is_unset(attribute: &str, value: &str) -> bool {
     match attribute {
         _ if value.is_empty() => true,
@@ -161,48 +171,56 @@ fn is_unset(attribute: &str, value: &str) -> bool {
     }
 }
 
-/// An attribute as it was set.
+/// Returns an attribute's text as the client set it.
 fn stored<'a>(config: &'a SubscriptionConfig, attribute: &str) -> Option<&'a str> {
     let value = config.labels.get(&label(attribute));
     value.filter(|value| !is_unset(attribute, value))
 }
 
-/// Whether two subscriptions have the same attributes. The layout of JSON does not count, nor does
-/// the filter that was made from a policy: an older broker may have translated it differently.
-pub(super) fn have_same_attributes(one: &SubscriptionConfig, other: &SubscriptionConfig) -> bool {
+/// Compares the attributes of two subscriptions. JSON formatting is ignored, and so is the
+/// translated filter, which an older broker may have translated differently.
+pub(super) fn have_same_attributes(left: &SubscriptionConfig, right: &SubscriptionConfig) -> bool {
     let parsed = |text: &str| document::value(text.as_bytes()).unwrap_or_else(|_| text.into());
-    let is_same = |name: &&str| stored(one, name).map(parsed) == stored(other, name).map(parsed);
-    one.notification == other.notification && KEPT_NAMES.iter().all(is_same)
+    let is_same = |name: &&str| stored(left, name).map(parsed) == stored(right, name).map(parsed);
+    left.notification == right.notification && LABEL_NAMES.iter().all(is_same)
 }
 
-/// The filter that the labels of a subscription say.
-fn filter_of(config: &SubscriptionConfig) -> Result<Option<FilterConfig>, String> {
-    let kept = |name| config.labels.get(&label(name));
-    let scope = kept(filter::SCOPE).unwrap_or(filter::ATTRIBUTES);
-    kept(filter::NAME).map_or(Ok(None), |policy| filter::filter(policy, scope))
+/// Translates the filter policy in a subscription's labels.
+fn translate_filter(config: &SubscriptionConfig) -> Result<Option<FilterConfig>, String> {
+    let stored_text = |name| config.labels.get(&label(name));
+    let scope = stored_text(filter::SCOPE).unwrap_or(filter::ATTRIBUTES);
+    stored_text(filter::NAME).map_or(Ok(None), |policy| filter::filter(policy, scope))
 }
 
 fn flag(value: &str) -> Result<bool, String> {
     flag::parse(value).ok_or_else(|| format!("Invalid value [{value}]. Must be true or false."))
 }
 
-/// Notes that only a signed request may end the subscription.
-pub(super) fn guard(config: &mut SubscriptionConfig) {
-    config.labels.0.insert(label(GUARDED), "true".to_owned());
+/// Makes unsubscribing require a signed request.
+pub(super) fn require_signature(config: &mut SubscriptionConfig) {
+    config
+        .labels
+        .0
+        .insert(label(SIGNATURE_REQUIRED), "true".to_owned());
 }
 
-/// Whether only a signed request may end the subscription.
-pub(super) fn is_guarded(config: &SubscriptionConfig) -> bool {
-    config.labels.get(&label(GUARDED)).is_some()
+pub(super) fn requires_signature(config: &SubscriptionConfig) -> bool {
+    config.labels.get(&label(SIGNATURE_REQUIRED)).is_some()
 }
 
-/// The `Protocol` and `Endpoint` of a subscription. For a subscription that was not made through
-/// SNS, they are derived from its destinations.
-pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> (String, String) {
+/// The `Protocol` and `Endpoint` attributes of a subscription.
+pub(super) struct Consumer {
+    pub(super) protocol: String,
+    pub(super) endpoint: String,
+}
+
+/// Returns a subscription's consumer. For a subscription that was not created through SNS, it is
+/// derived from the destinations.
+pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> Consumer {
     let protocol = config.notification.as_ref().map(|it| it.protocol.clone());
     let endpoint = config.labels.get(&label(ENDPOINT)).map(str::to_owned);
-    let protocol = protocol.unwrap_or_else(|| QUEUES.to_owned());
-    let own = || match &config.to {
+    let protocol = protocol.unwrap_or_else(|| SQS_PROTOCOL.to_owned());
+    let from_destinations = || match &config.to {
         Destinations::Queue(queue) => call.queue_arn(queue.as_str()),
         Destinations::Topic(topic) => call.topic_arn(topic.as_str()),
         Destinations::Destinations(all) => {
@@ -210,50 +228,53 @@ pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> (String, Str
             names.collect::<Vec<_>>().join(",")
         }
     };
-    (protocol, endpoint.unwrap_or_else(own))
+    let endpoint = endpoint.unwrap_or_else(from_destinations);
+    Consumer { protocol, endpoint }
 }
 
-/// The delivery policy in force.
+/// Returns the effective delivery policy.
 pub(super) fn delivery_policy(topic: &Topic, config: &SubscriptionConfig) -> delivery::Policy {
-    let own = config.labels.get(&label(delivery::NAME));
-    let own = own.and_then(|text| delivery::Policy::read(text).ok());
-    own.unwrap_or_default().at(&topic.settings.config)
+    let policy = config.labels.get(&label(delivery::NAME));
+    let policy = policy.and_then(|text| delivery::Policy::parse(text).ok());
+    policy
+        .unwrap_or_default()
+        .with_topic_defaults(&topic.settings.config)
 }
 
-/// The dead-letter queue that the `RedrivePolicy` of a subscription names.
-pub(super) fn dead_letters(call: &Call, config: &SubscriptionConfig) -> Option<Name> {
+/// Returns the dead-letter queue in a subscription's `RedrivePolicy`.
+pub(super) fn dead_letter_queue(call: &Call, config: &SubscriptionConfig) -> Option<Name> {
     let policy = config.labels.get(&label(redrive::NAME))?;
     redrive::queue(call, policy, false).ok()
 }
 
-/// All attributes of a subscription.
-pub(super) fn of(
+/// Returns all attributes of a subscription.
+pub(super) fn describe(
     call: &Call,
     topic: &Topic,
     subscription: &Subscription,
 ) -> BTreeMap<String, String> {
     let config = &subscription.settings.config;
     let (topic_name, name) = (topic.name.as_str(), subscription.name.as_str());
-    let (protocol, endpoint) = consumer(call, config);
-    let is_web = protocol.starts_with("http");
-    let kept = |name: &str| stored(config, name).map(str::to_owned);
-    let policy = kept(filter::NAME);
+    let Consumer { protocol, endpoint } = consumer(call, config);
+    let is_http = protocol.starts_with("http");
+    let stored_text = |name: &str| stored(config, name).map(str::to_owned);
+    let policy = stored_text(filter::NAME);
     let scope = policy.as_ref().map(|_| {
-        let scope = kept(filter::SCOPE);
+        let scope = stored_text(filter::SCOPE);
         scope.unwrap_or_else(|| filter::ATTRIBUTES.to_owned())
     });
-    let own_policy = kept(delivery::NAME);
-    let own_policy = own_policy.and_then(|text| delivery::Policy::read(&text).ok());
+    let delivery = stored_text(delivery::NAME);
+    let delivery = delivery.and_then(|text| delivery::Policy::parse(&text).ok());
     let is_raw = config.notification.as_ref().is_none_or(|it| it.raw);
     let account = &call.settings.account;
-    let was_signed = !is_web || is_guarded(config);
+    let was_signed = !is_http || requires_signature(config);
     let arn = call.subscription_arn(topic_name, name);
     let principal = format!("arn:aws:iam::{account}:root");
-    let effective = || delivery_policy(topic, config).shown_complete();
+    let effective = || delivery_policy(topic, config).to_effective_attribute();
     let all = [
         ("ConfirmationWasAuthenticated", Some(was_signed.to_string())),
-        (delivery::NAME, own_policy.map(|it| it.shown())),
-        ("EffectiveDeliveryPolicy", is_web.then(effective)),
+        (delivery::NAME, delivery.map(|it| it.to_attribute())),
+        ("EffectiveDeliveryPolicy", is_http.then(effective)),
         (ENDPOINT, Some(endpoint)),
         (filter::NAME, policy),
         (filter::SCOPE, scope),
@@ -261,10 +282,10 @@ pub(super) fn of(
         ("PendingConfirmation", Some(config.is_pending().to_string())),
         ("Protocol", Some(protocol)),
         (RAW, Some(is_raw.to_string())),
-        (redrive::NAME, kept(redrive::NAME)),
+        (redrive::NAME, stored_text(redrive::NAME)),
         ("SubscriptionArn", Some(arn)),
         ("SubscriptionPrincipal", Some(principal)),
-        ("SubscriptionRoleArn", kept("SubscriptionRoleArn")),
+        ("SubscriptionRoleArn", stored_text("SubscriptionRoleArn")),
         ("TopicArn", Some(call.topic_arn(topic_name))),
     ];
     let all = all.into_iter();

@@ -1,5 +1,5 @@
-//! Requests that SNS refuses and that do no harm here. They are refused only with `aws_strict`,
-//! for programs that are tested against the broker and run against SNS.
+//! Checks that SNS makes and the broker does not need. They apply only with `aws_strict`, for
+//! programs that are tested against the broker and run against SNS.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const CHOICES: [(&str, [&str; 2]); 3] = [
     ("TracingConfig", ["PassThrough", "Active"]),
 ];
 
-/// Why a topic cannot have this attribute, if the broker is strict.
+/// Returns the reason why SNS would refuse a topic attribute, in strict mode.
 pub(super) fn attribute_problem(
     call: &Call,
     is_fifo: bool,
@@ -35,15 +35,17 @@ pub(super) fn attribute_problem(
     if !is_fifo && fifo_only.contains(&name) {
         return Some(format!("Unknown attribute {name}"));
     }
-    let (_, [one, other]) = CHOICES.into_iter().find(|(own, _)| *own == name)?;
-    (value != one && value != other).then(|| {
+    let (_, [first, second]) = CHOICES
+        .into_iter()
+        .find(|(attribute, _)| *attribute == name)?;
+    (value != first && value != second).then(|| {
         let value = excerpt(value);
-        format!("{name}: Invalid value '[{value}]'. Must be {one} or {other}.")
+        format!("{name}: Invalid value '[{value}]'. Must be {first} or {second}.")
     })
 }
 
 /// Refuses tags that are too long.
-pub(super) fn tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
+pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
     if call.settings.is_strict && has_long_tag(tags) {
         return Err(fault::parameter(format!(
             "Tags Reason: a key may have at most {TAG_KEY_MAX} characters, and a value at most \

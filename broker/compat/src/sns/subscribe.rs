@@ -1,4 +1,4 @@
-//! `Subscribe`.
+//! `Subscribe`, for queues in the same account, queues in other accounts, and HTTP endpoints.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use std::sync::Arc;
 
 use super::attributes::optional_flag;
 use super::credentials::EndpointUrl;
-use super::endpoint::{self, Question};
-use super::fault::By;
-use super::settings::{self, QUEUES};
+use super::endpoint::{self, Confirmation};
+use super::fault::SetBy;
+use super::settings::{self, SQS_PROTOCOL};
 use super::{catalog, fault, list, phones};
 use crate::aws::action::Output;
-use crate::aws::call::{Call, any_queue_of_arn};
+use crate::aws::call::{Call, parse_queue_arn};
 use crate::aws::fault::Fault;
 
-/// Protocols of SNS to which the broker does not deliver.
-const NOT_SERVED: [&str; 6] = [
+/// SNS protocols that the broker does not support.
+const UNSUPPORTED_PROTOCOLS: [&str; 6] = [
     "application",
     "email",
     "email-json",
@@ -42,81 +42,83 @@ struct Request {
     return_subscription_arn: String,
 }
 
-/// `Subscribe`. Whoever subscribes an endpoint again gets the subscription that is there.
+/// `Subscribe`. Subscribing the same endpoint again returns the existing subscription.
 pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let wants_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
+    let returns_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
     let topic = call.get::<Topic>(topic).await?;
     let protocol = request.protocol.as_str();
     let subscription = match protocol {
-        QUEUES => subscribe_queue(call, &topic, &request).await?,
+        SQS_PROTOCOL => subscribe_queue(call, &topic, &request).await?,
         "http" | "https" => subscribe_endpoint(call, &topic, &request).await?,
         "sms" if !phones::is_number(&request.endpoint) => {
             let message = format!("Invalid SMS endpoint: {}", request.endpoint);
             return Err(fault::plain(message));
         }
-        other if NOT_SERVED.contains(&other) => {
-            let what = format!(
+        other if UNSUPPORTED_PROTOCOLS.contains(&other) => {
+            let reason = format!(
                 "Protocol Reason: the broker supports sqs, http and https, but not {other}"
             );
-            return Err(fault::parameter(what));
+            return Err(fault::parameter(reason));
         }
         other => {
-            let what = format!("Amazon SNS does not support this protocol string: {other}");
-            return Err(fault::parameter(what));
+            let reason = format!("Amazon SNS does not support this protocol string: {other}");
+            return Err(fault::parameter(reason));
         }
     };
-    let arn = match subscription.settings.config.is_pending() && !wants_arn {
-        true => "pending confirmation".to_owned(),
-        false => call.subscription_arn(topic.name.as_str(), subscription.name.as_str()),
+    let arn = if subscription.settings.config.is_pending() && !returns_arn {
+        "pending confirmation".to_owned()
+    } else {
+        call.subscription_arn(topic.name.as_str(), subscription.name.as_str())
     };
-    Ok(Output::of(&json!({ "SubscriptionArn": arn })))
+    Ok(Output::new(&json!({ "SubscriptionArn": arn })))
 }
 
-/// Subscribes a queue, which may be missing.
+/// Subscribes a queue, which need not exist yet.
 async fn subscribe_queue(
     call: &Call,
     topic: &Topic,
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
-    let found = any_queue_of_arn(&request.endpoint);
-    let found = found.and_then(|(account, queue)| Some((account, Name::new(queue).ok()?)));
+    let found = parse_queue_arn(&request.endpoint);
+    let found = found.and_then(|it| Some((it.account, Name::new(it.name).ok()?)));
     let (account, queue) = found.ok_or_else(|| fault::parameter("SQS endpoint ARN"))?;
-    let is_own = account == call.settings.account;
-    let known = match is_own {
-        true => known_queue(call, topic, &queue).await?,
-        false => None,
+    let is_same_account = account == call.settings.account;
+    let known = if is_same_account {
+        known_queue(call, topic, &queue).await?
+    } else {
+        None
     };
     let is_fifo = match known {
         Some(queue) => queue.settings.config.kind == QueueKind::Fifo,
         None => queue.as_str().ends_with(".fifo"),
     };
     if is_fifo && !topic.settings.config.key_required {
-        let what = "Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed to \
+        let reason = "Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed to \
                     standard SNS topics";
-        return Err(fault::parameter(what));
+        return Err(fault::parameter(reason));
     }
-    if !is_own {
-        return subscribe_abroad(call, topic, request, (account, &queue)).await;
+    if !is_same_account {
+        return subscribe_cross_account(call, topic, request, account, &queue).await;
     }
     let name = queue_subscription_name(call, topic, &queue).await?;
-    let config = queue_config(call, (topic, &name), request, queue)?;
-    put(call, (topic, &name), config, request).await
+    let config = queue_config(call, topic, &name, request, queue)?;
+    create_or_match(call, topic, &name, config, request).await
 }
 
-/// The name of the queue's SNS subscription. One that was imported or applied from a file has
-/// another name than this broker would derive.
+/// Returns the name of a queue's SNS subscription. An existing one is looked up first, because an
+/// imported or applied subscription has a different name from the derived one.
 async fn queue_subscription_name(call: &Call, topic: &Topic, queue: &Name) -> Result<Name, Fault> {
     let all = catalog::subscriptions(call, topic.name.as_str()).await?;
-    let present = all.iter().find(|subscription| {
+    let existing = all.iter().find(|subscription| {
         let config = &subscription.settings.config;
         config.notification.as_ref().is_some_and(|it| it.loose)
             && matches!(&config.to, Destinations::Queue(to) if to == queue)
     });
-    match present {
-        Some(present) => Ok(present.name.clone()),
-        None => catalog::subscription_name(topic, QUEUES, queue.as_str()),
+    match existing {
+        Some(existing) => Ok(existing.name.clone()),
+        None => catalog::subscription_name(topic, SQS_PROTOCOL, queue.as_str()),
     }
 }
 
@@ -135,51 +137,58 @@ async fn known_queue(
 
 fn queue_config(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     request: &Request,
     queue: Name,
 ) -> Result<SubscriptionConfig, Fault> {
-    let consumer = (QUEUES, request.endpoint.as_str());
-    let mut config = settings::new(call, (topic, name), consumer, queue);
-    let attributes = (By::Create, &request.attributes);
-    settings::set(call, (topic, name), &mut config, attributes)?;
+    let mut config = settings::new(call, topic, name, SQS_PROTOCOL, &request.endpoint, queue);
+    settings::set(
+        call,
+        topic,
+        name,
+        &mut config,
+        SetBy::Create,
+        &request.attributes,
+    )?;
     Ok(config)
 }
 
-/// Subscribes a queue of another account. Until its policy lets the topic in, the subscription is
-/// pending and leads nowhere; whoever subscribes the queue again then gets the messages.
-async fn subscribe_abroad(
+/// Subscribes a queue in another account. Until the queue's policy allows the topic, the
+/// subscription is pending and delivers nothing. Subscribing again after that activates it.
+async fn subscribe_cross_account(
     call: &Call,
     topic: &Topic,
     request: &Request,
-    (account, queue): (&str, &Name),
+    account: &str,
+    queue: &Name,
 ) -> Result<Arc<Subscription>, Fault> {
-    let name = catalog::subscription_name(topic, QUEUES, &request.endpoint)?;
-    let own = topic.name.clone();
-    let present = call.subscription(own.as_str(), name.as_str()).await;
-    if present.is_ok_and(|it| it.settings.config.is_pending()) {
+    let name = catalog::subscription_name(topic, SQS_PROTOCOL, &request.endpoint)?;
+    let topic_name = topic.name.clone();
+    let existing = call.subscription(topic_name.as_str(), name.as_str()).await;
+    if existing.is_ok_and(|it| it.settings.config.is_pending()) {
         let any = Precondition::default();
         call.catalog()
-            .delete_subscription(call.principal, own, name.clone(), &any)
+            .delete_subscription(call.principal, topic_name, name.clone(), &any)
             .await?;
     }
-    // AWS clients may know the default account by another number. Its native number then names no
-    // other account.
-    if let Ok(full) = Name::new(&format!("{account}:{queue}"))
-        && full.account() != Some(call.context().account())
+    // The default account can have a different number for AWS clients. Its native number must not
+    // be mistaken for another account.
+    if let Ok(qualified) = Name::new(&format!("{account}:{queue}"))
+        && qualified.account() != Some(call.context().account())
     {
-        let config = queue_config(call, (topic, &name), request, full)?;
-        match put(call, (topic, &name), config, request).await {
+        let config = queue_config(call, topic, &name, request, qualified)?;
+        match create_or_match(call, topic, &name, config, request).await {
             Err(fault) if fault.problem == "forbidden" => {}
-            done => return done,
+            result => return result,
         }
     }
-    let nowhere = endpoint::queue_name(&name)?;
-    let mut config = queue_config(call, (topic, &name), request, nowhere)?;
+    let placeholder = endpoint::queue_name(&name)?;
+    let mut config = queue_config(call, topic, &name, request, placeholder)?;
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
-    put(call, (topic, &name), config, request).await
+    create_or_match(call, topic, &name, config, request).await
 }
 
 /// Subscribes an HTTP endpoint, and sends it a confirmation request.
@@ -190,60 +199,74 @@ async fn subscribe_endpoint(
 ) -> Result<Arc<Subscription>, Fault> {
     let (protocol, url) = (request.protocol.as_str(), request.endpoint.as_str());
     if !url.starts_with(&format!("{protocol}://")) {
-        let what = "Endpoint must match the specified protocol";
-        return Err(fault::parameter(what));
+        let reason = "Endpoint must match the specified protocol";
+        return Err(fault::parameter(reason));
     }
     // The name is public, so it must not depend on the password.
-    let given = EndpointUrl::new(url);
-    let url = given.masked();
+    let parsed = EndpointUrl::new(url);
+    let url = parsed.masked();
     let name = catalog::subscription_name(topic, protocol, &url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.authorize(Action::Put, resource).await?;
     endpoint::remove_unconfirmed(call, topic).await?;
-    let own = endpoint::queue_name(&name)?;
-    if given.is_masked() && call.known_queue(own.as_str()).is_none() {
-        let what = "Endpoint Reason: the password is masked: provide the actual password";
-        return Err(fault::parameter(what));
+    let push_queue = endpoint::queue_name(&name)?;
+    if parsed.is_masked() && call.known_queue(push_queue.as_str()).is_none() {
+        let reason = "Endpoint Reason: the password is masked: provide the actual password";
+        return Err(fault::parameter(reason));
     }
-    let authorization = given.authorization();
-    let mut config = settings::new(call, (topic, &name), (protocol, &url), own);
-    let attributes = (By::Create, &request.attributes);
-    settings::set(call, (topic, &name), &mut config, attributes)?;
+    let authorization = parsed.authorization();
+    let mut config = settings::new(call, topic, &name, protocol, &url, push_queue);
+    settings::set(
+        call,
+        topic,
+        &name,
+        &mut config,
+        SetBy::Create,
+        &request.attributes,
+    )?;
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
-    endpoint::create(call, (topic, &name), &config, authorization.as_deref()).await?;
-    let subscription = put(call, (topic, &name), config, request).await?;
+    endpoint::create(call, topic, &name, &config, authorization.as_deref()).await?;
+    let subscription = create_or_match(call, topic, &name, config, request).await?;
     endpoint::resume(call, &name, authorization.as_deref()).await?;
     if subscription.settings.config.is_pending() {
-        endpoint::ask(call, topic, &name, Question::Subscribe).await?;
+        endpoint::send_confirmation(call, topic, &name, Confirmation::Subscribe).await?;
     }
     Ok(subscription)
 }
 
-/// Creates a subscription; one that is there already must have the attributes that are asked for.
-async fn put(
+/// Creates a subscription. If it exists already, it must have the requested attributes.
+async fn create_or_match(
     call: &Call,
-    (topic, name): (&Topic, &Name),
+    topic: &Topic,
+    name: &Name,
     config: SubscriptionConfig,
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
     match call.subscribe(topic, name.clone(), config).await {
         Ok(created) => Ok(created),
-        Err(denied) if denied.code() == "precondition_failed" => {
-            let (own, name_text) = (topic.name.as_str(), name.as_str());
-            let present = call.subscription(own, name_text).await?;
-            let mut config = present.settings.config.clone();
-            let attributes = (By::Create, &request.attributes);
-            settings::set(call, (topic, name), &mut config, attributes)?;
-            if !settings::have_same_attributes(&config, &present.settings.config) {
-                let what =
+        Err(error) if error.code() == "precondition_failed" => {
+            let existing = call
+                .subscription(topic.name.as_str(), name.as_str())
+                .await?;
+            let mut config = existing.settings.config.clone();
+            settings::set(
+                call,
+                topic,
+                name,
+                &mut config,
+                SetBy::Create,
+                &request.attributes,
+            )?;
+            if !settings::have_same_attributes(&config, &existing.settings.config) {
+                let reason =
                     "Attributes Reason: Subscription already exists with different attributes";
-                return Err(fault::parameter(what));
+                return Err(fault::parameter(reason));
             }
-            Ok(present)
+            Ok(existing)
         }
-        Err(denied) => Err(denied.into()),
+        Err(error) => Err(error.into()),
     }
 }

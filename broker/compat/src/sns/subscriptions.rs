@@ -1,15 +1,16 @@
-//! Subscriptions: list, show, change.
+//! The SNS actions that list, read and change subscriptions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_model::SubscriptionConfig;
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::{Name, SubscriptionConfig};
 use millrace_service::{Principal, ServiceError, Span};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::fault::By;
+use super::arn::SubscriptionArn;
+use super::fault::SetBy;
 use super::{endpoint, fault, list, settings};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
@@ -29,11 +30,23 @@ struct Request {
     next_token: Option<String>,
 }
 
+/// A subscription, and the topic whose settings apply to it.
+pub(super) struct TopicSubscription {
+    pub(super) topic: Arc<Topic>,
+    pub(super) subscription: Arc<Subscription>,
+}
+
+/// A subscription in a list, which may span several topics.
+struct ListEntry {
+    topic: String,
+    subscription: Arc<Subscription>,
+}
+
 /// Reports both a missing topic and a missing subscription as a missing subscription.
-pub(super) fn gone(denied: ServiceError) -> Fault {
-    match denied.code() {
+pub(super) fn to_fault(error: ServiceError) -> Fault {
+    match error.code() {
         "topic_not_found" | "subscription_not_found" => fault::no_subscription(),
-        _ => denied.into(),
+        _ => error.into(),
     }
 }
 
@@ -41,25 +54,27 @@ pub(super) fn gone(denied: ServiceError) -> Fault {
 pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let names = call.subscription_of(request.subscription_arn.as_deref())?;
-    let (topic, name) = names.ok_or_else(fault::no_subscription)?;
-    let (topic, subscription) = find(call, call.principal, &topic, &name).await?;
-    let shown = settings::of(call, &topic, &subscription);
-    Ok(Output::of(&json!({ "Attributes": shown })))
+    let names = names.ok_or_else(fault::no_subscription)?;
+    let found = find(call, call.principal, &names).await?;
+    let description = settings::describe(call, &found.topic, &found.subscription);
+    Ok(Output::new(&json!({ "Attributes": description })))
 }
 
-/// A subscription with its topic.
 pub(super) async fn find(
     call: &Call,
     principal: Principal,
-    topic: &Name,
-    name: &Name,
-) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
-    let catalog = call.catalog();
+    names: &SubscriptionArn,
+) -> Result<TopicSubscription, Fault> {
+    let (catalog, SubscriptionArn { topic, name }) = (call.catalog(), names);
     let subscription = catalog.subscription(principal, topic.as_str(), name.as_str());
-    let subscription = subscription.await.map_err(gone)?;
-    // The settings of its topic hold for the subscription.
+    let subscription = subscription.await.map_err(to_fault)?;
+    // The permission to read the subscription covers its topic's settings.
     let topic = catalog.get::<Topic>(Principal::BROKER, topic.as_str());
-    Ok((topic.await.map_err(gone)?, subscription))
+    let topic = topic.await.map_err(to_fault)?;
+    Ok(TopicSubscription {
+        topic,
+        subscription,
+    })
 }
 
 /// `SetSubscriptionAttributes`.
@@ -69,41 +84,50 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let names = names.ok_or_else(fault::no_subscription)?;
     let attributes = BTreeMap::from([(request.attribute_name, request.attribute_value)]);
     let set = |topic: &Topic, config: &mut SubscriptionConfig| {
-        settings::set(call, (topic, &names.1), config, (By::Set, &attributes))
+        settings::set(call, topic, &names.name, config, SetBy::Set, &attributes)
     };
-    let (topic, subscription) = edit(call, call.principal, &names, set).await?;
-    if endpoint::has_own_queue(call, &topic, &subscription) {
+    let TopicSubscription {
+        topic,
+        subscription,
+    } = edit(call, call.principal, &names, set).await?;
+    if endpoint::has_push_queue(call, &topic, &subscription) {
         let config = &subscription.settings.config;
-        endpoint::change(call, (&topic, &names.1), config).await?;
+        endpoint::change(call, &topic, &names.name, config).await?;
     }
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// Changes a part of a subscription, and retries after a concurrent change.
 pub(super) async fn edit(
     call: &Call,
     principal: Principal,
-    (topic, name): &(Name, Name),
+    names: &SubscriptionArn,
     change: impl Fn(&Topic, &mut SubscriptionConfig) -> Result<(), Fault>,
-) -> Result<(Arc<Topic>, Arc<Subscription>), Fault> {
+) -> Result<TopicSubscription, Fault> {
     retry_conflicts(|| async {
-        let (found, subscription) = find(call, principal, topic, name).await?;
-        let mut config = subscription.settings.config.clone();
-        change(&found, &mut config)?;
-        let unchanged = unchanged(subscription.settings.version);
-        let (catalog, topic, name) = (call.catalog(), topic.clone(), name.clone());
+        let mut found = find(call, principal, names).await?;
+        let mut config = found.subscription.settings.config.clone();
+        change(&found.topic, &mut config)?;
+        let unchanged = unchanged(found.subscription.settings.version);
+        let (catalog, SubscriptionArn { topic, name }) = (call.catalog(), names.clone());
         let put = catalog.put_subscription(principal, topic, name, config, &unchanged);
-        Ok((found, put.await.map_err(gone)?.thing))
+        found.subscription = put.await.map_err(to_fault)?.thing;
+        Ok(found)
     })
     .await
 }
 
-fn shown(call: &Call, topic: &str, subscription: &Subscription) -> Value {
+fn summarize(call: &Call, entry: &ListEntry) -> Value {
+    let ListEntry {
+        topic,
+        subscription,
+    } = entry;
     let config = &subscription.settings.config;
-    let (protocol, endpoint) = settings::consumer(call, config);
-    let arn = match config.is_pending() {
-        true => "PendingConfirmation".to_owned(),
-        false => call.subscription_arn(topic, subscription.name.as_str()),
+    let settings::Consumer { protocol, endpoint } = settings::consumer(call, config);
+    let arn = if config.is_pending() {
+        "PendingConfirmation".to_owned()
+    } else {
+        call.subscription_arn(topic, subscription.name.as_str())
     };
     json!({
         "SubscriptionArn": arn,
@@ -114,47 +138,50 @@ fn shown(call: &Call, topic: &str, subscription: &Subscription) -> Value {
     })
 }
 
-/// A page of the subscriptions after this name, plus one more if another page follows.
-async fn of_topic(
-    call: &Call,
-    topic: &str,
-    after: &str,
-) -> Result<Vec<(String, Arc<Subscription>)>, Fault> {
+/// Returns a page of the subscriptions after the name `after`, plus one more if another page
+/// follows.
+async fn read_page(call: &Call, topic: &str, after: &str) -> Result<Vec<ListEntry>, Fault> {
     let span = list::span(after);
     let found = call.catalog().subscriptions(call.principal, topic, span);
     let found = found.await?.into_iter();
-    Ok(found.map(|(_, it)| (topic.to_owned(), it)).collect())
+    Ok(found
+        .map(|(_, subscription)| ListEntry {
+            topic: topic.to_owned(),
+            subscription,
+        })
+        .collect())
 }
 
-fn page(call: &Call, mut found: Vec<(String, Arc<Subscription>)>) -> Output {
-    let is_cut = found.len() > list::PAGE;
+fn page(call: &Call, mut found: Vec<ListEntry>) -> Output {
+    let has_more = found.len() > list::PAGE;
     found.truncate(list::PAGE);
-    let all = found.iter().map(|(topic, it)| shown(call, topic, it));
+    let all = found.iter().map(|entry| summarize(call, entry));
     let mut page = json!({ "Subscriptions": all.collect::<Vec<_>>() });
-    if let Some((topic, last)) = found.last().filter(|_| is_cut) {
-        page["NextToken"] = list::token(&format!("{topic}/{}", last.name)).into();
+    if let Some(last) = found.last().filter(|_| has_more) {
+        let after = format!("{}/{}", last.topic, last.subscription.name);
+        page["NextToken"] = list::encode_token(&after).into();
     }
-    Output::of(&page)
+    Output::new(&page)
 }
 
 /// `ListSubscriptionsByTopic`.
 pub(super) async fn list_of_topic(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    let after = list::after(request.next_token.as_deref())?;
+    let after = list::decode_token(request.next_token.as_deref())?;
     let after = after.split_once('/').map_or("", |(_, name)| name);
-    Ok(page(call, of_topic(call, topic, after).await?))
+    Ok(page(call, read_page(call, topic, after).await?))
 }
 
 /// `ListSubscriptions`.
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let after = list::after(request.next_token.as_deref())?;
+    let after = list::decode_token(request.next_token.as_deref())?;
     let (topic, name) = after.split_once('/').unwrap_or_default();
     let mut found = match topic {
         "" => Vec::new(),
-        // The topic may be gone since the page before.
-        topic => of_topic(call, topic, name).await.unwrap_or_default(),
+        // The topic may have been deleted since the previous page.
+        topic => read_page(call, topic, name).await.unwrap_or_default(),
     };
     let span = Span {
         after: topic,
@@ -166,7 +193,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         if found.len() > list::PAGE {
             break;
         }
-        found.extend(of_topic(call, topic.name.as_str(), "").await?);
+        found.extend(read_page(call, topic.name.as_str(), "").await?);
     }
     Ok(page(call, found))
 }

@@ -1,4 +1,4 @@
-//! Tags of topics: labels that clients set.
+//! The SNS tagging actions. Tags are stored as labels.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl Request {
 }
 
 /// Reports a missing topic as `ResourceNotFound`, as the actions on tags do.
-fn untold(fault: Fault) -> Fault {
+fn to_resource_fault(fault: Fault) -> Fault {
     match fault.problem.as_str() {
         "topic_not_found" | "invalid_name" => fault::no_resource(),
         _ => fault,
@@ -42,15 +42,16 @@ fn untold(fault: Fault) -> Fault {
 /// Adds tags to a configuration.
 pub(super) fn put(config: &mut TopicConfig, tags: BTreeMap<String, String>) -> Result<(), Fault> {
     if let Some(key) = tags.keys().find(|key| is_reserved(key)) {
-        let what = format!("Tags Reason: the key {key} is reserved: it begins with aws: or qcs:");
-        return Err(fault::parameter(what));
+        let reason = format!("Tags Reason: the key {key} is reserved: it begins with aws: or qcs:");
+        return Err(fault::parameter(reason));
     }
     let labels = &mut config.labels.0;
     labels.extend(tags);
-    let count = labels.keys().filter(|key| !is_reserved(key));
-    match count.count() > TAGS_MAX {
-        true => Err(fault::too_many_tags()),
-        false => Ok(()),
+    let keys = labels.keys().filter(|key| !is_reserved(key));
+    if keys.count() > TAGS_MAX {
+        Err(fault::too_many_tags())
+    } else {
+        Ok(())
     }
 }
 
@@ -59,21 +60,21 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     let topic = call.get::<Topic>(name).await;
-    let topic = topic.map_err(|denied| untold(denied.into()))?;
+    let topic = topic.map_err(|error| to_resource_fault(error.into()))?;
     let labels = topic.settings.config.labels.0.iter();
     let tags = labels.filter(|(key, _)| !is_reserved(key));
     let tags = tags.map(|(key, value)| json!({ "Key": key, "Value": value }));
-    Ok(Output::of(&json!({ "Tags": tags.collect::<Vec<_>>() })))
+    Ok(Output::new(&json!({ "Tags": tags.collect::<Vec<_>>() })))
 }
 
 /// `TagResource`.
 pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
-    strict::tags(call, &request.tags)?;
+    strict::check_tags(call, &request.tags)?;
     let added = edit_topic(call, name, |config| put(config, request.tags.clone()));
-    added.await.map_err(untold)?;
-    Ok(Output::nothing())
+    added.await.map_err(to_resource_fault)?;
+    Ok(Output::empty())
 }
 
 /// `UntagResource`.
@@ -81,10 +82,10 @@ pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     let removed = edit_topic(call, name, |config| {
-        let is_gone = |key: &String| request.tag_keys.contains(key) && !is_reserved(key);
-        config.labels.0.retain(|key, _| !is_gone(key));
+        let is_removed = |key: &String| request.tag_keys.contains(key) && !is_reserved(key);
+        config.labels.0.retain(|key, _| !is_removed(key));
         Ok(())
     });
-    removed.await.map_err(untold)?;
-    Ok(Output::nothing())
+    removed.await.map_err(to_resource_fault)?;
+    Ok(Output::empty())
 }

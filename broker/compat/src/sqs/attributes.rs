@@ -1,4 +1,4 @@
-//! Attributes of queues: the settings of the broker under the names of AWS.
+//! Maps SQS queue attributes to the broker's queue settings and labels, and back.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use millrace_model::{QueueConfig, QueueKind, Timestamp};
 
 use super::label::label;
 use super::{permissions, policy};
-use crate::aws::call::{Call, RETRIES};
+use crate::aws::call::{Call, RETRY_DEDUPLICATION};
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::flag;
 use crate::aws::permissions::POLICY;
@@ -17,8 +17,8 @@ use crate::aws::tags::{TAGS_MAX, is_reserved};
 /// Attributes of a queue that a client sets, under their AWS names.
 pub(super) type Attributes = BTreeMap<String, String>;
 
-/// Attributes that are kept for clients to read again.
-const KEPT_NAMES: [&str; 5] = [LIMIT, KMS_SECONDS, KMS_KEY, SSE, RETRIES];
+/// Attributes that are stored in labels.
+const LABEL_NAMES: [&str; 5] = [LIMIT, KMS_SECONDS, KMS_KEY, SSE, RETRY_DEDUPLICATION];
 
 /// Whether AWS limits the throughput of a FIFO queue per queue or per message group.
 pub(super) const LIMIT: &str = "FifoThroughputLimit";
@@ -26,10 +26,10 @@ pub(super) const LIMIT: &str = "FifoThroughputLimit";
 /// The scope of deduplication ids in a FIFO queue: the whole queue, or one message group.
 const SCOPE: &str = "DeduplicationScope";
 
-/// The key of AWS that encrypts a queue.
+/// The KMS key with which AWS would encrypt the queue.
 const KMS_KEY: &str = "KmsMasterKeyId";
 
-/// How long AWS uses a key before it asks for it again.
+/// How long AWS would cache a data key.
 const KMS_SECONDS: &str = "KmsDataKeyReusePeriodSeconds";
 
 /// The default of [`KMS_SECONDS`].
@@ -38,10 +38,9 @@ const KMS_SECONDS_DEFAULT: &str = "300";
 /// Whether SQS encrypts a queue with a key of its own.
 const SSE: &str = "SqsManagedSseEnabled";
 
-/// The [`SCOPE`] in which each group of messages has ids of its own.
+/// The [`SCOPE`] that deduplicates within each message group.
 const BY_GROUP: &str = "messageGroup";
 
-/// Attributes with long names.
 const DELAYED: &str = "ApproximateNumberOfMessagesDelayed";
 const NOT_VISIBLE: &str = "ApproximateNumberOfMessagesNotVisible";
 const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
@@ -49,8 +48,7 @@ const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
 /// The default of [`LIMIT`].
 const PER_QUEUE: &str = "perQueue";
 
-/// Attributes that only the broker sets.
-const TOLD_NAMES: [&str; 6] = [
+const READ_ONLY_NAMES: [&str; 6] = [
     "ApproximateNumberOfMessages",
     DELAYED,
     NOT_VISIBLE,
@@ -59,8 +57,8 @@ const TOLD_NAMES: [&str; 6] = [
     "QueueArn",
 ];
 
-/// Attributes that are settings of the broker.
-const SET_NAMES: [&str; 11] = [
+/// Attributes that map to native settings.
+const NATIVE_NAMES: [&str; 11] = [
     "ContentBasedDeduplication",
     SCOPE,
     "DelaySeconds",
@@ -74,14 +72,14 @@ const SET_NAMES: [&str; 11] = [
     "VisibilityTimeout",
 ];
 
-/// Whether a queue deduplicates a message that an SDK sends again in a retry.
-pub(super) fn knows_retries(config: &QueueConfig) -> bool {
-    config.labels.get(&label(RETRIES)) == Some("true")
+/// Returns whether a queue deduplicates a message that an SDK sends again in a retry.
+pub(super) fn deduplicates_retries(config: &QueueConfig) -> bool {
+    config.labels.get(&label(RETRY_DEDUPLICATION)) == Some("true")
 }
 
-/// Whether AWS has this attribute. Only such attributes are returned for `All`.
+/// Returns whether SQS itself has this attribute. Only those are returned for `All`.
 pub(super) fn is_of_aws(name: &str) -> bool {
-    name != RETRIES
+    name != RETRY_DEDUPLICATION
 }
 
 /// Sets attributes in the configuration of `queue`.
@@ -99,24 +97,24 @@ pub(super) fn set(
         config.kind = QueueKind::Fifo;
     }
     for (name, value) in attributes {
-        set_one(call, queue, config, (name.trim(), value.trim()))?;
+        set_one(call, queue, config, name.trim(), value.trim())?;
     }
     check_encryption(config, attributes)
 }
 
-/// The value of `FifoQueue`, if it is given.
+/// Parses `FifoQueue`, if it is given.
 ///
 /// # Errors
 /// `InvalidAttributeValue`.
 pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> {
     let mut all = attributes.iter();
     let given = all.find(|(name, _)| name.trim() == "FifoQueue");
-    given.map(|(_, it)| boolean(("FifoQueue", it))).transpose()
+    given.map(|(_, it)| boolean("FifoQueue", it)).transpose()
 }
 
-/// Checks that a queue has one kind of encryption. The kind that is set replaces the other one.
+/// Keeps at most one kind of encryption enabled. The kind in the request replaces the other.
 fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result<(), Fault> {
-    if config.labels.get(&label(KMS_KEY)).is_none() || !kept_flag(config, SSE) {
+    if config.labels.get(&label(KMS_KEY)).is_none() || !stored_flag(config, SSE) {
         return Ok(());
     }
     let is_set = |name: &str| attributes.contains_key(name);
@@ -155,21 +153,21 @@ fn set_one(
     call: &Call,
     queue: &str,
     config: &mut QueueConfig,
-    given: (&str, &str),
+    name: &str,
+    value: &str,
 ) -> Result<(), Fault> {
-    let (name, value) = given;
     let is_fifo = config.kind == QueueKind::Fifo;
     match name {
-        LIMIT | SCOPE => check_order(given, is_fifo)?,
+        LIMIT | SCOPE => check_fifo_attribute(name, value, is_fifo)?,
         SSE if value.is_empty() => {}
-        RETRIES | SSE => {
-            set_kept_flag(config, name, boolean(given)?);
+        RETRY_DEDUPLICATION | SSE => {
+            set_stored_flag(config, name, boolean(name, value)?);
             return Ok(());
         }
-        KMS_SECONDS if !value.is_empty() => drop(number::<u64>(given, 60, 86_400)?),
+        KMS_SECONDS if !value.is_empty() => drop(number::<u64>(name, value, 60, 86_400)?),
         _ => {}
     }
-    if KEPT_NAMES.contains(&name) {
+    if LABEL_NAMES.contains(&name) {
         // A default value is not stored, so a repeated `CreateQueue` may leave it out.
         match value {
             "" | PER_QUEUE | "false" => config.labels.0.remove(&label(name)),
@@ -178,24 +176,24 @@ fn set_one(
         return Ok(());
     }
     match name {
-        "VisibilityTimeout" => config.visibility_seconds = number(given, 0, 43_200)?,
-        "DelaySeconds" => config.delay_seconds = number(given, 0, 900)?,
+        "VisibilityTimeout" => config.visibility_seconds = number(name, value, 0, 43_200)?,
+        "DelaySeconds" => config.delay_seconds = number(name, value, 0, 900)?,
         "MessageRetentionPeriod" => {
-            config.retention_seconds = Some(number(given, 60, 1_209_600)?);
+            config.retention_seconds = Some(number(name, value, 60, 1_209_600)?);
         }
-        WAIT => config.wait_seconds = number(given, 0, 20)?,
+        WAIT => config.wait_seconds = number(name, value, 0, 20)?,
         "MaximumMessageSize" => {
-            let most: u64 = number(given, 1_024, 1_048_576)?;
-            // The limit in force is not stored again, so a repeated `CreateQueue` may name the
-            // default.
-            if usize::try_from(most).ok() != Some(config.event_bytes_max()) {
-                config.max_message_bytes = Some(most);
+            let bytes_max: u64 = number(name, value, 1_024, 1_048_576)?;
+            // The current limit is not stored again, so that a repeated `CreateQueue` may state the
+            // default explicitly.
+            if usize::try_from(bytes_max).ok() != Some(config.event_bytes_max()) {
+                config.max_message_bytes = Some(bytes_max);
             }
         }
         policy::REDRIVE => policy::set_redrive(call, queue, config, value)?,
         policy::ALLOW => policy::set_allow(call, config, value)?,
-        "ContentBasedDeduplication" if is_fifo || !boolean(given)? => {
-            config.content_deduplication = boolean(given)?;
+        "ContentBasedDeduplication" if is_fifo || !boolean(name, value)? => {
+            config.content_deduplication = boolean(name, value)?;
         }
         SCOPE => config.deduplication_by_key = value == BY_GROUP,
         // `set` has handled `FifoQueue` already. The policy is not part of the configuration:
@@ -206,14 +204,15 @@ fn set_one(
     Ok(())
 }
 
-/// A boolean attribute that is kept in a label. Stored labels may have any spelling.
-fn kept_flag(config: &QueueConfig, name: &str) -> bool {
+/// Reads a boolean attribute from its label, which may be spelled in any case.
+fn stored_flag(config: &QueueConfig, name: &str) -> bool {
     config.labels.get(&label(name)).and_then(flag::parse) == Some(true)
 }
 
-/// Leaves a label with the same meaning untouched, so a repeated `CreateQueue` sees no difference.
-fn set_kept_flag(config: &mut QueueConfig, name: &str, is_on: bool) {
-    if kept_flag(config, name) == is_on {
+/// Stores a boolean attribute. An equivalent label is left untouched, so that a repeated
+/// `CreateQueue` sees no difference.
+fn set_stored_flag(config: &mut QueueConfig, name: &str, is_on: bool) {
+    if stored_flag(config, name) == is_on {
         return;
     }
     if is_on {
@@ -223,8 +222,8 @@ fn set_kept_flag(config: &mut QueueConfig, name: &str, is_on: bool) {
     }
 }
 
-/// Checks a setting that FIFO queues alone have.
-fn check_order((name, value): (&str, &str), is_fifo: bool) -> Result<(), Fault> {
+/// Validates an attribute that only FIFO queues have.
+fn check_fifo_attribute(name: &str, value: &str, is_fifo: bool) -> Result<(), Fault> {
     if !is_fifo {
         let message = format!("You can specify the {name} only when FifoQueue is set to true.");
         return Err(Fault::new(&Kind::ATTRIBUTE_NAME, message));
@@ -233,49 +232,50 @@ fn check_order((name, value): (&str, &str), is_fifo: bool) -> Result<(), Fault> 
         SCOPE => ["queue", BY_GROUP],
         _ => [PER_QUEUE, "perMessageGroupId"],
     };
-    match values.contains(&value) {
-        true => Ok(()),
-        false => Err(wrong_value(name)),
+    if values.contains(&value) {
+        Ok(())
+    } else {
+        Err(invalid_value(name))
     }
 }
 
-fn wrong_value(name: &str) -> Fault {
+fn invalid_value(name: &str) -> Fault {
     let message = format!("Invalid value for the parameter {name}.");
     Fault::new(&Kind::ATTRIBUTE_VALUE, message)
 }
 
-fn boolean((name, value): (&str, &str)) -> Result<bool, Fault> {
-    flag::parse(value).ok_or_else(|| wrong_value(name))
+fn boolean(name: &str, value: &str) -> Result<bool, Fault> {
+    flag::parse(value).ok_or_else(|| invalid_value(name))
 }
 
-fn number<N: TryFrom<u64>>((name, value): (&str, &str), least: u64, most: u64) -> Result<N, Fault> {
-    let number = value.parse().ok().filter(|it| (least..=most).contains(it));
+fn number<N: TryFrom<u64>>(name: &str, value: &str, min: u64, max: u64) -> Result<N, Fault> {
+    let number = value.parse().ok().filter(|it| (min..=max).contains(it));
     let number = number.and_then(|number| N::try_from(number).ok());
-    number.ok_or_else(|| wrong_value(name))
+    number.ok_or_else(|| invalid_value(name))
 }
 
 pub(super) fn unknown(name: &str) -> Fault {
     Fault::new(&Kind::ATTRIBUTE_NAME, format!("Unknown Attribute {name}."))
 }
 
-/// Checks the names that a client wants to read.
+/// Checks the attribute names in a `GetQueueAttributes` request.
 ///
 /// # Errors
 /// `InvalidAttributeName`.
 pub(super) fn check_names(names: &[String]) -> Result<(), Fault> {
-    let all = [&KEPT_NAMES[..], &TOLD_NAMES, &SET_NAMES, &["All"]].concat();
+    let all = [&LABEL_NAMES[..], &READ_ONLY_NAMES, &NATIVE_NAMES, &["All"]].concat();
     match names.iter().find(|name| !all.contains(&name.as_str())) {
         Some(name) => Err(unknown(name)),
         None => Ok(()),
     }
 }
 
-/// The policy of a queue, as its client wrote it.
+/// Returns a queue's policy document as the client wrote it.
 pub(super) fn document(call: &Call, queue: &Queue) -> Option<String> {
-    permissions::of(call, queue.name.clone()).shown(queue.policy.as_ref()?)
+    permissions::editor(call, queue.name.clone()).source_document(queue.policy.as_ref()?)
 }
 
-/// [`KMS_SECONDS`] as SQS returns it: the default appears only together with a key.
+/// Returns [`KMS_SECONDS`] as SQS does, which shows the default only if a key is set.
 fn reuse_period(config: &QueueConfig) -> Option<String> {
     let seconds = config.labels.get(&label(KMS_SECONDS));
     let seconds = seconds.unwrap_or(KMS_SECONDS_DEFAULT);
@@ -283,7 +283,7 @@ fn reuse_period(config: &QueueConfig) -> Option<String> {
     (has_key || seconds != KMS_SECONDS_DEFAULT).then(|| seconds.to_owned())
 }
 
-/// A configuration of `queue` in a form that is equal for all attributes with the same meaning.
+/// Normalizes a configuration, so that equivalent attributes compare equal.
 pub(super) fn normalized(call: &Call, queue: &str, mut config: QueueConfig) -> QueueConfig {
     policy::normalize(call, queue, &mut config);
     if config.labels.get(&label(KMS_SECONDS)) == Some(KMS_SECONDS_DEFAULT) {
@@ -292,14 +292,18 @@ pub(super) fn normalized(call: &Call, queue: &str, mut config: QueueConfig) -> Q
     config
 }
 
-/// All attributes of a queue.
-pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(String, String)> {
+/// Returns all attributes of a queue.
+pub(super) fn describe(
+    call: &Call,
+    queue: &Queue,
+    counters: &QueueCounters,
+) -> Vec<(String, String)> {
     let (config, settings) = (&queue.settings.config, &queue.settings);
     let seconds = |time: Timestamp| (time.0 / 1_000).to_string();
     let is_fifo = config.kind == QueueKind::Fifo;
     let retention = config.retention_seconds.map(|seconds| seconds.to_string());
-    let kept = |name: &str| config.labels.get(&label(name)).map(str::to_owned);
-    let or = |name: &str, default: &str| kept(name).unwrap_or_else(|| default.to_owned());
+    let stored = |name: &str| config.labels.get(&label(name)).map(str::to_owned);
+    let stored_or = |name: &str, default: &str| stored(name).unwrap_or_else(|| default.to_owned());
     let scope = if config.deduplication_by_key {
         BY_GROUP
     } else {
@@ -317,10 +321,13 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         (SCOPE, is_fifo.then(|| scope.to_owned())),
         ("DelaySeconds", Some(config.delay_seconds.to_string())),
         ("FifoQueue", is_fifo.then(|| "true".to_owned())),
-        (LIMIT, is_fifo.then(|| or(LIMIT, PER_QUEUE))),
+        (LIMIT, is_fifo.then(|| stored_or(LIMIT, PER_QUEUE))),
         (KMS_SECONDS, reuse_period(config)),
-        (KMS_KEY, kept(KMS_KEY)),
-        (RETRIES, Some(or(RETRIES, "false"))),
+        (KMS_KEY, stored(KMS_KEY)),
+        (
+            RETRY_DEDUPLICATION,
+            Some(stored_or(RETRY_DEDUPLICATION, "false")),
+        ),
         ("LastModifiedTimestamp", Some(seconds(settings.updated_at))),
         (
             "MaximumMessageSize",
@@ -332,7 +339,7 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
         (WAIT, number(config.wait_seconds.into())),
         (policy::ALLOW, policy::allow(call, config)),
         (policy::REDRIVE, policy::redrive(call, name, config)),
-        (SSE, Some(kept_flag(config, SSE).to_string())),
+        (SSE, Some(stored_flag(config, SSE).to_string())),
         (
             "VisibilityTimeout",
             number(config.visibility_seconds.into()),
@@ -346,7 +353,7 @@ pub(super) fn of(call: &Call, queue: &Queue, counters: &QueueCounters) -> Vec<(S
 /// Adds tags to the configuration of the queue `name`.
 ///
 /// # Errors
-/// When the queue would have too many tags, or a key is reserved.
+/// Fails if the queue would have too many tags, or a key is reserved.
 pub(super) fn set_tags(
     name: &str,
     config: &mut QueueConfig,

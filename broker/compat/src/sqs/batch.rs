@@ -1,14 +1,14 @@
-//! Batches: up to ten entries, each with an id of the client, of which some may fail.
+//! Validates the entry ids of SQS batches, and collects the result of each entry.
 
 use serde::Serialize;
 
-use crate::aws::batch::{ENTRIES_MAX, is_id};
+use crate::aws::batch::{ENTRIES_MAX, is_valid_id};
 use crate::aws::fault::{Fault, Kind};
 
 /// The results of a batch.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Done<T> {
+pub(crate) struct BatchResult<T> {
     pub(crate) successful: Vec<T>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failed: Vec<Failed>,
@@ -32,11 +32,10 @@ pub(crate) struct Failed {
 }
 
 impl Failed {
-    /// The entry with this id.
     pub(crate) fn new(id: String, fault: Fault) -> Self {
         Self {
             id,
-            sender_fault: fault.is_senders(),
+            sender_fault: fault.is_sender_fault(),
             code: fault.kind.code,
             message: fault.message,
         }
@@ -44,27 +43,27 @@ impl Failed {
 }
 
 /// Splits the results into successful and failed entries.
-pub(crate) fn done<T>(results: impl IntoIterator<Item = Result<T, Failed>>) -> Done<T> {
+pub(crate) fn partition<T>(results: impl IntoIterator<Item = Result<T, Failed>>) -> BatchResult<T> {
     let (mut successful, mut failed) = (Vec::new(), Vec::new());
     for result in results {
         match result {
-            Ok(one) => successful.push(one),
-            Err(one) => failed.push(one),
+            Ok(outcome) => successful.push(outcome),
+            Err(outcome) => failed.push(outcome),
         }
     }
-    Done { successful, failed }
+    BatchResult { successful, failed }
 }
 
-/// Checks the ids of a batch. `entry` is the name of its entries.
+/// Checks the ids of a batch. `entry` is the name of its entries in error messages.
 ///
 /// # Errors
-/// When the batch is empty or too long, or an id is invalid or repeated.
+/// Fails if the batch is empty or too long, or an id is invalid or repeated.
 pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
     if ids.is_empty() {
         let message = format!("There should be at least one {entry} in the request.");
         return Err(Fault::new(&Kind::EMPTY_BATCH, message));
     }
-    if !ids.iter().all(|id| is_id(id)) {
+    if !ids.iter().all(|id| is_valid_id(id)) {
         let message = "A batch entry id can only contain alphanumeric characters, hyphens and \
                        underscores. It can be at most 80 letters long.";
         return Err(Fault::new(&Kind::BATCH_ID, message));

@@ -1,4 +1,4 @@
-//! Who else may use a queue.
+//! SQS `AddPermission` and `RemovePermission`.
 
 use millrace_model::Name;
 use millrace_model::auth::access::PolicyOwner;
@@ -7,12 +7,12 @@ use serde_json::json;
 use crate::aws::action::Output;
 use crate::aws::call::{Call, missing_queue};
 use crate::aws::fault::{Fault, Kind};
-use crate::aws::permissions::{Guarded, Request, Words};
+use crate::aws::permissions::{PolicyDialect, PolicyEditor, Request};
 
-/// Most actions of a statement.
+/// The maximum number of actions of a statement.
 const ACTIONS_MAX: usize = 7;
 
-/// Actions that exist, and that `AddPermission` cannot grant.
+/// Valid SQS actions that `AddPermission` cannot grant.
 const OWNER_ACTIONS: [&str; 12] = [
     "AddPermission",
     "CancelMessageMoveTask",
@@ -28,9 +28,9 @@ const OWNER_ACTIONS: [&str; 12] = [
     "UntagQueue",
 ];
 
-const WORDS: &Words = &Words {
+const DIALECT: &PolicyDialect = &PolicyDialect {
     prefix: "SQS",
-    shared: &[
+    grantable: &[
         "*",
         "ChangeMessageVisibility",
         "DeleteMessage",
@@ -41,7 +41,7 @@ const WORDS: &Words = &Words {
         "ReceiveMessage",
         "SendMessage",
     ],
-    unknown: |action| {
+    unknown_action: |action| {
         let reason = if OWNER_ACTIONS.contains(&action) {
             "Only the queue owner is allowed to invoke this action."
         } else {
@@ -49,53 +49,54 @@ const WORDS: &Words = &Words {
         };
         Fault::value("ActionName", format!("SQS:{action}"), reason)
     },
-    exists: |label| Fault::value("Label", label, "Already exists."),
-    missing: Some(|label| Fault::value("Label", label, "can't find label on existing policy.")),
-    wrong: |why| {
+    duplicate_label: |label| Fault::value("Label", label, "Already exists."),
+    unknown_label: Some(|label| {
+        Fault::value("Label", label, "can't find label on existing policy.")
+    }),
+    invalid_document: |why| {
         let message = format!("Invalid value for the parameter Policy. Reason: {why}");
         Fault::new(&Kind::ATTRIBUTE_VALUE, message)
     },
-    empty: |_, arn| {
+    default_document: |_, arn| {
         let id = format!("{arn}/SQSDefaultPolicy");
         json!({ "Version": "2008-10-17", "Id": id, "Statement": [] })
     },
 };
 
-/// The policy of a queue.
-pub(super) fn of(call: &Call, name: Name) -> Guarded<'_> {
-    Guarded {
+pub(super) fn editor(call: &Call, name: Name) -> PolicyEditor<'_> {
+    PolicyEditor {
         call,
-        words: WORDS,
+        dialect: DIALECT,
         arn: call.queue_arn(name.as_str()),
         owner: PolicyOwner::Queue(name),
     }
 }
 
-fn asked<'a>(call: &'a Call, request: &Request) -> Result<Guarded<'a>, Fault> {
+fn requested_editor<'a>(call: &'a Call, request: &Request) -> Result<PolicyEditor<'a>, Fault> {
     let name = call.queue_name(request.queue_url.as_deref())?;
-    Ok(of(call, Name::new(name).map_err(|_| missing_queue())?))
+    Ok(editor(call, Name::new(name).map_err(|_| missing_queue())?))
 }
 
 /// `AddPermission`.
 pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let guarded = asked(call, &request)?;
+    let editor = requested_editor(call, &request)?;
     check(&request)?;
-    guarded.add(&request).await?;
-    Ok(Output::nothing())
+    editor.add(&request).await?;
+    Ok(Output::empty())
 }
 
 /// `RemovePermission`.
 pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let guarded = asked(call, &request)?;
-    let policy = call.auth().resource_policy(call.principal, &guarded.owner);
+    let editor = requested_editor(call, &request)?;
+    let policy = call.auth().resource_policy(call.principal, &editor.owner);
     let policy = policy.await;
     if policy.is_err_and(|it| it.code() == "policy_not_found") {
         return Err(Fault::value("Label", &request.label, "can't find label."));
     }
-    guarded.remove(&request).await?;
-    Ok(Output::nothing())
+    editor.remove(&request).await?;
+    Ok(Output::empty())
 }
 
 fn check(request: &Request) -> Result<(), Fault> {

@@ -1,9 +1,9 @@
-//! `RedrivePolicy` and `RedriveAllowPolicy`: where the dead letters of a queue go, and from which
-//! queues it accepts dead letters.
+//! `RedrivePolicy`, which names a queue's dead-letter queue, and `RedriveAllowPolicy`, which limits
+//! the sources of a dead-letter queue.
 //!
-//! Tools such as Terraform compare what they set with what they read. So a policy that cannot be
-//! rebuilt from the queue's settings is also kept in a label, and returned for as long as it agrees
-//! with those settings.
+//! Tools such as Terraform compare the policy that they set with the one that they read. So a
+//! policy that cannot be rebuilt from the queue's settings is also stored in a label, and is
+//! returned as long as it agrees with those settings.
 
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::{Name, QueueConfig, document, limit};
@@ -15,14 +15,12 @@ use crate::aws::call::Call;
 use crate::aws::fault::Fault;
 use crate::aws::number;
 
-/// The attribute that says where dead letters go.
 pub(super) const REDRIVE: &str = "RedrivePolicy";
 
-/// The attribute that says whose dead letters a queue accepts.
 pub(super) const ALLOW: &str = "RedriveAllowPolicy";
 
-/// Label with the queues, separated by commas, that were sources already when a policy excluded
-/// them. They stay in `dead_letter_sources`, because the broker refuses a list without them.
+/// A label with the comma-separated queues that were already sources when a policy excluded them.
+/// They stay in `dead_letter_sources`, because the broker refuses a list without them.
 const EXEMPT: &str = "RedriveAllowPolicy.Exempt";
 
 /// The reason for refusing a `RedrivePolicy` whose target queue does not exist.
@@ -54,30 +52,30 @@ struct Allow {
 
 impl Redrive {
     fn parse(call: &Call, text: &str) -> Result<Self, Fault> {
-        let wrong = |reason: &str| Fault::value(REDRIVE, text, reason);
+        let invalid = |reason: &str| Fault::value(REDRIVE, text, reason);
         let missing = |name: &str| {
-            wrong(&format!(
+            invalid(&format!(
                 "Redrive policy does not contain mandatory attribute: {name}."
             ))
         };
         let input: RedriveInput = serde_json::from_str(text)
-            .map_err(|_| wrong("Redrive policy is not a valid JSON map."))?;
+            .map_err(|_| invalid("Redrive policy is not a valid JSON map."))?;
         let arn = input.dead_letter_target_arn;
         let arn = arn.ok_or_else(|| missing("deadLetterTargetArn"))?;
         if !arn.starts_with("arn:") {
-            return Err(wrong("Invalid value for deadLetterTargetArn."));
+            return Err(invalid("Invalid value for deadLetterTargetArn."));
         }
         let count = input.max_receive_count;
         let count = count.ok_or_else(|| missing("maxReceiveCount"))?;
-        let most = limit::DEAD_LETTER_RECEIVES_MAX;
+        let max = limit::DEAD_LETTER_RECEIVES_MAX;
         let max_receives = u32::try_from(count).ok();
-        let Some(max_receives) = max_receives.filter(|it| (1..=most).contains(it)) else {
-            return Err(wrong(&format!(
-                "Invalid value for maxReceiveCount: {count}, valid values are from 1 to {most} \
+        let Some(max_receives) = max_receives.filter(|it| (1..=max).contains(it)) else {
+            return Err(invalid(&format!(
+                "Invalid value for maxReceiveCount: {count}, valid values are from 1 to {max} \
                  both inclusive."
             )));
         };
-        let target = queue_of(call, &arn).ok_or_else(|| wrong(NO_TARGET))?;
+        let target = queue_of(call, &arn).ok_or_else(|| invalid(NO_TARGET))?;
         Ok(Self {
             arn,
             target,
@@ -86,7 +84,7 @@ impl Redrive {
     }
 }
 
-/// A `RedrivePolicy` as SQS returns it: compact, with the count as a number.
+/// Formats a `RedrivePolicy` as SQS returns it: compact, with the count as a number.
 fn redrive_text(arn: &str, max_receives: u32) -> String {
     json!({ "deadLetterTargetArn": arn, "maxReceiveCount": max_receives }).to_string()
 }
@@ -99,7 +97,7 @@ pub(super) fn set_redrive(
     text: &str,
 ) -> Result<(), Fault> {
     config.labels.0.remove(&label(REDRIVE));
-    let before = config.dead_letter.take();
+    let previous = config.dead_letter.take();
     if is_empty(text) {
         return Ok(());
     }
@@ -113,7 +111,7 @@ pub(super) fn set_redrive(
         config.dead_letter = Some(DeadLetter {
             queue: policy.target,
             max_receives: policy.max_receives,
-            expired: before.is_some_and(|it| it.expired),
+            expired: previous.is_some_and(|it| it.expired),
         });
     }
     let text = redrive_text(&policy.arn, policy.max_receives);
@@ -123,12 +121,12 @@ pub(super) fn set_redrive(
     Ok(())
 }
 
-/// The reason for refusing a source queue that the policy of `target` excludes.
+/// Returns the reason for refusing a source queue that the policy of `target` excludes.
 pub(super) fn not_allowed(target: &str) -> String {
     format!("The {ALLOW} of queue {target} does not allow this source queue.")
 }
 
-/// Whether `queue` was exempt from the policy of `target`, and has left that target since.
+/// Returns whether `queue` is exempt from the policy of `target`, but no longer uses `target`.
 fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
     let is_exempt = call.known_queue(target.as_str()).is_some_and(|target| {
         let config = &target.settings.config;
@@ -141,7 +139,7 @@ fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
     is_exempt && !is_source
 }
 
-/// The `RedrivePolicy` of `queue`.
+/// Returns the `RedrivePolicy` of `queue`.
 pub(super) fn redrive(call: &Call, queue: &str, config: &QueueConfig) -> Option<String> {
     let dead_letter = config.dead_letter.as_ref();
     let agrees = |policy: &Redrive| match dead_letter {
@@ -158,16 +156,16 @@ pub(super) fn redrive(call: &Call, queue: &str, config: &QueueConfig) -> Option<
     }
 }
 
-/// Whether the `RedrivePolicy` of `queue` names that queue itself.
+/// Returns whether the `RedrivePolicy` of `queue` names that queue itself.
 pub(super) fn targets_itself(call: &Call, queue: &str, config: &QueueConfig) -> bool {
     config.dead_letter.is_none() && redrive(call, queue, config).is_some()
 }
 
-/// The source queues that a `RedriveAllowPolicy` allows; `None` means all.
+/// Returns the source queues that a `RedriveAllowPolicy` allows. `None` means all.
 fn parse_allow(call: &Call, text: &str) -> Result<Option<Vec<Name>>, Fault> {
-    let wrong = |reason: &str| Fault::value(ALLOW, text, reason);
+    let invalid = |reason: &str| Fault::value(ALLOW, text, reason);
     let policy: Allow = serde_json::from_str(text).map_err(|_| {
-        wrong("It must be a JSON map with redrivePermission and, optionally, sourceQueueArns.")
+        invalid("It must be a JSON map with redrivePermission and, optionally, sourceQueueArns.")
     })?;
     match policy.redrive_permission.as_str() {
         "allowAll" => Ok(None),
@@ -176,9 +174,9 @@ fn parse_allow(call: &Call, text: &str) -> Result<Option<Vec<Name>>, Fault> {
             let arns = policy.source_queue_arns.unwrap_or_default();
             let names: Option<Vec<_>> = arns.iter().map(|arn| queue_of(call, arn)).collect();
             let reason = "sourceQueueArns must be ARNs of queues of this account.";
-            names.map(Some).ok_or_else(|| wrong(reason))
+            names.map(Some).ok_or_else(|| invalid(reason))
         }
-        _ => Err(wrong(
+        _ => Err(invalid(
             "redrivePermission must be allowAll, denyAll or byQueue.",
         )),
     }
@@ -202,8 +200,9 @@ pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Re
     Ok(())
 }
 
-/// Lets the current `sources` keep their dead-letter queue after [`set_allow`]: the policy applies
-/// when a source sets its `RedrivePolicy`. Terraform changes both queues in any order.
+/// Exempts the current `sources` from a policy that [`set_allow`] has just set. SQS applies the
+/// policy only when a source sets its `RedrivePolicy`, and Terraform updates the two queues in any
+/// order.
 pub(super) fn keep_sources(call: &Call, config: &mut QueueConfig, sources: &[Name]) {
     let (Some(text), Some(listed)) = (allow(call, config), &mut config.dead_letter_sources) else {
         return;
@@ -224,20 +223,20 @@ fn exempt(config: &QueueConfig) -> impl Iterator<Item = &str> {
     names.into_iter().flat_map(|names| names.split(','))
 }
 
-/// The queues that the `RedriveAllowPolicy` itself allows; `None` means all.
+/// Returns the allowed sources without the exempt ones. `None` means all.
 fn allowed(config: &QueueConfig) -> Option<Vec<Name>> {
     let mut sources = config.dead_letter_sources.clone()?;
     sources.retain(|source| exempt(config).all(|name| name != source.as_str()));
     Some(sources)
 }
 
-/// The `RedriveAllowPolicy` as it was set, unless the HTTP API has changed the sources since.
+/// Returns the stored `RedriveAllowPolicy`, unless the native API has changed the sources since.
 fn stored_allow<'a>(call: &Call, config: &'a QueueConfig) -> Option<&'a str> {
     let text = config.labels.get(&label(ALLOW))?;
     (parse_allow(call, text).ok()? == allowed(config)).then_some(text)
 }
 
-/// The `RedriveAllowPolicy` of a queue.
+/// Returns the `RedriveAllowPolicy` of a queue.
 pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
     if let Some(text) = stored_allow(call, config) {
         return Some(text.to_owned());

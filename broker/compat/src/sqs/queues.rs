@@ -1,4 +1,4 @@
-//! Queues: create, find, show, change, list, purge, delete.
+//! The SQS actions that manage queues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::aws::permissions::POLICY;
 use crate::aws::{list, number};
 use crate::precondition::retry_conflicts;
 
-/// Longest name of a queue, in bytes.
+/// The longest name of a queue, in bytes.
 const NAME_BYTES_MAX: usize = 80;
 
-/// Most queues of one page.
+/// The maximum number of queues of one page.
 const PAGE_MAX: i64 = 1_000;
 
 /// The suffix of the names of FIFO queues.
@@ -60,20 +60,20 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     strict::check_tags(call, &request.tags)?;
     attributes::set_tags(given, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
-    strict::create(call, &name).await?;
+    strict::check_create(call, &name).await?;
     match call.create::<Queue>(name.clone(), config).await {
         Ok(_) => set_policy(call, &name, policy).await?,
-        Err(denied) if denied.code() == "precondition_failed" => {
-            let present = call.get::<Queue>(name.as_str()).await?;
-            check_same(call, &present, &request.attributes)?;
+        Err(error) if error.code() == "precondition_failed" => {
+            let existing = call.get::<Queue>(name.as_str()).await?;
+            check_same(call, &existing, &request.attributes)?;
         }
-        Err(denied) => return Err(config_fault(denied, given, &request.attributes)),
+        Err(error) => return Err(config_fault(error, given, &request.attributes)),
     }
     let shape = json!({ "QueueUrl": call.queue_url(name.as_str()) });
-    Ok(Output::of(&shape))
+    Ok(Output::new(&shape))
 }
 
-/// Reads the policy among the attributes of a queue before anything is changed.
+/// Parses the `Policy` attribute, so that an invalid one fails the request before any change.
 async fn read_policy(
     call: &Call,
     name: &Name,
@@ -82,8 +82,8 @@ async fn read_policy(
     let Some((_, text)) = attributes.iter().find(|(name, _)| name.trim() == POLICY) else {
         return Ok(None);
     };
-    let guarded = permissions::of(call, name.clone());
-    guarded.read(text).await.map(Some)
+    let editor = permissions::editor(call, name.clone());
+    editor.parse(text).await.map(Some)
 }
 
 async fn set_policy(
@@ -92,22 +92,21 @@ async fn set_policy(
     policy: Option<ResourcePolicyConfig>,
 ) -> Result<(), Fault> {
     match policy {
-        Some(policy) => permissions::of(call, name.clone()).set(policy).await,
+        Some(policy) => permissions::editor(call, name.clone()).set(policy).await,
         None => Ok(()),
     }
 }
 
-/// The name of a new queue.
+/// Validates the name of a new queue.
 fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     let is_fifo = attributes::fifo_flag(attributes)? == Some(true);
-    let letters = if is_fifo {
+    let stem = if is_fifo {
         name.strip_suffix(FIFO).unwrap_or("")
     } else {
         name
     };
-    let is_letter = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
-    let is_name =
-        !letters.is_empty() && letters.bytes().all(is_letter) && name.len() <= NAME_BYTES_MAX;
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+    let is_name = !stem.is_empty() && stem.bytes().all(is_allowed) && name.len() <= NAME_BYTES_MAX;
     let name = Name::new(name).ok().filter(|_| is_name);
     let message = if is_fifo {
         "The name of a FIFO queue can only include alphanumeric characters, hyphens, or \
@@ -118,16 +117,16 @@ fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     name.ok_or_else(|| Fault::parameter(message))
 }
 
-/// Checks that a queue has the attributes that somebody wants to create it with.
-fn check_same(call: &Call, queue: &Queue, wanted: &Attributes) -> Result<(), Fault> {
-    let own = queue.name.as_str();
-    let present = attributes::normalized(call, own, queue.settings.config.clone());
-    for (name, value) in wanted {
-        let mut config = present.clone();
-        let one = [(name.clone(), value.clone())].into();
-        attributes::set(call, own, &mut config, &one)?;
-        let config = attributes::normalized(call, own, config);
-        if config != present || name == POLICY && !has_policy(call, queue, value) {
+/// Checks that an existing queue has the attributes of a `CreateQueue` request.
+fn check_same(call: &Call, queue: &Queue, requested: &Attributes) -> Result<(), Fault> {
+    let queue_name = queue.name.as_str();
+    let existing = attributes::normalized(call, queue_name, queue.settings.config.clone());
+    for (name, value) in requested {
+        let mut config = existing.clone();
+        let single = [(name.clone(), value.clone())].into();
+        attributes::set(call, queue_name, &mut config, &single)?;
+        let config = attributes::normalized(call, queue_name, config);
+        if config != existing || name == POLICY && !has_policy(call, queue, value) {
             let message = format!(
                 "A queue already exists with the same name and a different value for attribute \
                  {name}"
@@ -138,17 +137,17 @@ fn check_same(call: &Call, queue: &Queue, wanted: &Attributes) -> Result<(), Fau
     Ok(())
 }
 
-/// Whether this is the policy of a queue; the white space does not matter.
-fn has_policy(call: &Call, queue: &Queue, wanted: &str) -> bool {
+/// Compares a queue's policy with `requested`, ignoring JSON formatting.
+fn has_policy(call: &Call, queue: &Queue, requested: &str) -> bool {
     let read = |text: &str| document::value(text.as_bytes()).ok();
-    let own = attributes::document(call, queue);
-    own.and_then(|text| read(&text)) == read(wanted)
+    let current = attributes::document(call, queue);
+    current.and_then(|text| read(&text)) == read(requested)
 }
 
 /// Translates the broker's refusal of these attributes of `queue` to an AWS error.
-fn config_fault(denied: ServiceError, queue: &str, attributes: &Attributes) -> Fault {
-    let ServiceError::Refused(refusal) = &denied else {
-        return denied.into();
+fn config_fault(error: ServiceError, queue: &str, attributes: &Attributes) -> Fault {
+    let ServiceError::Refused(refusal) = &error else {
+        return error.into();
     };
     let has_redrive = attributes.contains_key(REDRIVE);
     let (attribute, reason) = match refusal {
@@ -167,7 +166,7 @@ fn config_fault(denied: ServiceError, queue: &str, attributes: &Attributes) -> F
         Refusal::DeadLetterCycle(_) | Refusal::AlreadyExists(_) if has_redrive => {
             (REDRIVE, refusal.to_string())
         }
-        _ => return denied.into(),
+        _ => return error.into(),
     };
     let text = attributes.get(attribute).map_or("", String::as_str);
     Fault::value(attribute, text, &reason)
@@ -181,16 +180,16 @@ pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
     if request.owner.is_some_and(|it| it != call.settings.account) {
         return Err(missing_queue());
     }
-    let queue = call.get::<Queue>(&name).await.map_err(unnamed)?;
+    let queue = call.get::<Queue>(&name).await.map_err(to_fault)?;
     let shape = json!({ "QueueUrl": call.queue_url(queue.name.as_str()) });
-    Ok(Output::of(&shape))
+    Ok(Output::new(&shape))
 }
 
 /// Reports an invalid name as a missing queue.
-fn unnamed(denied: ServiceError) -> Fault {
-    match denied.code() {
+fn to_fault(error: ServiceError) -> Fault {
+    match error.code() {
         "invalid_name" => missing_queue(),
-        _ => denied.into(),
+        _ => error.into(),
     }
 }
 
@@ -199,31 +198,31 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     let counted = call.catalog().counted_queue(call.principal, name).await;
-    let counted = counted.map_err(unnamed)?;
+    let counted = counted.map_err(to_fault)?;
     attributes::check_names(&request.attribute_names)?;
     let config = &counted.queue.settings.config;
     strict::check_names(call, config, &request.attribute_names)?;
-    let wanted = |name: &String| {
+    let is_requested = |name: &String| {
         let mut names = request.attribute_names.iter();
-        names.any(|own| own == name || own == "All" && attributes::is_of_aws(name))
+        names.any(|it| it == name || (it == "All" && attributes::is_of_aws(name)))
     };
-    let all = attributes::of(call, &counted.queue, &counted.counters).into_iter();
-    let shown = all.filter(|(name, _)| wanted(name));
-    let shown: BTreeMap<_, _> = shown.collect();
-    if shown.is_empty() {
-        return Ok(Output::nothing());
+    let all = attributes::describe(call, &counted.queue, &counted.counters).into_iter();
+    let selected = all.filter(|(name, _)| is_requested(name));
+    let selected: BTreeMap<_, _> = selected.collect();
+    if selected.is_empty() {
+        return Ok(Output::empty());
     }
-    Ok(Output::of(&json!({ "Attributes": shown })))
+    Ok(Output::new(&json!({ "Attributes": selected })))
 }
 
 /// `SetQueueAttributes`.
 pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let own = Name::new(name).map_err(|_| missing_queue())?;
-    let policy = read_policy(call, &own, &request.attributes).await?;
+    let queue_name = Name::new(name).map_err(|_| missing_queue())?;
+    let policy = read_policy(call, &queue_name, &request.attributes).await?;
     let sources = if request.attributes.contains_key(ALLOW) {
-        call.source_queues(name).await.map_err(unnamed)?
+        call.source_queues(name).await.map_err(to_fault)?
     } else {
         Vec::new()
     };
@@ -234,8 +233,8 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
         strict::check_attributes(call, config, &request.attributes)
     });
     edited.await?;
-    set_policy(call, &own, policy).await?;
-    Ok(Output::nothing())
+    set_policy(call, &queue_name, policy).await?;
+    Ok(Output::empty())
 }
 
 /// Changes a part of the configuration of a queue, and retries after a concurrent change.
@@ -247,7 +246,7 @@ pub(super) async fn edit(
     change: impl Fn(&mut QueueConfig) -> Result<(), Fault>,
 ) -> Result<Arc<Queue>, Fault> {
     retry_conflicts(|| async {
-        let queue = call.get::<Queue>(name).await.map_err(unnamed)?;
+        let queue = call.get::<Queue>(name).await.map_err(to_fault)?;
         let mut config = queue.settings.config.clone();
         change(&mut config)?;
         let put = call.update(&*queue, config).await;
@@ -261,20 +260,20 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let max = request.max_results;
     check_page(max)?;
-    let after = after(request.next_token.as_deref())?;
+    let after = decode_token(request.next_token.as_deref())?;
     let prefix = request.queue_name_prefix.unwrap_or_default();
     let span = Span {
         prefix: &prefix,
         after: &after,
-        limit: limit_of(None),
+        limit: page_size(None),
     };
     let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
-    let page = limit_of(max) as usize;
+    let page = page_size(max) as usize;
     let next = (queues.len() > page).then(|| queues[page - 1].name.to_string());
     queues.truncate(page);
     let urls = queues.iter().map(|it| call.queue_url(it.name.as_str()));
     let next = next.filter(|_| max.is_some());
-    Ok(Output::of(&page_of("QueueUrls", urls.collect(), next)))
+    Ok(Output::new(&build_page("QueueUrls", urls.collect(), next)))
 }
 
 fn check_page(max: Option<i64>) -> Result<(), Fault> {
@@ -285,26 +284,26 @@ fn check_page(max: Option<i64>) -> Result<(), Fault> {
     Err(Fault::value("MaxResults", max, &reason))
 }
 
-fn limit_of(max: Option<i64>) -> u32 {
+fn page_size(max: Option<i64>) -> u32 {
     u32::try_from(max.unwrap_or(PAGE_MAX)).unwrap_or(1)
 }
 
 /// Decodes a `NextToken`: the name after which the next page begins.
-fn after(token: Option<&str>) -> Result<String, Fault> {
+fn decode_token(token: Option<&str>) -> Result<String, Fault> {
     let Some(token) = token else {
         return Ok(String::new());
     };
-    list::after(token).ok_or_else(|| Fault::parameter("Invalid or expired next token."))
+    list::decode_token(token).ok_or_else(|| Fault::parameter("Invalid or expired next token."))
 }
 
-/// A page of URLs. An empty list and a missing token are left out.
-fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
+/// Builds a page of URLs. An empty list and a missing token are omitted.
+fn build_page(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
     let mut page = json!({});
     if !urls.is_empty() {
         page[name] = urls.into();
     }
     if let Some(next) = next {
-        page["NextToken"] = list::token(&next).into();
+        page["NextToken"] = list::encode_token(&next).into();
     }
     page
 }
@@ -313,7 +312,7 @@ fn page_of(name: &str, urls: Vec<String>, next: Option<String>) -> Value {
 pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    let mut sources = call.source_queues(name).await.map_err(unnamed)?;
+    let mut sources = call.source_queues(name).await.map_err(to_fault)?;
     if call.settings.is_strict {
         check_page(request.max_results)?;
     }
@@ -323,26 +322,27 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
         sources.push(queue.name.clone());
         sources.sort();
     }
-    let after = after(request.next_token.as_deref())?;
+    let after = decode_token(request.next_token.as_deref())?;
     sources.retain(|source| source.as_str() > after.as_str());
-    let page = limit_of(request.max_results) as usize;
-    let is_cut = sources.len() > page;
+    let page = page_size(request.max_results) as usize;
+    let has_more = sources.len() > page;
     sources.truncate(page);
-    let next = sources.last().filter(|_| is_cut).map(Name::to_string);
+    let next = sources.last().filter(|_| has_more).map(Name::to_string);
     let urls = sources.iter().map(|name| call.queue_url(name.as_str()));
-    let mut answer = page_of("queueUrls", Vec::new(), next);
-    answer["queueUrls"] = urls.collect();
-    Ok(Output::of(&answer))
+    // Unlike `ListQueues`, this action returns its list even when it is empty.
+    let mut response = build_page("queueUrls", Vec::new(), next);
+    response["queueUrls"] = urls.collect();
+    Ok(Output::new(&response))
 }
 
 /// `PurgeQueue`.
 pub(super) async fn purge(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
-    strict::purge(call, name).await?;
+    strict::check_purge(call, name).await?;
     let purged = call.messaging().purge(call.principal, name, None).await;
-    purged.map_err(unnamed)?;
-    Ok(Output::nothing())
+    purged.map_err(to_fault)?;
+    Ok(Output::empty())
 }
 
 /// `DeleteQueue`. Subscriptions and redrive policies that would block the deletion are removed too:
@@ -354,5 +354,5 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     call.catalog()
         .delete_used_queue(call.principal, name)
         .await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }

@@ -1,4 +1,4 @@
-//! Receives messages.
+//! `ReceiveMessage`, and the ids and attributes of received messages.
 
 use std::time::Instant;
 
@@ -16,12 +16,13 @@ use crate::aws::fault::Fault;
 use crate::aws::message::{self, Attributes};
 use crate::aws::{list, number, xml};
 
-/// Most messages of one receive.
+/// The maximum number of messages of one receive.
 const MESSAGES_MAX: i64 = 10;
 
-/// Longest wait, in seconds.
+/// The longest wait, in seconds.
 const WAIT_SECONDS_MAX: i64 = 20;
 
+/// The parameters of `ReceiveMessage`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Receive {
@@ -41,11 +42,11 @@ struct Receive {
     receive_request_attempt_id: Option<String>,
 }
 
-/// Which attributes a client wants.
-struct Wanted {
+/// The attribute names that a client has requested.
+struct AttributeSelection {
     system: Vec<String>,
-    own: Vec<String>,
-    /// Whether the messages have numbers that tell their order.
+    custom: Vec<String>,
+    /// Only messages of FIFO queues have sequence numbers.
     is_fifo: bool,
 }
 
@@ -64,7 +65,7 @@ struct Message {
     #[serde(rename = "MD5OfBody")]
     body_digest: String,
     body: String,
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "map")]
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "as_map")]
     attributes: Vec<(&'static str, String)>,
     #[serde(
         rename = "MD5OfMessageAttributes",
@@ -75,12 +76,12 @@ struct Message {
     message_attributes: Attributes,
 }
 
-fn map<S: Serializer>(pairs: &[(&'static str, String)], to: S) -> Result<S::Ok, S::Error> {
+fn as_map<S: Serializer>(pairs: &[(&'static str, String)], to: S) -> Result<S::Ok, S::Error> {
     to.collect_map(pairs.iter().map(|(name, value)| (name, value)))
 }
 
-/// The id of a message. It is derived from the queue, the sequence number and the stamp, so a
-/// deduplicated message gets the id of the first one. The stamp of a send needs no `event`.
+/// Derives a message id from the queue, sequence number and stamp, so that a duplicate gets the id
+/// of the original. `event` may be empty for the stamp of a send.
 pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u8]) -> String {
     let bytes = match stamp {
         // The dead letter of a message without a stamp keeps the id of that message.
@@ -93,9 +94,9 @@ pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u
         .to_string()
 }
 
-/// The id of a received message. A dead letter keeps the id that it had, and so does a message
-/// that a link has pulled from SQS.
-fn id_of(leased: &Leased, event: &Event) -> String {
+/// Returns the id of a received message. Dead letters, and messages that a link has pulled from
+/// SQS, keep their original ids.
+fn received_id(leased: &Leased, event: &Event) -> String {
     if let Some(id) = event.attribute(SQS_ID) {
         return id.into_owned();
     }
@@ -109,7 +110,7 @@ fn id_of(leased: &Leased, event: &Event) -> String {
 
 fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
-    // A UUID of version 8 overwrites six bits, which lie in the bytes that stay free here.
+    // A version 8 UUID overwrites six bits of bytes 6 and 8, so those bytes stay unused.
     bytes[..4].copy_from_slice(&queue.0.to_be_bytes());
     let sequence = sequence.to_be_bytes();
     bytes[4..6].copy_from_slice(&sequence[..2]);
@@ -117,8 +118,8 @@ fn unstamped_id(queue: QueueId, sequence: u64) -> [u8; 16] {
     bytes
 }
 
-/// AWS's extended clients cut a handle at its last hyphen, so handles are hex. While nodes that
-/// read only base64url may be members, any of them could get the delete: handles keep that form.
+/// Formats a receipt as hex, because AWS's extended clients cut a handle at its last hyphen. While
+/// older nodes may be members, handles stay base64url, because any node may get the delete.
 fn receipt_handle(call: &Call, receipt: Receipt) -> String {
     if call.context().format().has(Feature::HexReceipts) {
         receipt.to_hex()
@@ -132,42 +133,44 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let receive: Receive = call.input()?;
     let queue = call.queue_name(receive.queue_url.as_deref())?;
     let request = receive.request()?;
-    let begun = Instant::now();
-    let left = || call.visit.left(begun);
-    let (messaging, who) = (call.messaging(), &call.principal);
+    let started = Instant::now();
+    let left = || call.request.left(started);
+    let (messaging, principal) = (call.messaging(), &call.principal);
     let Received {
         messages, charge, ..
     } = match &receive.receive_request_attempt_id {
-        None => messaging.receive(who, queue, request, left).await?,
+        None => messaging.receive(principal, queue, request, left).await?,
         Some(name) => {
             let attempt = Attempt::new(name)?;
-            let again = messaging.receive_again(attempt, who, queue, request, left);
+            let again = messaging.receive_again(attempt, principal, queue, request, left);
             again.await?
         }
     };
     let mut system = receive.attribute_names;
     system.extend(receive.message_system_attribute_names);
-    let wanted = Wanted {
+    let selection = AttributeSelection {
         system,
-        own: receive.message_attribute_names,
+        custom: receive.message_attribute_names,
         is_fifo: is_fifo(call, queue),
     };
-    let messages = messages.iter().map(|it| wanted.message(call, it)).collect();
-    let output = Output::of(&Messages { messages });
+    let messages = messages
+        .iter()
+        .map(|it| selection.message(call, it))
+        .collect();
+    let output = Output::new(&Messages { messages });
     Ok(match charge {
-        Some(charge) => output.held(charge),
+        Some(charge) => output.with_charge(charge),
         None => output,
     })
 }
 
-/// An event with its text, as the client will see it: SDKs check the digest of the text.
-fn read(call: &Call, leased: &Leased) -> (Event, String) {
-    let event = Event::from_stored(leased.event.clone()).unwrap_or_default();
-    let mut body = event.message_text();
-    if matches!(call.input, Input::Form(_)) && !message::is_xml(&body) {
-        body = body.chars().map(xml::allowed).collect();
+/// Returns the body exactly as the client will see it, because SDKs check its digest.
+fn message_body(call: &Call, event: &Event) -> String {
+    let body = event.message_text();
+    if matches!(call.input, Input::Query(_)) && !message::is_xml(&body) {
+        return body.chars().map(xml::sanitize).collect();
     }
-    (event, body)
+    body
 }
 
 impl Receive {
@@ -192,38 +195,43 @@ impl Receive {
     }
 }
 
-impl Wanted {
+impl AttributeSelection {
     fn message(&self, call: &Call, leased: &Leased) -> Message {
-        let (event, body) = read(call, leased);
+        let event = Event::from_stored(leased.event.clone()).unwrap_or_default();
+        let body = message_body(call, &event);
         let receipt = leased.lease.receipt;
-        let attributes = match self.own.is_empty() {
-            true => Attributes::new(),
-            false => {
-                let mut attributes = message::attributes(&event);
-                attributes.retain(|name, _| self.wants(name));
-                attributes
-            }
+        let attributes = if self.custom.is_empty() {
+            Attributes::new()
+        } else {
+            let mut attributes = message::attributes(&event);
+            attributes.retain(|name, _| self.selects(name));
+            attributes
         };
         Message {
-            message_id: id_of(leased, &event),
+            message_id: received_id(leased, &event),
             receipt_handle: receipt_handle(call, receipt),
             body_digest: message::md5(body.as_bytes()),
-            attributes: self.system(call, leased, &event, &body),
+            attributes: self.system_attributes(call, leased, &event, &body),
             body,
-            attributes_digest: message::of_attributes(&attributes),
+            attributes_digest: message::attributes_md5(&attributes),
             message_attributes: attributes,
         }
     }
 
-    /// Whether an attribute is wanted: by its name, by `All`, or by a prefix as in `shop.*`.
-    fn wants(&self, name: &str) -> bool {
-        self.own.iter().any(|own| match own.strip_suffix(".*") {
-            Some(beginning) => name.starts_with(beginning),
-            None => own == name || own == "All" || own == "*",
-        })
+    /// Returns whether a message attribute is requested by name, by `All`, or by a prefix like
+    /// `shop.*`.
+    fn selects(&self, name: &str) -> bool {
+        self.custom
+            .iter()
+            .any(|pattern| match pattern.strip_suffix(".*") {
+                Some(prefix) => name.starts_with(prefix),
+                None => pattern == name || pattern == "All" || pattern == "*",
+            })
     }
 
-    fn system(
+    /// Returns the requested system attributes. A dead letter continues the counts and times of the
+    /// original message.
+    fn system_attributes(
         &self,
         call: &Call,
         leased: &Leased,
@@ -235,27 +243,29 @@ impl Wanted {
         }
         let lease = &leased.lease;
         let letter = lease.dead_letter.as_deref();
-        let receives = letter.map_or(0, |letter| letter.receive_count);
+        let earlier_receives = letter.map_or(0, |letter| letter.receive_count);
         let was_sent_earlier = letter.is_some() || event.extension(SQS_ID).is_some();
         let sent_at = event.time.as_deref().filter(|_| was_sent_earlier);
         let sent_at = sent_at.and_then(millrace_model::Timestamp::read);
         let sent_at = sent_at.unwrap_or(lease.enqueued_at);
         let first_received_at = letter.and_then(|letter| letter.first_received_at);
         let first_received_at = first_received_at.unwrap_or(lease.first_received_at);
-        let is_wanted = |name: &str| self.system.iter().any(|own| own == name || own == "All");
+        let is_requested = |name: &str| self.system.iter().any(|it| it == name || it == "All");
         let attribute = |name: &str| event.attribute(name).map(std::borrow::Cow::into_owned);
-        let content = || message::hex(&Sha256::digest(body.as_bytes()));
-        // The digest takes longer than all the rest.
-        let has_digest = self.is_fifo && is_wanted("MessageDeduplicationId");
+        let content_digest = || message::hex(&Sha256::digest(body.as_bytes()));
+        // The digest is computed only on request, because it costs more than all other attributes.
+        let has_digest = self.is_fifo && is_requested("MessageDeduplicationId");
         // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
-        let is_told = self.is_fifo || event.extension(SEQUENCE).is_none();
-        let own = |name: &str| attribute(name).filter(|_| is_told);
+        let shows_fifo_ids = self.is_fifo || event.extension(SEQUENCE).is_none();
+        let fifo_attribute = |name: &str| attribute(name).filter(|_| shows_fifo_ids);
         // SQS replaces the deduplication id of a FIFO dead letter with its message id.
-        let duplicate = letter.filter(|_| has_digest).map(|_| id_of(leased, event));
-        let duplicate = duplicate.or_else(|| own("deduplicationid"));
-        let duplicate = duplicate.or_else(|| attribute(IGNORED_ID));
-        let duplicate = duplicate.or_else(|| has_digest.then(content));
-        let count = lease.receipt.receive_count + receives;
+        let deduplication_id = letter
+            .filter(|_| has_digest)
+            .map(|_| received_id(leased, event));
+        let deduplication_id = deduplication_id.or_else(|| fifo_attribute("deduplicationid"));
+        let deduplication_id = deduplication_id.or_else(|| attribute(IGNORED_ID));
+        let deduplication_id = deduplication_id.or_else(|| has_digest.then(content_digest));
+        let count = lease.receipt.receive_count + earlier_receives;
         let sequence = || format!("{:020}", lease.receipt.sequence);
         let source = letter.map(|letter| call.queue_arn(&letter.name));
         let source = source.or_else(|| attribute(SQS_SOURCE));
@@ -269,12 +279,12 @@ impl Wanted {
                 Some(first_received_at.0.to_string()),
             ),
             ("SequenceNumber", self.is_fifo.then(sequence)),
-            ("MessageDeduplicationId", duplicate),
-            ("MessageGroupId", own("partitionkey")),
+            ("MessageDeduplicationId", deduplication_id),
+            ("MessageGroupId", fifo_attribute("partitionkey")),
             ("AWSTraceHeader", attribute("awstraceheader")),
             ("DeadLetterQueueSourceArn", source),
         ];
-        let all = all.into_iter().filter(|(name, _)| is_wanted(name));
+        let all = all.into_iter().filter(|(name, _)| is_requested(name));
         all.filter_map(|(name, value)| Some((name, value?)))
             .collect()
     }
@@ -287,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_messages_are_uuids_of_their_places() {
+    fn unstamped_ids_encode_the_queue_and_sequence() {
         let unstamped = |sequence| message_id(QueueId(7), sequence, Stamp::None, b"");
         let id = unstamped(0x0102_0304_0506_0708);
         assert_eq!(id, "00000007-0102-8000-8000-030405060708");

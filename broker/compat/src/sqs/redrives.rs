@@ -1,4 +1,4 @@
-//! Tasks that move dead letters back.
+//! SQS message move tasks, which map to the broker's redrives of dead letters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,10 +16,10 @@ use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
 use crate::aws::number;
 
-/// Most messages a second that a client may ask for.
+/// The largest `MaxNumberOfMessagesPerSecond`.
 const PER_SECOND_MAX: i64 = 500;
 
-/// Most tasks of a list.
+/// The largest `MaxResults`.
 const TASKS_MAX: i64 = 10;
 
 #[derive(Default, Deserialize)]
@@ -62,7 +62,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         max: None,
     };
     let sources = call.catalog().dead_letter_sources(call.principal, queue);
-    if sources.await.map_err(resource)?.is_empty() {
+    if sources.await.map_err(to_fault)?.is_empty() {
         return Err(Fault::parameter(
             "Source queue must be configured as a Dead Letter Queue.",
         ));
@@ -71,28 +71,28 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
     let task = jobs
         .start_redrive(call.principal, queue, &order, None)
         .await;
-    let task = task.map_err(resource)?;
-    let shape = json!({ "TaskHandle": handle(call, queue, &task) });
-    Ok(Output::of(&shape))
+    let task = task.map_err(to_fault)?;
+    let shape = json!({ "TaskHandle": encode_handle(call, queue, &task) });
+    Ok(Output::new(&shape))
 }
 
 /// `ListMessageMoveTasks`, the newest first.
 pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let queue = request.source(call)?;
-    let most = request.max_results.unwrap_or(1);
-    if !(1..=TASKS_MAX).contains(&most) {
+    let max = request.max_results.unwrap_or(1);
+    if !(1..=TASKS_MAX).contains(&max) {
         let reason = format!("Must be between 1 and {TASKS_MAX}.");
-        return Err(Fault::value("MaxResults", most, &reason));
+        return Err(Fault::value("MaxResults", max, &reason));
     }
     let jobs = call.service().jobs();
     let tasks = jobs
         .redrives(call.principal, queue)
         .await
-        .map_err(resource)?;
-    let tasks = tasks.iter().rev().take(usize::try_from(most).unwrap_or(1));
-    let tasks: Vec<_> = tasks.map(|task| shown(call, queue, task)).collect();
-    Ok(Output::of(&json!({ "Results": tasks })))
+        .map_err(to_fault)?;
+    let tasks = tasks.iter().rev().take(usize::try_from(max).unwrap_or(1));
+    let tasks: Vec<_> = tasks.map(|task| describe(call, queue, task)).collect();
+    Ok(Output::new(&json!({ "Results": tasks })))
 }
 
 /// `CancelMessageMoveTask`.
@@ -105,44 +105,44 @@ pub(super) async fn cancel(call: &Call) -> Result<Output, Fault> {
     let handle = text.and_then(|text| serde_json::from_slice::<Handle>(&text).ok());
     let handle =
         handle.ok_or_else(|| Fault::parameter("Value for parameter TaskHandle is invalid."))?;
-    let queue = name(call, &handle.source_arn)?;
+    let queue = source_name(call, &handle.source_arn)?;
     // An id that is not a number becomes 0, which no task has.
     let id = handle.task_id.parse().unwrap_or(0);
     let jobs = call.service().jobs();
     let task = jobs.stop_redrive(call.principal, queue, id).await;
-    let moved = task.map_err(resource)?.moved;
+    let moved = task.map_err(to_fault)?.moved;
     let shape = json!({ "ApproximateNumberOfMessagesMoved": moved });
-    Ok(Output::of(&shape))
+    Ok(Output::new(&shape))
 }
 
 impl Request {
     fn source<'a>(&'a self, call: &Call) -> Result<&'a str, Fault> {
         let arn = self.source_arn.as_deref();
-        name(call, arn.ok_or_else(|| Fault::missing("SourceArn"))?)
+        source_name(call, arn.ok_or_else(|| Fault::missing("SourceArn"))?)
     }
 }
 
-fn name<'a>(call: &Call, arn: &'a str) -> Result<&'a str, Fault> {
-    call.queue_of_arn(arn).ok_or_else(no_queue)
+fn source_name<'a>(call: &Call, arn: &'a str) -> Result<&'a str, Fault> {
+    call.queue_of_arn(arn).ok_or_else(missing_source)
 }
 
 async fn destination(call: &Call, arn: &str) -> Result<Name, Fault> {
     let missing = || not_found("DestinationArn");
     let name = call.queue_of_arn(arn).ok_or_else(missing)?;
     let resource = Resource::Queue(name);
-    // Whoever may send nothing there does not learn whether there is such a queue.
+    // Authorize first, so that the error does not reveal whether the queue exists.
     call.authorize(Action::Send, resource).await?;
     let queue = call.catalog().get::<Queue>(Principal::BROKER, name);
     match queue.await {
         Ok(queue) => Ok(queue.name.clone()),
-        Err(denied) => Err(match denied.code() {
+        Err(error) => Err(match error.code() {
             "queue_not_found" | "invalid_name" => missing(),
-            _ => denied.into(),
+            _ => error.into(),
         }),
     }
 }
 
-fn no_queue() -> Fault {
+fn missing_source() -> Fault {
     not_found("SourceArn")
 }
 
@@ -152,35 +152,35 @@ fn not_found(parameter: &str) -> Fault {
     Fault::new(&Kind::NOT_FOUND, message)
 }
 
-/// Translates a refusal. These actions report a missing resource instead of a missing queue.
-fn resource(denied: ServiceError) -> Fault {
-    match denied.code() {
-        "queue_not_found" | "invalid_name" => no_queue(),
+/// Translates an error. These actions report a missing resource instead of a missing queue.
+fn to_fault(error: ServiceError) -> Fault {
+    match error.code() {
+        "queue_not_found" | "invalid_name" => missing_source(),
         "redrive_not_found" => Fault::new(&Kind::NOT_FOUND, "Task does not exist."),
         "redrive_running" => Fault::parameter(
             "There is already a task running. Only one active task is allowed for a source queue \
              arn at a given time.",
         ),
-        _ => denied.into(),
+        _ => error.into(),
     }
 }
 
-fn handle(call: &Call, queue: &str, task: &RedriveTask) -> String {
+fn encode_handle(call: &Call, queue: &str, task: &RedriveTask) -> String {
     let handle = Handle {
         task_id: task.id.to_string(),
         source_arn: call.queue_arn(queue),
     };
-    STANDARD.encode(serde_json::to_vec(&handle).expect("texts, and memory takes all"))
+    STANDARD.encode(serde_json::to_vec(&handle).expect("a handle has only strings"))
 }
 
-fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
+fn describe(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     let status = match task.state {
         JobState::Running => "RUNNING",
         JobState::Done => "COMPLETED",
         JobState::Cancelled => "CANCELLED",
         JobState::Failed => "FAILED",
     };
-    let mut shown = json!({
+    let mut description = json!({
         "Status": status,
         "SourceArn": call.queue_arn(queue),
         "ApproximateNumberOfMessagesMoved": task.moved,
@@ -188,24 +188,24 @@ fn shown(call: &Call, queue: &str, task: &RedriveTask) -> Value {
         "StartedTimestamp": task.started_at.0,
     });
     if task.is_running() {
-        shown["TaskHandle"] = handle(call, queue, task).into();
+        description["TaskHandle"] = encode_handle(call, queue, task).into();
     }
     if let Some((_, to)) = &task.to {
-        shown["DestinationArn"] = call.queue_arn(to.as_str()).into();
+        description["DestinationArn"] = call.queue_arn(to.as_str()).into();
     }
     if let Some(rate) = task.per_second {
-        shown["MaxNumberOfMessagesPerSecond"] = rate.into();
+        description["MaxNumberOfMessagesPerSecond"] = rate.into();
     }
     if task.state == JobState::Failed {
         let to = task.to.as_ref();
-        let is_there = to.map(|(_, to)| call.known_queue(to.as_str()).is_some());
-        let why = match is_there {
+        let destination_exists = to.map(|(_, to)| call.known_queue(to.as_str()).is_some());
+        let why = match destination_exists {
             // The message was sent directly to the dead-letter queue, or its source queue is gone.
             None => "CouldNotDetermineMessageSource",
             Some(true) => "The queue does not accept more messages.",
             Some(false) => Kind::QUEUE_MISSING.code,
         };
-        shown["FailureReason"] = why.into();
+        description["FailureReason"] = why.into();
     }
-    shown
+    description
 }

@@ -1,4 +1,4 @@
-//! Sends messages.
+//! `SendMessage` and `SendMessageBatch`: validates messages, and converts them to events.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::IGNORED_ID;
 use millrace_model::{QueueKind, limit};
-use millrace_service::{EventResult, Incoming, Options};
+use millrace_service::{EventResult, Incoming, Options, ServiceError};
 use serde::{Deserialize, Serialize};
 
 use super::attributes;
@@ -19,13 +19,14 @@ use crate::aws::message::{self, Attributes};
 use crate::aws::{list, number};
 use crate::sqs::receive::message_id;
 
-/// Longest delay of a message, in seconds.
+/// The longest delay of a message, in seconds.
 const DELAY_SECONDS_MAX: i64 = 900;
 
 /// The reason that SQS gives for a parameter that only the other kind of queue accepts.
-const NOT_HERE: &str = "The request include parameter that is not valid for this queue type.";
+const WRONG_QUEUE_TYPE: &str =
+    "The request include parameter that is not valid for this queue type.";
 
-/// Most attributes of a message.
+/// The maximum number of attributes of a message.
 const ATTRIBUTES_MAX: usize = 10;
 
 /// The system attribute that a sender can set.
@@ -49,6 +50,7 @@ struct Message {
     message_group_id: Option<String>,
 }
 
+/// The parameters of `SendMessageBatch`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Several {
@@ -57,7 +59,7 @@ struct Several {
     entries: Vec<Message>,
 }
 
-/// A message that was sent.
+/// The result for a sent message.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Sent {
@@ -80,8 +82,8 @@ struct Sent {
     sequence_number: Option<String>,
 }
 
-/// A message that is ready to be sent, with its prepared answer.
-struct Going {
+/// A validated message as an event, with the parts of its result that are known before sending.
+struct Prepared {
     event: Event,
     /// The bytes of body and attributes.
     bytes: usize,
@@ -89,47 +91,54 @@ struct Going {
     sent: Sent,
 }
 
+/// A message that the broker has refused.
+struct Refused {
+    /// The id of its batch entry.
+    id: String,
+    fault: Fault,
+}
+
 /// `SendMessage`.
 pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
     let message: Message = call.input_with_messages()?;
     let queue = queue(call, message.queue_url.as_deref()).await?;
     message.check(&queue)?;
-    let going = message.going(call, &queue, call.user().as_deref());
-    let mut sent = sent(call, &queue, vec![going]).await;
+    let prepared = message.prepare(call, &queue, call.user().as_deref());
+    let mut sent = send_all(call, &queue, vec![prepared]).await;
     let sent = sent.pop().ok_or_else(|| Fault::missing("MessageBody"))?;
-    Ok(Output::of(&sent.map_err(|(_, fault)| fault)?))
+    Ok(Output::new(&sent.map_err(|refused| refused.fault)?))
 }
 
 /// `SendMessageBatch`.
 pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
-    let several: Several = call.input_with_messages()?;
-    let queue = queue(call, several.queue_url.as_deref()).await?;
-    let ids: Vec<_> = several.entries.iter().map(Message::id).collect();
+    let request: Several = call.input_with_messages()?;
+    let queue = queue(call, request.queue_url.as_deref()).await?;
+    let ids: Vec<_> = request.entries.iter().map(Message::id).collect();
     batch::check("SendMessageBatchRequestEntry", &ids)?;
-    let bytes = several.entries.iter().map(Message::size).sum::<usize>();
+    let bytes = request.entries.iter().map(Message::size).sum::<usize>();
     if bytes > limit::EVENT_BYTES_MAX {
-        let most = limit::EVENT_BYTES_MAX;
+        let max = limit::EVENT_BYTES_MAX;
         let message = format!(
-            "Batch requests cannot be longer than {most} bytes. You have sent {bytes} bytes."
+            "Batch requests cannot be longer than {max} bytes. You have sent {bytes} bytes."
         );
         return Err(Fault::new(&Kind::BATCH_TOO_LONG, message));
     }
-    for message in &several.entries {
-        let order = message.check_order(&queue);
-        // SQS has this code for batches, whatever it has for a single message.
+    for message in &request.entries {
+        let order = message.check_fifo_ids(&queue);
+        // In a batch, SQS reports all of these errors as `InvalidParameterValue`.
         order.map_err(|fault| Fault::parameter(fault.message))?;
     }
     let sender = call.user();
-    let (mut going, mut results) = (Vec::new(), Vec::new());
-    for message in several.entries {
+    let (mut prepared, mut results) = (Vec::new(), Vec::new());
+    for message in request.entries {
         match message.check(&queue) {
-            Ok(()) => going.push(message.going(call, &queue, sender.as_deref())),
+            Ok(()) => prepared.push(message.prepare(call, &queue, sender.as_deref())),
             Err(fault) => results.push(Err(Failed::new(message.id().to_owned(), fault))),
         }
     }
-    let all = sent(call, &queue, going).await.into_iter();
-    results.extend(all.map(|one| one.map_err(|(id, fault)| Failed::new(id, fault))));
-    Ok(Output::of(&batch::done(results)))
+    let all = send_all(call, &queue, prepared).await.into_iter();
+    results.extend(all.map(|result| result.map_err(|it| Failed::new(it.id, it.fault))));
+    Ok(Output::new(&batch::partition(results)))
 }
 
 async fn queue(call: &Call, url: Option<&str>) -> Result<std::sync::Arc<Queue>, Fault> {
@@ -138,23 +147,26 @@ async fn queue(call: &Call, url: Option<&str>) -> Result<std::sync::Arc<Queue>, 
     Ok(queue.await?)
 }
 
-/// Sends messages: one command for those with the same delay, so nearly always one.
-async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (String, Fault)>> {
+/// Sends messages, with one command for each distinct delay.
+async fn send_all(call: &Call, queue: &Queue, all: Vec<Prepared>) -> Vec<Result<Sent, Refused>> {
     let mut by_delay = BTreeMap::<_, Vec<_>>::new();
-    for going in all {
-        by_delay.entry(going.delay_seconds).or_default().push(going);
+    for prepared in all {
+        by_delay
+            .entry(prepared.delay_seconds)
+            .or_default()
+            .push(prepared);
     }
     let mut results = Vec::new();
-    let knows_retries = attributes::knows_retries(&queue.settings.config);
-    for (delay_seconds, going) in by_delay {
-        let (events, sent): (Vec<_>, Vec<_>) = going
+    let deduplicates_retries = attributes::deduplicates_retries(&queue.settings.config);
+    for (delay_seconds, prepared) in by_delay {
+        let (events, sent): (Vec<_>, Vec<_>) = prepared
             .into_iter()
             .map(|it| (Ok(Incoming::of_size(it.event, it.bytes)), it.sent))
             .unzip();
         let delay_ms = delay_seconds.and_then(|seconds| u64::try_from(seconds * 1_000).ok());
-        let once = || call.once(delay_seconds.unwrap_or(-1));
+        let retry_key = || call.retry_key(delay_seconds.unwrap_or(-1));
         let options = Options {
-            deduplication: knows_retries.then(once).flatten(),
+            deduplication: deduplicates_retries.then(retry_key).flatten(),
             delay_ms,
             ..Options::default()
         };
@@ -162,15 +174,15 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
         let permit = call.admit();
         let published = match &permit {
             Ok(_) => call.messaging().send(queue, events, options).await,
-            Err(denied) => Err(denied.clone()),
+            Err(error) => Err(error.clone()),
         };
         match published {
             Ok(published) => {
-                let told = published.events().map(|(_, result)| result).zip(sent);
-                results.extend(told.map(|(result, sent)| sent.with(queue, result)));
+                let outcomes = published.events().map(|(_, result)| result).zip(sent);
+                results.extend(outcomes.map(|(result, sent)| sent.complete(queue, result)));
             }
-            Err(denied) => {
-                let failed = |sent: Sent| Err((sent.id.unwrap_or_default(), denied.clone().into()));
+            Err(error) => {
+                let failed = |sent: Sent| Err(sent.refuse(&error));
                 results.extend(sent.into_iter().map(failed));
             }
         }
@@ -179,8 +191,8 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
 }
 
 impl Sent {
-    /// Completes the answer with the message id and, in a FIFO queue, the sequence number.
-    fn with(mut self, queue: &Queue, result: &EventResult) -> Result<Self, (String, Fault)> {
+    /// Adds the message id and, in a FIFO queue, the sequence number.
+    fn complete(mut self, queue: &Queue, result: &EventResult) -> Result<Self, Refused> {
         match &result.result {
             Ok(accepted) => {
                 self.message_id = message_id(queue.id, accepted.sequence, accepted.stamp, &[]);
@@ -188,7 +200,14 @@ impl Sent {
                 self.sequence_number = is_fifo.then(|| format!("{:020}", accepted.sequence));
                 Ok(self)
             }
-            Err(denied) => Err((self.id.unwrap_or_default(), denied.clone().into())),
+            Err(error) => Err(self.refuse(error)),
+        }
+    }
+
+    fn refuse(self, error: &ServiceError) -> Refused {
+        Refused {
+            id: self.id.unwrap_or_default(),
+            fault: error.clone().into(),
         }
     }
 }
@@ -202,15 +221,15 @@ impl Message {
         self.message_body.as_deref().unwrap_or("")
     }
 
-    /// The bytes that count: body and attributes.
+    /// Returns the size that counts towards limits: the body and the attributes.
     fn size(&self) -> usize {
         let attributes = self.message_attributes.iter();
         let attributes = attributes.map(|(name, attribute)| attribute.size(name));
         self.body().len() + attributes.sum::<usize>()
     }
 
-    /// The message, which was checked, as an event.
-    fn going(self, call: &Call, queue: &Queue, sender: Option<&str>) -> Going {
+    /// Converts a validated message to an event.
+    fn prepare(self, call: &Call, queue: &Queue, sender: Option<&str>) -> Prepared {
         let bytes = self.size();
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
@@ -219,15 +238,15 @@ impl Message {
             id: self.id,
             message_id: String::new(),
             body: message::md5(body.as_bytes()),
-            attributes: message::of_attributes(&self.message_attributes),
-            system_attributes: message::of_attributes(&self.message_system_attributes),
+            attributes: message::attributes_md5(&self.message_attributes),
+            system_attributes: message::attributes_md5(&self.message_system_attributes),
             sequence_number: None,
         };
         let source = ["/queues/", queue.name.as_str()].concat();
         let mut event = message::event(call.context().format(), id, source, now, body);
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
-        let trace = trace.or_else(|| call.asked.trace.clone());
+        let trace = trace.or_else(|| call.head.trace.clone());
         // In a FIFO queue, a message cannot override the delay of the queue.
         let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
         let delay_seconds = self.delay_seconds.filter(|_| !is_fifo);
@@ -248,8 +267,8 @@ impl Message {
                 event.extensions.push(extension);
             }
         }
-        message::put(call.context().format(), &mut event, self.message_attributes);
-        Going {
+        message::add_attributes(call.context().format(), &mut event, self.message_attributes);
+        Prepared {
             event,
             bytes,
             delay_seconds,
@@ -261,7 +280,7 @@ impl Message {
         self.check_body()?;
         self.check_size(queue)?;
         self.check_attributes()?;
-        self.check_order(queue)?;
+        self.check_fifo_ids(queue)?;
         self.check_delay(queue)
     }
 
@@ -279,16 +298,16 @@ impl Message {
     }
 
     fn check_size(&self, queue: &Queue) -> Result<(), Fault> {
-        let most = queue.settings.config.event_bytes_max();
-        if self.size() <= most {
+        let max = queue.settings.config.event_bytes_max();
+        if self.size() <= max {
             return Ok(());
         }
-        let are_wrong = match self.id {
+        let verdict = match self.id {
             Some(_) => "cannot be validated",
             None => "are invalid",
         };
         Err(Fault::parameter(format!(
-            "One or more parameters {are_wrong}. Reason: Message must be shorter than {most} bytes."
+            "One or more parameters {verdict}. Reason: Message must be shorter than {max} bytes."
         )))
     }
 
@@ -315,9 +334,14 @@ impl Message {
     }
 
     /// Checks the group id and the deduplication id. In a batch, one error fails the request.
-    fn check_order(&self, queue: &Queue) -> Result<(), Fault> {
-        let ids = [&self.message_deduplication_id, &self.message_group_id];
-        if let Some((name, id)) = message::invalid_id(ids) {
+    fn check_fifo_ids(&self, queue: &Queue) -> Result<(), Fault> {
+        let deduplication_id = self.message_deduplication_id.as_deref();
+        let checked = message::check_ids(deduplication_id, self.message_group_id.as_deref());
+        if let Err(message::InvalidId {
+            parameter: name,
+            id,
+        }) = checked
+        {
             return Err(Fault::parameter(format!(
                 "Value {id} for parameter {name} is invalid. Reason: {name} can only include \
                  alphanumeric and punctuation characters. 1 to 128 in length."
@@ -329,7 +353,7 @@ impl Message {
             && config.kind == QueueKind::Standard
             && self.id.is_none()
         {
-            return Err(Fault::value("MessageDeduplicationId", id, NOT_HERE));
+            return Err(Fault::value("MessageDeduplicationId", id, WRONG_QUEUE_TYPE));
         }
         if config.kind != QueueKind::Fifo {
             return Ok(());
@@ -352,7 +376,7 @@ impl Message {
             return Err(Fault::value("DelaySeconds", seconds, &reason));
         }
         if seconds > 0 && queue.settings.config.kind == QueueKind::Fifo {
-            return Err(Fault::value("DelaySeconds", seconds, NOT_HERE));
+            return Err(Fault::value("DelaySeconds", seconds, WRONG_QUEUE_TYPE));
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! Consumers delete the messages that they received, or keep them for longer.
+//! `DeleteMessage`, `ChangeMessageVisibility` and their batch forms.
 //!
-//! Standard queues of AWS accept any receipt of a message, even after its lease has ended. So every
+//! SQS standard queues accept any receipt of a message, even after its lease has ended. So every
 //! request here sets `is_late`, which FIFO queues ignore.
 
 use std::collections::BTreeMap;
@@ -16,9 +16,10 @@ use crate::aws::fault::{Fault, Kind};
 use crate::aws::number;
 
 /// The reason for refusing to change the visibility of a deleted message.
-const GONE: &str = "Message does not exist or is not available for visibility timeout change";
+const NOT_IN_FLIGHT: &str =
+    "Message does not exist or is not available for visibility timeout change";
 
-/// A message that was received.
+/// The parameters for one received message.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Entry {
@@ -30,6 +31,7 @@ struct Entry {
     visibility_timeout: Option<i64>,
 }
 
+/// The parameters of a batch action.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Several {
@@ -43,7 +45,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let entry: Entry = call.input()?;
     let queue = call.queue_name(entry.queue_url.as_deref())?;
     entry.settle(call, queue, None).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `ChangeMessageVisibility`.
@@ -52,39 +54,39 @@ pub(super) async fn extend(call: &Call) -> Result<Output, Fault> {
     let queue = call.queue_name(entry.queue_url.as_deref())?;
     let seconds = entry.seconds()?;
     entry.settle(call, queue, Some(seconds)).await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `DeleteMessageBatch`.
 pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
-    let several: Several = call.input()?;
-    several.check("DeleteMessageBatchRequestEntry")?;
-    let queue = call.queue_name(several.queue_url.as_deref())?;
-    let receipts = several.entries.iter().map(|entry| entry.receipt().ok());
-    let settling = SettleAction::Ack { is_late: true };
+    let request: Several = call.input()?;
+    request.check("DeleteMessageBatchRequestEntry")?;
+    let queue = call.queue_name(request.queue_url.as_deref())?;
+    let receipts = request.entries.iter().map(|entry| entry.receipt().ok());
+    let action = SettleAction::Ack { is_late: true };
     let messaging = call.messaging();
-    let settled = messaging.settle(call.principal, queue, receipts.collect(), settling);
+    let settled = messaging.settle(call.principal, queue, receipts.collect(), action);
     let mut failed = settled.await?.failed.into_iter().peekable();
-    let results = (0..).zip(several.entries).map(|(place, entry)| {
-        let failed = failed.next_if(|(at, _)| *at == place);
+    let results = (0..).zip(request.entries).map(|(index, entry)| {
+        let failed = failed.next_if(|(at, _)| *at == index);
         match failed {
             Some((_, refusal)) => Err(entry.failed(refusal.into())),
             None => Ok(Id { id: entry.id }),
         }
     });
-    Ok(Output::of(&batch::done(results)))
+    Ok(Output::new(&batch::partition(results)))
 }
 
 /// `ChangeMessageVisibilityBatch`: one command for all entries with the same timeout.
 pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
-    let several: Several = call.input()?;
-    several.check("ChangeMessageVisibilityBatchRequestEntry")?;
-    let queue = call.queue_name(several.queue_url.as_deref())?;
+    let request: Several = call.input()?;
+    request.check("ChangeMessageVisibilityBatchRequestEntry")?;
+    let queue = call.queue_name(request.queue_url.as_deref())?;
     let (mut by_seconds, mut faults) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-    for (place, entry) in several.entries.iter().enumerate() {
+    for (index, entry) in request.entries.iter().enumerate() {
         match entry.seconds() {
-            Ok(seconds) => by_seconds.entry(seconds).or_default().push((place, entry)),
-            Err(fault) => drop(faults.insert(place, fault)),
+            Ok(seconds) => by_seconds.entry(seconds).or_default().push((index, entry)),
+            Err(fault) => drop(faults.insert(index, fault)),
         }
     }
     if by_seconds.is_empty() {
@@ -95,26 +97,26 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
         let receipts = entries.iter().map(|(_, entry)| entry.receipt().ok());
         let (messaging, receipts) = (call.messaging(), receipts.collect());
         let is_late = true;
-        let settling = SettleAction::Extend { seconds, is_late };
-        let settled = messaging.settle(call.principal, queue, receipts, settling);
+        let action = SettleAction::Extend { seconds, is_late };
+        let settled = messaging.settle(call.principal, queue, receipts, action);
         for (at, refusal) in settled.await?.failed {
-            let (place, entry) = entries[at as usize];
+            let (index, entry) = entries[at as usize];
             let fault = match refusal {
                 // In a batch, SQS reports an expired receipt with another code.
                 Refusal::ReceiptExpired if !is_fifo(call, queue) => {
-                    Fault::new(&Kind::RECEIPT, GONE)
+                    Fault::new(&Kind::RECEIPT, NOT_IN_FLIGHT)
                 }
                 refusal => entry.fault(refusal.into()),
             };
-            faults.insert(place, fault);
+            faults.insert(index, fault);
         }
     }
-    let results = several.entries.into_iter().enumerate();
-    let results = results.map(|(place, entry)| match faults.remove(&place) {
+    let results = request.entries.into_iter().enumerate();
+    let results = results.map(|(index, entry)| match faults.remove(&index) {
         Some(fault) => Err(Failed::new(entry.id, fault)),
         None => Ok(Id { id: entry.id }),
     });
-    Ok(Output::of(&batch::done(results)))
+    Ok(Output::new(&batch::partition(results)))
 }
 
 impl Several {
@@ -131,7 +133,8 @@ impl Entry {
         handle.parse().map_err(|_| self.malformed())
     }
 
-    /// The error for a handle that no receive has returned. SQS quotes it if it looks like base64.
+    /// Creates the error for a handle that no receive has returned. SQS quotes the handle if it
+    /// looks like base64.
     fn malformed(&self) -> Fault {
         let handle = self.receipt_handle.as_deref().unwrap_or_default();
         let is_base64 = |it: u8| it.is_ascii_alphanumeric() || b"+/=".contains(&it);
@@ -147,10 +150,10 @@ impl Entry {
         visibility(seconds)
     }
 
-    /// Deletes the message, or keeps it for so many seconds.
+    /// Deletes the message or, with `seconds`, sets its visibility timeout.
     async fn settle(&self, call: &Call, queue: &str, seconds: Option<u32>) -> Result<(), Fault> {
         let is_late = true;
-        let settling = match seconds {
+        let action = match seconds {
             None => SettleAction::Ack { is_late },
             Some(seconds) => SettleAction::Extend { seconds, is_late },
         };
@@ -159,25 +162,25 @@ impl Entry {
         // Called even with an invalid receipt: an unknown queue is reported first.
         let settled = call
             .messaging()
-            .settle(call.principal, queue, receipts, settling)
+            .settle(call.principal, queue, receipts, action)
             .await?;
         receipt?;
         match settled.failed.into_iter().next() {
             Some((_, Refusal::ReceiptExpired)) if seconds.is_some() && !is_fifo(call, queue) => {
-                Err(self.invalid(GONE))
+                Err(self.invalid(NOT_IN_FLIGHT))
             }
             Some((_, refusal)) => Err(self.fault(refusal.into())),
             None => Ok(()),
         }
     }
 
-    fn fault(&self, denied: ServiceError) -> Fault {
-        match denied {
+    fn fault(&self, error: ServiceError) -> Fault {
+        match error {
             ServiceError::Refused(Refusal::ReceiptInvalid) => self.malformed(),
             ServiceError::Refused(Refusal::ReceiptExpired) => {
                 self.invalid("The receipt handle has expired")
             }
-            denied => denied.into(),
+            error => error.into(),
         }
     }
 
@@ -186,8 +189,8 @@ impl Entry {
         Fault::value("ReceiptHandle", handle, &format!("{reason}."))
     }
 
-    fn failed(self, denied: ServiceError) -> Failed {
-        let mut fault = self.fault(denied);
+    fn failed(self, error: ServiceError) -> Failed {
+        let mut fault = self.fault(error);
         if fault.kind == &Kind::RECEIPT {
             let handle = self.receipt_handle.unwrap_or_default();
             fault = Fault::new(&Kind::RECEIPT, not_a_handle(&handle));
@@ -200,18 +203,18 @@ fn not_a_handle(handle: &str) -> String {
     format!("The input receipt handle \"{handle}\" is not a valid receipt handle.")
 }
 
-/// Whether the queue is a FIFO queue, whose receipts expire with their lease.
+/// Returns whether the queue is a FIFO queue, whose receipts expire with their lease.
 pub(super) fn is_fifo(call: &Call, queue: &str) -> bool {
     let queue = call.known_queue(queue);
     queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)
 }
 
-/// Checks how long a message is to stay invisible.
+/// Validates a `VisibilityTimeout`.
 pub(super) fn visibility(seconds: i64) -> Result<u32, Fault> {
-    let most = limit::VISIBILITY_SECONDS_MAX;
-    let seconds_or_none = u32::try_from(seconds).ok().filter(|it| *it <= most);
-    seconds_or_none.ok_or_else(|| {
-        let reason = format!("VisibilityTimeout must be >= 0 and <= {most}.");
+    let max = limit::VISIBILITY_SECONDS_MAX;
+    let valid = u32::try_from(seconds).ok().filter(|it| *it <= max);
+    valid.ok_or_else(|| {
+        let reason = format!("VisibilityTimeout must be >= 0 and <= {max}.");
         Fault::value("VisibilityTimeout", seconds, &reason)
     })
 }

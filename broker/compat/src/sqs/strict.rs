@@ -1,5 +1,5 @@
-//! Requests that SQS refuses although they do no harm here. The broker refuses them only with
-//! `aws_strict`, for programs that are tested against the broker and run against SQS.
+//! Checks that SQS makes and the broker does not need. They apply only with `aws_strict`, for
+//! programs that are tested against the broker and run against SQS.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,12 @@ use crate::precondition::unchanged;
 const FIFO_NAMES: [&str; 2] = ["FifoQueue", "ContentBasedDeduplication"];
 
 /// How long a purge blocks the next purge, and a deletion blocks the name, in milliseconds.
-const PAUSE_MS: u64 = 60_000;
+const COOLDOWN_MS: u64 = 60_000;
 
-/// How many of the latest changes are searched for a deletion.
-const CHANGES: u32 = 1_000;
+/// The number of recent audit records that are searched for a deletion.
+const AUDIT_RECORDS_MAX: u32 = 1_000;
 
-/// The setting with the time of the last purge, in milliseconds since 1970.
+/// The label with the time of the last purge, in Unix milliseconds.
 const PURGED_AT: &str = "PurgedAt";
 
 /// Refuses the names of FIFO attributes for a standard queue.
@@ -80,11 +80,11 @@ pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result
     Ok(())
 }
 
-/// Refuses to purge a queue again within a minute, and notes the time.
+/// Refuses a second purge within a minute, and records the time of this one.
 ///
 /// # Errors
 /// `PurgeQueueInProgress`.
-pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
+pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
     if !call.settings.is_strict {
         return Ok(());
     }
@@ -98,7 +98,7 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
             format!("Only one PurgeQueue operation on {name} is allowed every 60 seconds.");
         Fault::new(&Kind::PURGE_IN_PROGRESS, message)
     };
-    if last.is_some_and(|last| now.since(last) < PAUSE_MS) {
+    if last.is_some_and(|last| now.since(last) < COOLDOWN_MS) {
         return Err(refused());
     }
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
@@ -108,18 +108,18 @@ pub(super) async fn purge(call: &Call, name: &str) -> Result<(), Fault> {
         .catalog()
         .put::<Queue>(principal, queue.name.clone(), config, &unchanged);
     match put.await {
-        // Most likely another purge.
-        Err(denied) if denied.code() == "precondition_failed" => Err(refused()),
-        Err(denied) => Err(denied.into()),
+        // The conflicting change is most likely a concurrent purge.
+        Err(error) if error.code() == "precondition_failed" => Err(refused()),
+        Err(error) => Err(error.into()),
         Ok(_) => Ok(()),
     }
 }
 
-/// Refuses to create a queue within a minute after one of its name was deleted.
+/// Refuses to create a queue within a minute after a queue of the same name was deleted.
 ///
 /// # Errors
 /// `QueueDeletedRecently`.
-pub(super) async fn create(call: &Call, name: &Name) -> Result<(), Fault> {
+pub(super) async fn check_create(call: &Call, name: &Name) -> Result<(), Fault> {
     if !call.settings.is_strict {
         return Ok(());
     }
@@ -128,12 +128,14 @@ pub(super) async fn create(call: &Call, name: &Name) -> Result<(), Fault> {
     if call.known_queue(name.as_str()).is_some() {
         return Ok(());
     }
-    let log = call.auth().audit_log(Principal::BROKER, None, CHANGES);
+    let log = call
+        .auth()
+        .audit_log(Principal::BROKER, None, AUDIT_RECORDS_MAX);
     let changes = log.await?;
-    let (thing, now) = (format!("queue/{name}"), call.now());
+    let (audit_name, now) = (format!("queue/{name}"), call.now());
     let records = changes.iter().map(|it| &it.record);
-    let mut recent = records.take_while(|it| now.since(it.at) < PAUSE_MS);
-    if recent.any(|it| it.action == "queue:delete" && it.resource == thing) {
+    let mut recent = records.take_while(|it| now.since(it.at) < COOLDOWN_MS);
+    if recent.any(|it| it.action == "queue:delete" && it.resource == audit_name) {
         let message = "You must wait 60 seconds after deleting a queue before you can create \
                        another with the same name.";
         return Err(Fault::new(&Kind::DELETED_RECENTLY, message));

@@ -1,4 +1,4 @@
-//! Tags of queues: labels that clients set.
+//! The SQS tagging actions. Tags are stored as labels.
 
 use std::collections::BTreeMap;
 
@@ -32,9 +32,9 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let labels = queue.settings.config.labels.0.iter();
     let tags: BTreeMap<_, _> = labels.filter(|(key, _)| !is_reserved(key)).collect();
     if tags.is_empty() {
-        return Ok(Output::nothing());
+        return Ok(Output::empty());
     }
-    Ok(Output::of(&json!({ "Tags": tags })))
+    Ok(Output::new(&json!({ "Tags": tags })))
 }
 
 /// `TagQueue`.
@@ -50,7 +50,7 @@ pub(super) async fn add(call: &Call) -> Result<Output, Fault> {
         attributes::set_tags(name, config, &request.tags)
     })
     .await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }
 
 /// `UntagQueue`.
@@ -63,10 +63,10 @@ pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
         return Err(Fault::parameter(message));
     }
     edit(call, queue.name.as_str(), &BTreeMap::new(), |config| {
-        let is_gone = |key: &String| request.tag_keys.contains(key) && !is_reserved(key);
-        config.labels.0.retain(|key, _| !is_gone(key));
+        let is_removed = |key: &String| request.tag_keys.contains(key) && !is_reserved(key);
+        config.labels.0.retain(|key, _| !is_removed(key));
         Ok(())
     })
     .await?;
-    Ok(Output::nothing())
+    Ok(Output::empty())
 }

@@ -1,4 +1,4 @@
-//! Attributes of messages.
+//! Message attributes: their validation, size and stored forms.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,22 +16,21 @@ use super::is_xml;
 /// All attributes of a message, by their names.
 pub(crate) type Attributes = BTreeMap<String, Attribute>;
 
-/// An attribute: a text, a number, or bytes.
+/// A message attribute with a string, number or binary value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Attribute {
     /// `String`, `Number` or `Binary`, optionally followed by a dot and a custom type name.
     pub(crate) data_type: String,
-    /// The value of a text or number.
+    /// The value of a `String` or `Number`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) string_value: Option<String>,
-    /// The value of bytes, in base64.
+    /// The value of a `Binary`, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) binary_value: Option<String>,
 }
 
 impl Attribute {
-    /// A text or number.
     #[cfg(test)]
     pub(crate) fn new(kind: &str, value: &str) -> Self {
         Self {
@@ -41,13 +40,11 @@ impl Attribute {
         }
     }
 
-    /// A text.
     #[cfg(test)]
     pub(crate) fn text(value: &str) -> Self {
         Self::new("String", value)
     }
 
-    /// Bytes.
     #[cfg(test)]
     pub(crate) fn binary(kind: &str, value: &[u8]) -> Self {
         Self {
@@ -57,13 +54,13 @@ impl Attribute {
         }
     }
 
-    /// An attribute that an event has.
-    pub(super) fn of(attribute: MessageAttribute) -> Self {
+    pub(super) fn from_model(attribute: MessageAttribute) -> Self {
         let is_binary = attribute.base_kind() == "Binary";
         let MessageAttribute { kind, value, .. } = attribute;
-        let (text, bytes) = match is_binary {
-            true => (None, Some(value)),
-            false => (Some(value), None),
+        let (text, bytes) = if is_binary {
+            (None, Some(value))
+        } else {
+            (Some(value), None)
         };
         Self {
             data_type: kind,
@@ -72,17 +69,16 @@ impl Attribute {
         }
     }
 
-    /// Whether the value is bytes.
     pub(crate) fn is_binary(&self) -> bool {
         self.kind() == "Binary"
     }
 
-    /// `String`, `Number` or `Binary`.
+    /// Returns the base type: `String`, `Number` or `Binary`.
     pub(crate) fn kind(&self) -> &str {
         self.data_type.split('.').next().unwrap_or("")
     }
 
-    /// False only for an attribute of type `Number` whose value is not a number.
+    /// Returns false only for a `Number` whose value is not numeric.
     pub(crate) fn is_number_or_text(&self) -> bool {
         let value = self.string_value.as_deref().unwrap_or("").trim();
         // `f64` also parses words such as `inf` and `NaN`.
@@ -92,16 +88,17 @@ impl Attribute {
         self.kind() != "Number" || is_digits && value.parse::<f64>().is_ok()
     }
 
-    /// The value as bytes; `None` when there is none.
+    /// Returns the decoded value, or `None` if it is missing, empty or invalid base64.
     pub(crate) fn bytes(&self) -> Option<Cow<'_, [u8]>> {
-        let bytes: Cow<'_, [u8]> = match self.is_binary() {
-            true => STANDARD.decode(self.binary_value.as_ref()?).ok()?.into(),
-            false => self.string_value.as_ref()?.as_bytes().into(),
+        let bytes: Cow<'_, [u8]> = if self.is_binary() {
+            STANDARD.decode(self.binary_value.as_ref()?).ok()?.into()
+        } else {
+            self.string_value.as_ref()?.as_bytes().into()
         };
         (!bytes.is_empty()).then_some(bytes)
     }
 
-    /// The attribute as an extension of an event, if that comes back as the same attribute.
+    /// Converts the attribute to a CloudEvents extension, if that conversion is lossless.
     pub(super) fn extension(&self, name: &str) -> Option<Extension> {
         let text = self.string_value.as_deref()?;
         if is_own(name) || !is_extension(name, text) {
@@ -117,7 +114,7 @@ impl Attribute {
         }
     }
 
-    /// The stored form with a string value in base64, which JSON does not escape.
+    /// Returns the stored form with a string value in base64, which needs no JSON escapes.
     pub(super) fn packed(&self) -> Value {
         match self.string_value.as_ref().filter(|_| !self.is_binary()) {
             Some(text) => {
@@ -127,20 +124,20 @@ impl Attribute {
         }
     }
 
-    /// What is wrong with the attribute, in the words of AWS.
+    /// Returns SQS's error message if the attribute is invalid.
     pub(crate) fn problem(&self, name: &str) -> Option<String> {
         // SQS accepts letters beyond ASCII, although its message does not say so.
-        let is_letter = |it: char| it.is_alphabetic() || it.is_ascii_digit() || "_-.".contains(it);
-        if name.is_empty() || !name.chars().all(is_letter) {
+        let is_allowed = |it: char| it.is_alphabetic() || it.is_ascii_digit() || "_-.".contains(it);
+        if name.is_empty() || !name.chars().all(is_allowed) {
             return Some(format!(
                 "The message attribute name '{name}' is invalid. Attribute name can contain A-Z, \
                  a-z, 0-9, underscore (_), hyphen (-), and period (.) characters."
             ));
         }
-        let small = name.to_ascii_lowercase();
-        let is_reserved = small.starts_with("aws.") || small.starts_with("amazon.");
-        let has_dots = name.starts_with('.') || name.ends_with('.') || name.contains("..");
-        if is_reserved || has_dots || name.chars().count() > limit::NAME_BYTES_MAX {
+        let lowercase = name.to_ascii_lowercase();
+        let is_reserved = lowercase.starts_with("aws.") || lowercase.starts_with("amazon.");
+        let has_misplaced_dot = name.starts_with('.') || name.ends_with('.') || name.contains("..");
+        if is_reserved || has_misplaced_dot || name.chars().count() > limit::NAME_BYTES_MAX {
             return Some(format!(
                 "The message attribute name '{name}' is invalid: it must have at most 256 \
                  characters, must not begin with aws. or amazon., and must not have leading, \
@@ -174,7 +171,7 @@ impl Attribute {
         })
     }
 
-    /// How many bytes it counts in the size of its message.
+    /// Returns the bytes that the attribute adds to the size of its message.
     pub(crate) fn size(&self, name: &str) -> usize {
         name.len() + self.data_type.len() + self.bytes().map_or(0, |bytes| bytes.len())
     }

@@ -1,17 +1,18 @@
-//! The digests that SDKs of AWS check.
+//! The MD5 digests that AWS SDKs check.
 
 use md5::{Digest as _, Md5};
 
 use super::Attributes;
 
-/// The MD5 digest of bytes, in hex digits.
+/// Returns the MD5 digest in hex.
 pub(crate) fn md5(bytes: &[u8]) -> String {
     hex(&Md5::digest(bytes))
 }
 
-/// The MD5 digest of attributes; `None` when there are none. Each adds its name, its type, one byte
-/// that tells text from bytes, and its value. Name, type and value have a length prefix.
-pub(crate) fn of_attributes(attributes: &Attributes) -> Option<String> {
+/// Returns the MD5 digest of attributes, or `None` if there are none. Each attribute adds its name,
+/// its type, a byte that marks it as text or binary, and its value. Name, type and value have a
+/// length prefix.
+pub(crate) fn attributes_md5(attributes: &Attributes) -> Option<String> {
     if attributes.is_empty() {
         return None;
     }
@@ -20,23 +21,22 @@ pub(crate) fn of_attributes(attributes: &Attributes) -> Option<String> {
         let value = attribute.bytes().unwrap_or_default();
         let is_binary = attribute.is_binary();
         for part in [name.as_bytes(), attribute.data_type.as_bytes()] {
-            put(&mut digest, part);
+            update_with_length(&mut digest, part);
         }
         digest.update([if is_binary { 2 } else { 1 }]);
-        put(&mut digest, &value);
+        update_with_length(&mut digest, &value);
     }
     Some(hex(&digest.finalize()))
 }
 
-fn put(digest: &mut Md5, part: &[u8]) {
+fn update_with_length(digest: &mut Md5, part: &[u8]) {
     let length = u32::try_from(part.len()).unwrap_or(u32::MAX);
     digest.update(length.to_be_bytes());
     digest.update(part);
 }
 
-/// Bytes as hex digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
     let mut text = String::with_capacity(2 * bytes.len());
     for byte in bytes {
         text.push(digit(byte >> 4));
@@ -53,11 +53,11 @@ mod tests {
     #[test]
     fn digests_are_those_of_aws() {
         assert_eq!(md5(b"derp"), "58fd9edd83341c29f1aebba81c31e257");
-        assert_eq!(of_attributes(&Attributes::new()), None);
+        assert_eq!(attributes_md5(&Attributes::new()), None);
         let timestamp = Attribute::new("Number", "1493147359900");
         let one = [("timestamp".to_owned(), timestamp)].into();
         let digest = "235c5c510d26fb653d073faed50ae77c";
-        assert_eq!(of_attributes(&one).as_deref(), Some(digest));
+        assert_eq!(attributes_md5(&one).as_deref(), Some(digest));
         let bytes = Attribute::binary("Binary", b"kekchebukek");
         let long = "Number.java.lang.Long";
         let several = [
@@ -76,6 +76,6 @@ mod tests {
             ),
         ];
         let digest = "049075255ebc53fb95f7f9f3cedf3c50";
-        assert_eq!(of_attributes(&several.into()).as_deref(), Some(digest));
+        assert_eq!(attributes_md5(&several.into()).as_deref(), Some(digest));
     }
 }

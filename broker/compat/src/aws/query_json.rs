@@ -1,43 +1,44 @@
-//! Answers of the query protocol in JSON, for clients that accept JSON and speak the protocol by
-//! hand.
+//! Encodes query protocol responses as JSON, for clients that send `Accept: application/json`.
 
 use millrace_model::document;
 use serde_json::{Map, Value, json};
 
-/// Maps of SQS that are lists of pairs here, and what the first of a pair is called.
+use super::fault::Fault;
+
+/// SQS maps that are encoded as lists of pairs, each with the field name of a pair's key.
 const PAIRS: [(&str, &str); 2] = [("Attributes", "Name"), ("Tags", "Key")];
 
-/// The answer of `action` with the JSON text of its shape.
-pub(crate) fn answer(action: &str, shape: &[u8], request: &str) -> Vec<u8> {
+/// Encodes the response to `action` from the JSON text of its shape.
+pub(crate) fn encode_response(action: &str, shape: &[u8], request_id: &str) -> Vec<u8> {
     let shape = document::object(shape).unwrap_or_default();
     let shape = shape.into_iter().map(|(name, value)| {
-        let value = listed(&name, value);
+        let value = map_to_pairs(&name, value);
         (name, value)
     });
     let mut result: Map<_, _> = shape.collect();
     if action == "ReceiveMessage" {
         // The name that SQS uses here. `Messages` stays for clients of release 0.1.0.
         let messages = result.get("Messages").and_then(Value::as_array);
-        let messages = messages.map(|all| all.iter().map(message).collect::<Value>());
+        let messages = messages.map(|all| all.iter().map(encode_message).collect::<Value>());
         result.insert("messages".to_owned(), messages.unwrap_or_default());
     }
-    let answer = json!({
+    let response = json!({
         format!("{action}Result"): result,
-        "ResponseMetadata": { "RequestId": request },
+        "ResponseMetadata": { "RequestId": request_id },
     });
-    json!({ format!("{action}Response"): answer })
+    json!({ format!("{action}Response"): response })
         .to_string()
         .into()
 }
 
-fn message(message: &Value) -> Value {
+fn encode_message(message: &Value) -> Value {
     let members = message.as_object().into_iter().flatten();
-    let members = members.map(|(name, value)| (name.clone(), listed(name, value.clone())));
+    let members = members.map(|(name, value)| (name.clone(), map_to_pairs(name, value.clone())));
     Value::Object(members.collect())
 }
 
-fn listed(name: &str, value: Value) -> Value {
-    let pair = PAIRS.iter().find(|(own, _)| *own == name);
+fn map_to_pairs(name: &str, value: Value) -> Value {
+    let pair = PAIRS.iter().find(|(map_name, _)| *map_name == name);
     match (pair, value) {
         (Some((_, key)), Value::Object(members)) => {
             let pairs = members.into_iter();
@@ -48,11 +49,10 @@ fn listed(name: &str, value: Value) -> Value {
     }
 }
 
-/// A refusal.
-pub(crate) fn refusal((code, message): (&str, &str), is_senders: bool, request: &str) -> Vec<u8> {
-    let whose = if is_senders { "Sender" } else { "Receiver" };
-    let error = json!({ "Type": whose, "Code": code, "Message": message });
-    json!({ "Error": error, "RequestId": request })
+pub(crate) fn encode_error(fault: &Fault, request_id: &str) -> Vec<u8> {
+    let (code, message) = (fault.kind.code, fault.query_message());
+    let error = json!({ "Type": fault.party(), "Code": code, "Message": message });
+    json!({ "Error": error, "RequestId": request_id })
         .to_string()
         .into()
 }
@@ -62,13 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_have_the_names_of_xml() {
+    fn responses_use_the_xml_names() {
         let shape = br#"{"Attributes":{"DelaySeconds":"0"}}"#;
-        let text = answer("GetQueueAttributes", shape, "7");
+        let text = encode_response("GetQueueAttributes", shape, "7");
         let expected = json!({"GetQueueAttributesResponse": {
             "GetQueueAttributesResult": {"Attributes": [{"Name": "DelaySeconds", "Value": "0"}]},
             "ResponseMetadata": {"RequestId": "7"}}});
-        let answered: Value = serde_json::from_slice(&text).expect("JSON");
-        assert_eq!(answered, expected);
+        let actual: Value = serde_json::from_slice(&text).expect("JSON");
+        assert_eq!(actual, expected);
     }
 }

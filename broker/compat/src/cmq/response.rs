@@ -1,4 +1,5 @@
-//! The forms of answers. Their status is always 200: SDKs take any other one for a broken network.
+//! Encodes CMQ responses. The status is always 200, because SDKs treat any other as a network
+//! error.
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
@@ -9,68 +10,69 @@ use super::call::{Action, Api, Output};
 use super::fault::Fault;
 use crate::action::response;
 
-/// Answers the request of this id.
-pub(super) fn write(
+/// Encodes the result of the request `id` for its API version.
+pub(super) fn encode(
     api: Api,
     action: Option<&'static Action>,
-    done: Result<Output, Fault>,
+    result: Result<Output, Fault>,
     id: &HeaderValue,
 ) -> AdapterResponse {
-    let problem = done.as_ref().err().map(|fault| fault.problem.clone());
+    let problem = result.as_ref().err().map(|fault| fault.problem.clone());
     let id = id.to_str().unwrap_or_default();
     let (media_type, body) = match api {
-        Api::Old => ("application/json; charset=utf-8", old(done, id)),
+        Api::V2 => ("application/json; charset=utf-8", encode_v2(result, id)),
         // Tencent's SDK for Python looks for an error only if the type has no parameters.
-        Api::Cmq | Api::Tdmq => ("application/json", new(done, id)),
+        Api::Cmq | Api::Tdmq => ("application/json", encode_v3(result, id)),
     };
     let action = action.map(|action| action.name);
     response(action, problem, StatusCode::OK, media_type, body)
 }
 
-fn old(done: Result<Output, Fault>, id: &str) -> Bytes {
-    match done {
+fn encode_v2(result: Result<Output, Fault>, id: &str) -> Bytes {
+    match result {
         Ok(mut output) => {
             let head = format!("{{\"code\":0,\"message\":\"\",\"requestId\":{}", json!(id));
-            // The members follow in the same object.
+            // Merge the output's members into the object that `head` opens: replace its `{` with a
+            // comma, or remove the `{` if it has no members.
             match output.text.as_slice() {
                 b"{}" => output.text.remove(0),
                 _ => std::mem::replace(&mut output.text[0], b','),
             };
-            output.within(&head, "")
+            output.with_prefix(&head)
         }
         Err(fault) => {
             let (code, message) = (fault.kind.code, fault.message());
-            let mut told = json!({ "code": code, "message": message, "requestId": id });
+            let mut document = json!({ "code": code, "message": message, "requestId": id });
             if !fault.failed.is_empty() {
-                told["errorList"] = json!(fault.failed);
+                document["errorList"] = json!(fault.failed);
             }
-            told.to_string().into()
+            document.to_string().into()
         }
     }
 }
 
-fn new(done: Result<Output, Fault>, id: &str) -> Bytes {
-    let mut told = match done {
+fn encode_v3(result: Result<Output, Fault>, id: &str) -> Bytes {
+    let mut document = match result {
         Ok(output) => {
             let members = serde_json::from_slice(&output.text);
-            capital(members.expect("answers are JSON"))
+            capitalize(members.expect("outputs are JSON"))
         }
         Err(fault) => json!({ "Error": { "Code": fault.kind.name, "Message": fault.text() } }),
     };
-    told["RequestId"] = id.into();
-    json!({ "Response": told }).to_string().into()
+    document["RequestId"] = id.into();
+    json!({ "Response": document }).to_string().into()
 }
 
-/// The same with capital letters in front of all names.
-fn capital(value: Value) -> Value {
+/// Capitalizes the first letter of every member name, recursively.
+fn capitalize(value: Value) -> Value {
     match value {
-        Value::Array(items) => items.into_iter().map(capital).collect(),
+        Value::Array(items) => items.into_iter().map(capitalize).collect(),
         Value::Object(members) => {
             let members = members.into_iter().map(|(mut name, value)| {
                 if let Some(first) = name.get_mut(..1) {
                     first.make_ascii_uppercase();
                 }
-                (name, capital(value))
+                (name, capitalize(value))
             });
             Value::Object(members.collect::<Map<_, _>>())
         }
@@ -88,32 +90,32 @@ mod tests {
     }
 
     #[test]
-    fn members_stand_beside_the_code() {
+    fn version_2_puts_members_beside_the_code() {
         let id = "r\"1";
-        let nothing = old(Ok(Output::nothing()), id);
+        let empty = encode_v2(Ok(Output::empty()), id);
         assert_eq!(
-            text(&nothing),
+            text(&empty),
             r#"{"code":0,"message":"","requestId":"r\"1"}"#
         );
-        let one = old(Ok(Output::of(&json!({ "msgId": "7" }))), "1");
+        let one = encode_v2(Ok(Output::new(&json!({ "msgId": "7" }))), "1");
         assert_eq!(
             text(&one),
             r#"{"code":0,"message":"","requestId":"1","msgId":"7"}"#
         );
-        let fault = old(Err(Fault::new(&Kind::NO_MESSAGE, "")), "1");
+        let fault = encode_v2(Err(Fault::new(&Kind::NO_MESSAGE, "")), "1");
         let expected = r#"{"code":7000,"message":"(10200)no message","requestId":"1"}"#;
         assert_eq!(text(&fault), expected);
     }
 
     #[test]
-    fn the_newer_api_has_capital_letters() {
+    fn version_3_capitalizes_names() {
         let shape = json!({"totalCount": 1, "queueSet": [{"queueId": "q", "tags": []}]});
-        let told = new(Ok(Output::of(&shape)), "1");
-        let told: Value = serde_json::from_slice(&told).expect("JSON");
+        let document = encode_v3(Ok(Output::new(&shape)), "1");
+        let document: Value = serde_json::from_slice(&document).expect("JSON");
         let expected = json!({"Response": {
             "TotalCount": 1, "QueueSet": [{"QueueId": "q", "Tags": []}], "RequestId": "1"}});
-        assert_eq!(told, expected);
-        let fault = new(Err(Fault::new(&Kind::TOPICS, "")), "1");
+        assert_eq!(document, expected);
+        let fault = encode_v3(Err(Fault::new(&Kind::TOPICS, "")), "1");
         assert!(
             text(&fault).contains(r#""Code":"LimitExceeded""#),
             "{fault:?}"
