@@ -13,10 +13,8 @@ pub(crate) enum Api {
 }
 
 impl Api {
-    /// Returns the API that `--door` selects, or else the native API.
-    ///
-    /// # Errors
-    /// [`Usage`] for SNS, which has nothing to receive.
+    /// Returns the API that `--door` selects, or else the native API. Fails with [`Usage`] for SNS,
+    /// which has nothing to receive.
     pub(crate) fn for_consumers(compat_api: Option<CompatApi>) -> Result<Self, Usage> {
         match compat_api {
             None => Ok(Self::Native),

@@ -61,10 +61,8 @@ impl Connection {
         })
     }
 
-    /// Sends a complete request, and reads the complete response.
-    ///
-    /// # Errors
-    /// Fails if the connection breaks, or the response is not HTTP/1.1 with a `content-length`.
+    /// Sends a complete request, and reads the complete response. Fails if the connection breaks,
+    /// or the response is not HTTP/1.1 with a `content-length`.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> io::Result<Response<'_>> {
         self.buffer.clear();
         match &mut self.stream {

@@ -156,10 +156,8 @@ impl Consumer {
     }
 
     /// Receives once, acknowledges the events, and returns how many were acknowledged. Counts both
-    /// requests, but records no latency.
-    ///
-    /// # Errors
-    /// Fails if the connection breaks. An error response is counted in `tally`, and returns 0.
+    /// requests, but records no latency. Fails if the connection breaks. An error response is
+    /// counted in `tally`, and returns 0.
     pub(crate) async fn take(
         &mut self,
         conn: &mut Connection,
@@ -178,9 +176,6 @@ impl Consumer {
     }
 
     /// Receives once, prepares the ack's body, and returns the number of events.
-    ///
-    /// # Errors
-    /// As [`Consumer::take`].
     pub(crate) async fn receive(
         &mut self,
         conn: &mut Connection,
@@ -206,9 +201,6 @@ impl Consumer {
     }
 
     /// Acknowledges the `received` events of the last receive, and returns how many succeeded.
-    ///
-    /// # Errors
-    /// As [`Consumer::take`].
     pub(crate) async fn acknowledge(
         &mut self,
         conn: &mut Connection,

@@ -32,10 +32,8 @@ struct AccessKey {
 static KEY: OnceLock<AccessKey> = OnceLock::new();
 
 /// Returns a client for the broker at `url`, with `MILLRACE_TOKEN` and `MILLRACE_CA`. The first
-/// call also stores these settings for the load's connections.
-///
-/// # Errors
-/// [`Usage`] for an invalid URL or CA file.
+/// call also stores these settings for the load's connections. Fails with [`Usage`] for an invalid
+/// URL or CA file.
 pub(crate) fn client(url: &str) -> Result<Client, Usage> {
     let ca_file = env::var_os("MILLRACE_CA").map(PathBuf::from);
     let client = Client::trusting(url, ca_file.as_deref())?;
@@ -62,9 +60,7 @@ pub(crate) fn tls(authority: &str) -> Option<&'static ClientTls> {
     server?.tls.as_ref()
 }
 
-/// Makes all later requests use signatures, with the access key in the environment.
-///
-/// # Errors
+/// Makes all later requests use signatures, with the access key in the environment. Fails with
 /// [`Usage`] if the environment has no access key.
 pub(crate) fn enable_signing() -> Result<(), Usage> {
     let variable = |name: &str| env::var(name).ok();

@@ -43,10 +43,7 @@ pub(crate) struct Drained {
 
 impl Drain {
     /// Receives and acknowledges `entries` entries of each queue, on all connections at once.
-    /// Latencies are from the receive to the confirmed ack.
-    ///
-    /// # Errors
-    /// Fails if a connection cannot be opened.
+    /// Latencies are from the receive to the confirmed ack. Fails if a connection cannot be opened.
     pub(crate) async fn run(&self, entries: u64) -> Result<Drained> {
         let entries = i64::try_from(entries)?;
         let remaining: Arc<[AtomicI64]> = self

@@ -56,18 +56,10 @@ pub(crate) fn add_comparison(
     after: &Report,
 ) {
     if args.rate.is_some() {
-        add_latency(report, before, after);
-    } else {
-        add_rate(args, report, before, after);
+        report.add_if_some("floor_p50_ms", mean(before.p50_ms, after.p50_ms));
+        report.add_if_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
+        return;
     }
-}
-
-fn add_latency(report: &mut Report, before: &Report, after: &Report) {
-    report.add_if_some("floor_p50_ms", mean(before.p50_ms, after.p50_ms));
-    report.add_if_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
-}
-
-fn add_rate(args: &BenchArgs, report: &mut Report, before: &Report, after: &Report) {
     let floor = f64::midpoint(before.requests_per_second, after.requests_per_second);
     report.add("floor_requests_per_second", floor);
     let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);

@@ -188,18 +188,12 @@ async fn start_receivers(
     for index in 0..receivers {
         let assigned = assign_queues(&queues, receivers, index);
         let wait_seconds = if assigned.len() == 1 { WAIT_SECONDS } else { 0 };
+        let options = args.receive_options(wait_seconds);
         let receiver = Receiver {
             conn: Connection::connect(&authority).await?,
             consumers: assigned
                 .iter()
-                .map(|path| {
-                    Consumer::new(
-                        Api::Native,
-                        &authority,
-                        path,
-                        args.receive_options(wait_seconds),
-                    )
-                })
+                .map(|path| Consumer::new(Api::Native, &authority, path, options))
                 .collect(),
             progress: progress.clone(),
             measured_from: progress.stamp(window.from),

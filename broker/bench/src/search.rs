@@ -32,12 +32,9 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     scan(args, &mut target.client, &fixture, &mut tally).await?;
     let measurement = meter.stop(&target.probe).await?;
     let mut report = Report::new(args, &tally, &measurement);
-    report.add_if_some(
-        "events_per_second_of_a_core",
-        measurement
-            .cpu_seconds
-            .map(|cpu| per_second(tally.events, cpu)),
-    );
+    if let Some(cpu) = measurement.cpu_seconds {
+        report.add("events_per_second_of_a_core", per_second(tally.events, cpu));
+    }
 
     let (authority, probe) = (target.authority(), &target.probe);
     let request = live.publish_request(&authority, args);

@@ -20,6 +20,14 @@ impl<C, R> Action<C, R> {
     }
 }
 
+/// Builds a table of a service's actions from pairs of name and handler.
+macro_rules! table {
+    ($service:literal: $($name:literal => $run:path,)*) => {
+        &[$(Action { name: concat!($service, ":", $name), run: |call| Box::pin($run(call)) }),*]
+    };
+}
+pub(crate) use table;
+
 /// Builds an HTTP response. `action` and `problem` label the request in metrics.
 pub(crate) fn response(
     action: Option<&'static str>,

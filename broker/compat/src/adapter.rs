@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_TYPE};
+use http::header::ACCEPT;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use millrace_gateway::{AdapterRequest, AdapterResponse, ProtocolAdapter};
@@ -107,20 +107,17 @@ fn is_certificate(head: &Parts) -> bool {
 }
 
 async fn certificate(request: &AdapterRequest) -> AdapterResponse {
-    let pem = sns::certificate(request.service(), request.head.uri.path()).await;
-    let is_found = pem.is_some();
-    let mut response = Response::new(Bytes::from(pem.unwrap_or_default()));
-    if is_found {
-        let media_type = HeaderValue::from_static("application/x-pem-file");
-        response.headers_mut().insert(CONTENT_TYPE, media_type);
-    } else {
+    let Some(pem) = sns::certificate(request.service(), request.head.uri.path()).await else {
+        let mut response = Response::new(Bytes::new());
         *response.status_mut() = StatusCode::NOT_FOUND;
-    }
-    AdapterResponse {
-        action: None,
-        problem: None,
-        response,
-    }
+        return AdapterResponse {
+            action: None,
+            problem: None,
+            response,
+        };
+    };
+    let media_type = "application/x-pem-file";
+    response(None, None, StatusCode::OK, media_type, pem.into())
 }
 
 /// Returns SQS's response to a request that names no operation.

@@ -36,21 +36,15 @@ use call::{Action, Api, Call, Output};
 use fault::{Fault, Kind};
 use parameters::Parameters;
 
+use crate::action::table;
 use crate::caller::Caller;
 use crate::settings::Settings;
 
 /// The path of API version 2. Newer SDKs also send its requests to `/`.
 const PATH: &str = "/v2/index.php";
 
-/// Builds a table of actions from pairs of name and handler.
-macro_rules! actions {
-    ($service:literal: $($name:literal => $run:path,)*) => {
-        &[$(Action { name: concat!($service, ":", $name), run: |call| Box::pin($run(call)) }),*]
-    };
-}
-
 /// The actions of API version 2.
-const V2: &[Action] = actions! { "cmq":
+const V2: &[Action] = table! { "cmq":
     "BatchDeleteMessage" => delete::delete_batch,
     "BatchPublishMessage" => publish::publish_batch,
     "BatchReceiveMessage" => receive::receive_batch,
@@ -81,7 +75,7 @@ const V2: &[Action] = actions! { "cmq":
 };
 
 /// The actions of `cmq` in version 3 (2019-03-04).
-const CMQ: &[Action] = actions! { "cmq":
+const CMQ: &[Action] = table! { "cmq":
     "ClearQueue" => queues::clear,
     "ClearSubscriptionFilterTags" => subscriptions::clear_tags,
     "CreateQueue" => queues::create,
@@ -102,7 +96,7 @@ const CMQ: &[Action] = actions! { "cmq":
 };
 
 /// The actions of CMQ at `tdmq` in version 3 (2020-02-17).
-const TDMQ: &[Action] = actions! { "tdmq":
+const TDMQ: &[Action] = table! { "tdmq":
     "ClearCmqQueue" => queues::clear,
     "ClearCmqSubscriptionFilterTags" => subscriptions::clear_tags,
     "CreateCmqQueue" => queues::create,

@@ -1,6 +1,5 @@
 //! Converts a message that a link has pulled from SQS or CMQ, as a send by those APIs would.
 
-use millrace_model::event::Attribute;
 use millrace_model::{Event, FormatVersion, Timestamp};
 use serde::Deserialize;
 
@@ -31,18 +30,10 @@ impl PulledMessage {
     /// Converts the message to an event, which the caller must validate.
     #[must_use]
     pub fn into_event(self, format: FormatVersion) -> Event {
-        let mut event = message::event(
-            format,
-            self.id,
-            format!("/queues/{}", self.queue),
-            self.sent_at,
-            self.body,
-        );
-        event.extensions.extend(
-            self.extensions
-                .into_iter()
-                .map(|(name, value)| (name.to_owned(), Attribute::Text(value))),
-        );
+        let source = format!("/queues/{}", self.queue);
+        let mut event = message::event(format, self.id, source, self.sent_at, self.body);
+        let extensions = self.extensions.into_iter();
+        message::add_extensions(&mut event, extensions.map(|(name, it)| (name, Some(it))));
         message::add_attributes(format, &mut event, self.attributes.0);
         event
     }

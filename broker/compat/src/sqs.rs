@@ -17,16 +17,10 @@ mod settle;
 mod strict;
 mod tags;
 
+use crate::action::table;
 use crate::aws::action::Action;
 
-/// Builds a table of actions from pairs of name and handler.
-macro_rules! actions {
-    ($($name:literal => $run:path,)*) => {
-        &[$(Action { name: concat!("sqs:", $name), run: |call| Box::pin($run(call)) }),*]
-    };
-}
-
-pub(crate) const ACTIONS: &[Action] = actions! {
+pub(crate) const ACTIONS: &[Action] = table! { "sqs":
     "AddPermission" => permissions::add,
     "CancelMessageMoveTask" => redrives::cancel,
     "ChangeMessageVisibility" => settle::extend,

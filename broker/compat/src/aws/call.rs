@@ -81,10 +81,7 @@ impl Deref for Call {
 }
 
 impl Call {
-    /// Deserializes the parameters.
-    ///
-    /// # Errors
-    /// `MalformedInput` if they do not have the shape `T`.
+    /// Deserializes the parameters. Fails with `MalformedInput` if they do not have the shape `T`.
     pub(crate) fn input<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         let read = match &self.input {
             Input::Json(text) if text.is_empty() => serde_json::from_str("{}"),
@@ -132,10 +129,8 @@ impl Call {
     }
 
     /// Returns the queue name in `url`. Older clients send the request to the queue URL instead,
-    /// and some clients pass only the name.
-    ///
-    /// # Errors
-    /// Fails if there is no name, or the queue belongs to another account.
+    /// and some clients pass only the name. Fails if there is no name, or the queue belongs to
+    /// another account.
     pub(crate) fn queue_name<'a>(&'a self, url: Option<&'a str>) -> Result<&'a str, Fault> {
         let url = url.filter(|url| !url.is_empty());
         let url = url.or_else(|| Some(self.head.path.as_str()).filter(|path| *path != "/"));

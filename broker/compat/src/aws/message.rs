@@ -73,6 +73,17 @@ pub(crate) fn check_ids<'a>(
     check("MessageGroupId", group_id)
 }
 
+/// Adds a text extension to an event for each value that is present.
+pub(crate) fn add_extensions<'a>(
+    event: &mut Event,
+    values: impl IntoIterator<Item = (&'a str, Option<String>)>,
+) {
+    for (name, value) in values {
+        let extension = value.map(|text| (name.to_owned(), Extension::Text(text)));
+        event.extensions.extend(extension);
+    }
+}
+
 /// Adds message attributes to an event. Its data must already be set, because the data's size
 /// decides how the attributes are encoded.
 pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attributes: Attributes) {

@@ -59,8 +59,6 @@ pub(crate) struct PolicyEditor<'a> {
 
 impl PolicyEditor<'_> {
     /// Checks that the caller may set the policy, and parses it. An empty text means no policy.
-    ///
-    /// # Errors
     /// Fails if the caller lacks the permission, or the document is invalid or unsupported.
     pub(crate) async fn parse(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
         let (auth, principal) = (self.call.auth(), self.call.principal);

@@ -52,10 +52,8 @@ pub(super) fn defaults() -> QueueConfig {
     }
 }
 
-/// Applies the attributes in a request to `config`.
-///
-/// # Errors
-/// Fails if a value is out of range, or conflicts with another.
+/// Applies the attributes in a request to `config`. Fails if a value is out of range, or conflicts
+/// with another.
 pub(super) fn set(config: &mut QueueConfig, parameters: &Parameters) -> Result<(), Fault> {
     let max_entries = parameters.number("maxMsgHeapNum", HEAP_MIN, HEAP_MAX)?;
     config.max_entries = max_entries.or(config.max_entries);

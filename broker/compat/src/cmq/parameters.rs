@@ -25,10 +25,8 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    /// Parses a query string or a form.
-    ///
-    /// # Errors
-    /// Fails if there are too many parameters, or one is repeated or not UTF-8.
+    /// Parses a query string or a form. Fails if there are too many parameters, or one is repeated
+    /// or not UTF-8.
     pub(super) fn from_form(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let pairs = text.split(|it| *it == b'&').filter(|pair| !pair.is_empty());
@@ -47,10 +45,8 @@ impl Parameters {
         Ok(all)
     }
 
-    /// Parses a JSON object, and flattens nested values to dotted names.
-    ///
-    /// # Errors
-    /// Fails if the text is not a JSON object, or has too many members.
+    /// Parses a JSON object, and flattens nested values to dotted names. Fails if the text is not a
+    /// JSON object, or has too many members.
     pub(super) fn from_json(text: &[u8]) -> Result<Self, Fault> {
         let mut all = Self::default();
         let value = document::parameter(text).map_err(|error| {

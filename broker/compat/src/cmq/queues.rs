@@ -18,13 +18,13 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let mut config = attributes::defaults();
     attributes::set(&mut config, &call.parameters)?;
     // CMQ refuses a name that differs from an existing one only in case; other protocols do not.
-    let new = Precondition {
+    let no_similar = Precondition {
         matches: Vec::new(),
         matches_none: vec![Tag::Like],
     };
     let put = call
         .catalog()
-        .put::<Queue>(call.principal, name, config, &new);
+        .put::<Queue>(call.principal, name, config, &no_similar);
     match put.await {
         Ok(put) => Ok(Output::new(&json!({ "queueId": queue_id(&put.thing) }))),
         Err(error) if error.code() == "precondition_failed" => {

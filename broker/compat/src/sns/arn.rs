@@ -26,9 +26,7 @@ impl Call {
         format!("{}:{name}", self.topic_arn(topic))
     }
 
-    /// Returns the topic name in `arn`. `parameter` is the name to use in errors.
-    ///
-    /// # Errors
+    /// Returns the topic name in `arn`. `parameter` is the name to use in errors. Fails with
     /// `InvalidParameter`, or `NotFound` if the topic belongs to another account.
     pub(super) fn topic_of<'a>(
         &self,
@@ -43,9 +41,6 @@ impl Call {
     }
 
     /// Parses the ARN of a subscription. Returns `None` if it cannot exist in the caller's account.
-    ///
-    /// # Errors
-    /// `InvalidParameter`.
     pub(super) fn subscription_of(
         &self,
         arn: Option<&str>,
@@ -62,9 +57,6 @@ impl Call {
 }
 
 /// Splits an ARN at its colons.
-///
-/// # Errors
-/// `InvalidParameter`.
 pub(super) fn parts<'a>(parameter: &str, arn: Option<&'a str>) -> Result<Vec<&'a str>, Fault> {
     let Some(arn) = arn else {
         let reason = format!("{parameter} Reason: no value for required parameter");

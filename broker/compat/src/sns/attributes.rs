@@ -59,9 +59,7 @@ pub(super) fn is_default(config: &TopicConfig, name: &str, value: &str) -> bool 
     config.labels.get(&label(name)).is_none() && (is_off || DEFAULTS.contains(&(name, value)))
 }
 
-/// Parses a boolean attribute or parameter. An empty one is unset, and therefore false.
-///
-/// # Errors
+/// Parses a boolean attribute or parameter. An empty one is unset, and therefore false. Fails with
 /// `InvalidParameter` for any other text than `true` and `false`.
 pub(super) fn optional_flag(name: &str, value: &str) -> Result<bool, Fault> {
     if value.is_empty() {

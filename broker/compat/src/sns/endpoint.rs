@@ -379,9 +379,7 @@ fn token(call: &Call, topic: &str, name: &Name) -> Result<String, Fault> {
     Ok(ConfirmToken { id, until, stamp }.to_string())
 }
 
-/// Verifies a confirmation token, and returns the name of its subscription.
-///
-/// # Errors
+/// Verifies a confirmation token, and returns the name of its subscription. Fails with
 /// `InvalidParameter` when the token is malformed, is for another topic, or has expired.
 pub(super) fn verify_token(call: &Call, topic: &str, token: &str) -> Result<Name, Fault> {
     let token = ConfirmToken::parse(token).ok_or_else(|| fault::plain("Invalid token"))?;

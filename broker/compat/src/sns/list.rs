@@ -10,10 +10,8 @@ pub(super) use crate::aws::list::{encode_token, read};
 /// The number of items per page.
 pub(super) const PAGE: usize = 100;
 
-/// Decodes a `NextToken` to the name after which the page starts.
-///
-/// # Errors
-/// `InvalidParameter` for an invalid token.
+/// Decodes a `NextToken` to the name after which the page starts. Fails with `InvalidParameter` for
+/// an invalid token.
 pub(super) fn decode_token(token: Option<&str>) -> Result<String, Fault> {
     let name = crate::aws::list::decode_token(token.unwrap_or_default());
     name.ok_or_else(|| fault::parameter("NextToken Reason: Invalid or expired next token"))

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_model::catalog::Topic;
-use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::{SEQUENCE, TEXTS};
 use millrace_model::problem::excerpt;
 use millrace_model::{Event, document, limit};
@@ -49,9 +48,6 @@ impl Message {
 
     /// Validates the message's content. `path` is its position in a batch request with a trailing
     /// dot, or empty for a single message.
-    ///
-    /// # Errors
-    /// `ValidationError`, `InvalidParameter`, or `ParameterValueInvalid`.
     pub(super) fn check(&self, call: &Call, topic: &Topic, path: &str) -> Result<(), Fault> {
         let mut all = self.message_attributes.iter();
         if let Some((name, _)) = all.find(|(_, it)| it.data_type.is_empty()) {
@@ -116,11 +112,8 @@ impl Message {
         Err(fault::parameter(reason))
     }
 
-    /// Converts the message to an event.
-    ///
-    /// # Errors
-    /// `InvalidParameter` if the text does not fit `MessageStructure`, or the group id or
-    /// deduplication id does not suit the topic.
+    /// Converts the message to an event. Fails with `InvalidParameter` if the text does not fit
+    /// `MessageStructure`, or the group id or deduplication id does not suit the topic.
     pub(super) fn into_event(self, call: &Call, topic: &Topic) -> Result<Event, Fault> {
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
@@ -143,19 +136,15 @@ impl Message {
         let format = call.context().format();
         let mut event = message::event(format, id, source, now, texts.default);
         event.subject = self.subject;
-        for (name, value) in [
+        let extensions = [
             (TEXTS, texts.by_protocol),
             (SEQUENCE, is_fifo.then(|| sequence(now.0))),
             ("partitionkey", self.message_group_id),
             ("deduplicationid", deduplication_id),
             ("awstraceheader", call.head.trace.clone()),
             ("authid", call.user()),
-        ] {
-            if let Some(value) = value {
-                let extension = (name.to_owned(), Extension::Text(value));
-                event.extensions.push(extension);
-            }
-        }
+        ];
+        message::add_extensions(&mut event, extensions);
         message::add_attributes(format, &mut event, self.message_attributes);
         Ok(event)
     }

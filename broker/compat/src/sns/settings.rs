@@ -97,9 +97,6 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
 }
 
 /// Sets attributes of a subscription.
-///
-/// # Errors
-/// `InvalidParameter`.
 pub(super) fn set(
     call: &Call,
     topic: &Topic,

@@ -83,9 +83,6 @@ pub(super) fn is_of_aws(name: &str) -> bool {
 }
 
 /// Sets attributes in the configuration of `queue`.
-///
-/// # Errors
-/// `InvalidAttributeName`, or `InvalidAttributeValue`.
 pub(super) fn set(
     call: &Call,
     queue: &str,
@@ -103,9 +100,6 @@ pub(super) fn set(
 }
 
 /// Parses `FifoQueue`, if it is given.
-///
-/// # Errors
-/// `InvalidAttributeValue`.
 pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> {
     let mut all = attributes.iter();
     let given = all.find(|(name, _)| name.trim() == "FifoQueue");
@@ -133,9 +127,6 @@ fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result
 }
 
 /// Checks that a change keeps the kind of the queue: standard or FIFO.
-///
-/// # Errors
-/// `InvalidAttributeName`, or `InvalidAttributeValue`.
 pub(super) fn check_kind(config: &QueueConfig, attributes: &Attributes) -> Result<(), Fault> {
     match fifo_flag(attributes)? {
         None => Ok(()),
@@ -259,9 +250,6 @@ pub(super) fn unknown(name: &str) -> Fault {
 }
 
 /// Checks the attribute names in a `GetQueueAttributes` request.
-///
-/// # Errors
-/// `InvalidAttributeName`.
 pub(super) fn check_names(names: &[String]) -> Result<(), Fault> {
     let all = [&LABEL_NAMES[..], &READ_ONLY_NAMES, &NATIVE_NAMES, &["All"]].concat();
     match names.iter().find(|name| !all.contains(&name.as_str())) {
@@ -350,10 +338,8 @@ pub(super) fn describe(
         .collect()
 }
 
-/// Adds tags to the configuration of the queue `name`.
-///
-/// # Errors
-/// Fails if the queue would have too many tags, or a key is reserved.
+/// Adds tags to the configuration of the queue `name`. Fails if the queue would have too many tags,
+/// or a key is reserved.
 pub(super) fn set_tags(
     name: &str,
     config: &mut QueueConfig,

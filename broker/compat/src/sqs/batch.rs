@@ -54,10 +54,8 @@ pub(crate) fn partition<T>(results: impl IntoIterator<Item = Result<T, Failed>>)
     BatchResult { successful, failed }
 }
 
-/// Checks the ids of a batch. `entry` is the name of its entries in error messages.
-///
-/// # Errors
-/// Fails if the batch is empty or too long, or an id is invalid or repeated.
+/// Checks the ids of a batch. `entry` is the name of its entries in error messages. Fails if the
+/// batch is empty or too long, or an id is invalid or repeated.
 pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
     if ids.is_empty() {
         let message = format!("There should be at least one {entry} in the request.");

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use millrace_model::Event;
 use millrace_model::catalog::Queue;
-use millrace_model::event::Attribute as Extension;
 use millrace_model::event::message::IGNORED_ID;
 use millrace_model::{QueueKind, limit};
 use millrace_service::{EventResult, Incoming, Options, ServiceError};
@@ -256,17 +255,13 @@ impl Message {
         } else {
             IGNORED_ID
         };
-        for (name, value) in [
+        let extensions = [
             ("partitionkey", self.message_group_id),
             (id_name, self.message_deduplication_id),
             ("awstraceheader", trace),
             ("authid", sender.map(str::to_owned)),
-        ] {
-            if let Some(value) = value {
-                let extension = (name.to_owned(), Extension::Text(value));
-                event.extensions.push(extension);
-            }
-        }
+        ];
+        message::add_extensions(&mut event, extensions);
         message::add_attributes(call.context().format(), &mut event, self.message_attributes);
         Prepared {
             event,

@@ -28,9 +28,6 @@ const AUDIT_RECORDS_MAX: u32 = 1_000;
 const PURGED_AT: &str = "PurgedAt";
 
 /// Refuses the names of FIFO attributes for a standard queue.
-///
-/// # Errors
-/// `InvalidAttributeName`.
 pub(super) fn check_names<'a>(
     call: &Call,
     config: &QueueConfig,
@@ -47,9 +44,6 @@ pub(super) fn check_names<'a>(
 }
 
 /// Checks attributes that were just set in `config`.
-///
-/// # Errors
-/// `InvalidAttributeName`, or `InvalidAttributeValue`.
 pub(super) fn check_attributes(
     call: &Call,
     config: &QueueConfig,
@@ -68,9 +62,6 @@ pub(super) fn check_attributes(
 }
 
 /// Refuses tags that are longer than SQS allows.
-///
-/// # Errors
-/// `InvalidParameterValue`.
 pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result<(), Fault> {
     if call.settings.is_strict && has_long_tag(tags) {
         return Err(Fault::parameter(format!(
@@ -81,9 +72,6 @@ pub(super) fn check_tags(call: &Call, tags: &BTreeMap<String, String>) -> Result
 }
 
 /// Refuses a second purge within a minute, and records the time of this one.
-///
-/// # Errors
-/// `PurgeQueueInProgress`.
 pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
     if !call.settings.is_strict {
         return Ok(());
@@ -116,9 +104,6 @@ pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
 }
 
 /// Refuses to create a queue within a minute after a queue of the same name was deleted.
-///
-/// # Errors
-/// `QueueDeletedRecently`.
 pub(super) async fn check_create(call: &Call, name: &Name) -> Result<(), Fault> {
     if !call.settings.is_strict {
         return Ok(());

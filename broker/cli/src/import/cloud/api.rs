@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::response::{self, Fault, items, text};
-use crate::credentials::Credentials;
 use crate::failure;
+use crate::input::credentials::Credentials;
 
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

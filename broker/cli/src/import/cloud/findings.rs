@@ -37,10 +37,8 @@ impl Findings {
         self.omit(&format!("queue {queue}"), why);
     }
 
-    /// Records a missing or forbidden resource of the source, and returns `None` for it.
-    ///
-    /// # Errors
-    /// Passes on errors that affect all resources, such as expired credentials.
+    /// Records a missing or forbidden resource of the source, and returns `None` for it. Passes on
+    /// errors that affect all resources, such as expired credentials.
     pub(super) fn check_read<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
         match fault(&result) {
             Some(fault) if fault.is_missing() => self.omit(resource, "it no longer exists"),
@@ -50,10 +48,8 @@ impl Findings {
         Ok(None)
     }
 
-    /// Records a change that the scratch broker has rejected, and returns `None` for it.
-    ///
-    /// # Errors
-    /// Passes on failures of the scratch broker itself.
+    /// Records a change that the scratch broker has rejected, and returns `None` for it. Passes on
+    /// failures of the scratch broker itself.
     pub(super) fn check_write<T>(
         &mut self,
         resource: &str,

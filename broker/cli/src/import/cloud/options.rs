@@ -9,8 +9,8 @@ use millrace_trust::cloud::Service;
 use millrace_trust::{ClientTls, Guard, HttpClient, Proxy, Route};
 
 use super::api::Api;
-use crate::credentials::{self, variable};
 use crate::failure::Usage;
+use crate::input::credentials::{self, variable};
 
 /// A value of `--from` that is not a URL.
 #[derive(Clone, Copy, PartialEq, Eq)]

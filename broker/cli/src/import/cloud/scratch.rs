@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use super::api::Api;
 use crate::client::Client;
+use crate::client::process::{Process, wait_until_ready};
 use crate::config::{self, Things};
-use crate::credentials::Credentials;
-use crate::process::{Process, wait_until_ready};
+use crate::input::credentials::Credentials;
 
 /// The kinds of resources that the vendors' APIs create.
 const KINDS: [&str; 5] = [
