@@ -139,7 +139,7 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     }
     let request_id = request.id.clone();
     let needs_body = cmq::may_sign_body(&request.head);
-    let read = request.read(needs_body).await;
+    let read = request.read_body(needs_body).await;
     if cmq::matches(&request.head, read.as_deref().unwrap_or_default()) {
         return cmq::handle(settings, request, read).await;
     }
@@ -163,7 +163,8 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     // SNS links carry their own token, so they need no credentials.
     let is_link = sns::LINKS.contains(&action.name);
     let principal = if is_link {
-        let principal = principal.unwrap_or_else(|_| Principal::new(Who::Nobody, request.from()));
+        let principal =
+            principal.unwrap_or_else(|_| Principal::new(Who::Nobody, request.client_address()));
         // The ARN in a link names the account to act in.
         let entered = request.enter(principal, link_account(&settings, &input));
         entered.map(|()| principal)
@@ -174,7 +175,7 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
         Ok(principal) => {
             drop(body);
             let head = RequestHead::new(&settings, &request);
-            request.forget_head();
+            request.drop_head();
             let caller = Caller::new(settings, request, principal.via(action.name));
             let call = Call {
                 caller,

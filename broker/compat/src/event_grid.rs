@@ -10,7 +10,7 @@ mod consume;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, StatusCode};
-use millrace_gateway::{AdapterRequest, AdapterResponse, status};
+use millrace_gateway::{AdapterRequest, AdapterResponse, error_status};
 use millrace_service::{Principal, ServiceError};
 use serde_json::json;
 
@@ -82,7 +82,7 @@ pub(crate) async fn handle(mut request: AdapterRequest) -> AdapterResponse {
         Ok(body) => (StatusCode::OK, body),
         Err(error) => {
             let body = json!({ "error": encode_error(&error) });
-            (status(&error), body.to_string().into())
+            (error_status(&error), body.to_string().into())
         }
     };
     let media_type = "application/json; charset=utf-8";

@@ -31,7 +31,7 @@ pub use crate::secrets::{
     prepare_push, prepare_remote, prepare_webhook, seal_push_headers, seal_secrets,
 };
 pub use crate::server::acceptor::listen;
-pub use crate::server::adapter::{AdapterRequest, AdapterResponse, ProtocolAdapter, status};
+pub use crate::server::adapter::{AdapterRequest, AdapterResponse, ProtocolAdapter, error_status};
 pub use crate::server::gateway::Gateway;
 pub use crate::server::serve::serve;
 pub use crate::server::starting::{Listener, Starting};

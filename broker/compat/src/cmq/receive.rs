@@ -65,7 +65,7 @@ async fn receive_some(call: &Call, max: u32) -> Result<Received, Fault> {
         max_per_key: None,
     };
     let started = Instant::now();
-    let left = || call.request.left(started);
+    let left = || call.request.closed(started);
     let received = call
         .messaging()
         .receive(&call.principal, queue, request, left);

@@ -36,7 +36,7 @@ pub(super) async fn principal(
         Err(_) if request.is_open() => Who::Anybody,
         who => who?,
     };
-    Ok(request.recognized(who)?)
+    Ok(request.enter_as(who)?)
 }
 
 /// Verifies a TC3 signature, which covers headers and body, and returns the signer.

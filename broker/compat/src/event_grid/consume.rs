@@ -64,7 +64,7 @@ pub(super) async fn receive(
         max_per_key: None,
     };
     let started = Instant::now();
-    let left = || request.left(started);
+    let left = || request.closed(started);
     let messaging = request.service().messaging();
     let received = messaging.receive(&principal, queue.as_str(), options, left);
     let received = received.await?;
@@ -96,7 +96,7 @@ pub(super) async fn settle(
     queue: &Name,
     action: &str,
 ) -> Result<Bytes, ServiceError> {
-    let body = request.read(false).await?;
+    let body = request.read_body(false).await?;
     let locks = serde_json::from_slice::<Locks>(&body);
     let Locks { lock_tokens } = locks.map_err(|error| {
         let detail = format!("the body must be {{\"lockTokens\": [\"…\"]}}: {error}");

@@ -134,7 +134,7 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let queue = call.queue_name(receive.queue_url.as_deref())?;
     let request = receive.request()?;
     let started = Instant::now();
-    let left = || call.request.left(started);
+    let left = || call.request.closed(started);
     let (messaging, principal) = (call.messaging(), &call.principal);
     let Received {
         messages, charge, ..

@@ -147,14 +147,14 @@ impl AdapterRequest {
 
     /// Drops the headers and the URI. They share the connection's read buffer, and would keep all
     /// of it in memory while the request waits.
-    pub fn forget_head(&mut self) {
+    pub fn drop_head(&mut self) {
         self.head.headers = HeaderMap::new();
         self.head.uri = http::Uri::default();
     }
 
     /// The address of the client.
     #[must_use]
-    pub fn from(&self) -> Option<IpAddr> {
+    pub fn client_address(&self) -> Option<IpAddr> {
         self.exchange.client().address
     }
 
@@ -172,7 +172,7 @@ impl AdapterRequest {
     /// # Errors
     /// `body_too_large`, `request_timeout`, `incomplete_body`, `overloaded`, and as
     /// [`AdapterRequest::principal`].
-    pub async fn read(&mut self, body_has_credentials: bool) -> Result<Bytes, ServiceError> {
+    pub async fn read_body(&mut self, body_has_credentials: bool) -> Result<Bytes, ServiceError> {
         let service = self.gateway.service().clone();
         let needs_no_caller = self.is_open() || self.pending_body.is_read();
         if is_signed(&self.head) {
@@ -243,7 +243,7 @@ impl AdapterRequest {
             (None, Some(who)) => who,
             (None, None) => self.authenticate_head().await?,
         };
-        self.recognized(who)
+        self.enter_as(who)
     }
 
     /// Authenticates the caller from the request head alone.
@@ -270,25 +270,25 @@ impl AdapterRequest {
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub fn recognized(&mut self, who: Who) -> Result<Principal, ServiceError> {
+    pub fn enter_as(&mut self, who: Who) -> Result<Principal, ServiceError> {
         verify::mark_authenticated(self.exchange.client(), who);
         self.who = Some(who);
         let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);
-        let principal = Principal::new(who, self.from()).with_tls(is_tls);
+        let principal = Principal::new(who, self.client_address()).with_tls(is_tls);
         self.enter(principal, None)?;
         Ok(principal)
     }
 
     /// Resolves once the client has stopped sending, but no sooner than a short grace period after
     /// `begun`, so that a receive can still lease ready messages.
-    pub async fn left(&self, begun: Instant) {
+    pub async fn closed(&self, begun: Instant) {
         self.exchange.closed_after_grace(begun.into()).await;
     }
 }
 
 /// The HTTP status that the native API uses for this error.
 #[must_use]
-pub fn status(error: &ServiceError) -> StatusCode {
+pub fn error_status(error: &ServiceError) -> StatusCode {
     codes::status(error.code())
 }
 
