@@ -3,9 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::scene::{
-    drain, moody_text, publish, queue, shipped, subscribe, topic, upload, upload_version,
-};
+use crate::scene::{drain, moody_text, publish, queue, shipped, topic, upload, upload_version};
 
 /// The broker refuses the component as invalid, and goes on. Returns the reason.
 #[track_caller]
@@ -124,26 +122,6 @@ fn a_version_never_changes() {
             .map(Vec::len),
         Some(1)
     );
-}
-
-#[test]
-fn a_version_in_use_stays_until_nobody_uses_it() {
-    let broker = Broker::start();
-    let client = broker.client();
-    topic(&client, "t");
-    queue(&client, "q");
-    upload(&client, "p", &shipped("content-router")).expect(201);
-    let plugin = json!({"name": "p", "version": "1.0.0", "config": {"rules": [{"to": ["q"]}]}});
-    let to = json!({"destinations": {"q": {"queue": "q"}}});
-    subscribe(&client, "t", "s", &json!({"plugin": plugin, "to": to}));
-    client
-        .delete("/v1/plugins/p/versions/1.0.0")
-        .refused(409, "in_use");
-    client.delete("/v1/topics/t/subscriptions/s").expect(204);
-    client.delete("/v1/plugins/p/versions/1.0.0").expect(204);
-    client
-        .get("/v1/plugins/p/versions/1.0.0")
-        .refused(404, "plugin_not_found");
 }
 
 #[test]

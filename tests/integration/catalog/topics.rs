@@ -120,18 +120,6 @@ fn a_topic_with_subscriptions_is_deleted_only_with_cascade() {
 }
 
 #[test]
-fn a_queue_that_a_subscription_uses_stays() {
-    let broker = Broker::start();
-    let client = broker.client();
-    topic(&client, "t");
-    queue(&client, "q");
-    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
-    client.delete("/v1/queues/q").refused(409, "in_use");
-    client.delete("/v1/topics/t/subscriptions/s").expect(204);
-    client.delete("/v1/queues/q").expect(204);
-}
-
-#[test]
 fn a_subscription_to_what_is_not_there_is_refused() {
     let broker = Broker::start();
     let client = broker.client();

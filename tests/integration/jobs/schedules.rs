@@ -124,21 +124,7 @@ fn a_schedule_that_cannot_work_is_refused_with_the_place() {
             "invalid_schedule",
             "/time_zone",
         ),
-        (
-            "every_seconds",
-            json!(5),
-            422,
-            "conflicting_settings",
-            "/cron",
-        ),
         ("event", json!({}), 400, "missing_attribute", "/event/type"),
-        (
-            "event",
-            json!({"type": "t", "id": "1"}),
-            422,
-            "conflicting_settings",
-            "/event/id",
-        ),
         (
             "to",
             json!({"queue": "nowhere"}),

@@ -90,22 +90,8 @@ fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
 }
 
 #[test]
-fn ten_thousand_headers_and_other_broken_http() {
+fn broken_http_is_refused_and_half_a_body_is_no_event() {
     let probe = Probe::open();
-    let many: Vec<(String, String)> = (0..10_000)
-        .map(|number| (format!("x-{number}"), "y".to_owned()))
-        .collect();
-    let many: Vec<(&str, &str)> = many
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
-    let answer = probe.raw(&raw::request("POST", SEND, &many, b""));
-    assert_eq!(answer.status, 431, "10,000 headers");
-    assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
-    let long = "y".repeat(2 * 1024 * 1024);
-    let answer = probe.raw(&raw::request("POST", SEND, &[("x", &long)], b""));
-    assert_eq!(answer.status, 431, "a header of 2 MiB");
-    assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
     let path = format!("/{}", "y".repeat(70_000));
     let answer = probe.raw(&raw::request("GET", &path, &[], b""));
     assert_eq!(

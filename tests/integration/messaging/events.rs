@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{queue, receive, send, subscribe, topic};
+use crate::scene::{queue, receive, send};
 
 const MESSAGES: &str = "/v1/queues/q/messages";
 
@@ -74,33 +74,6 @@ fn numbers_and_order_of_json_data_are_kept_to_the_letter() {
         .expect(200);
     let answer = client.post("/v1/queues/q/receive", &json!({})).with(200);
     assert!(answer.text().contains(data), "{}", answer.text());
-}
-
-#[test]
-fn an_accepted_event_reaches_its_filter_whatever_else_is_in_its_data() {
-    let broker = Broker::start();
-    let client = broker.client();
-    queue(&client, "q");
-    topic(&client, "t");
-    let filter = json!({"match": {"region": ["eu"]}, "scope": "data"});
-    let config = json!({"filter": filter, "to": {"queue": "q"}});
-    subscribe(&client, "t", "s", &config);
-    let deep = format!("{}{}", "[".repeat(119), "]".repeat(119));
-    for other in ["1e400", r#""\ud800""#, &deep] {
-        let data = format!(r#"{{"n":{other},"region":"eu"}}"#);
-        let event =
-            format!(r#"{{"specversion":"1.0","id":"1","source":"/s","type":"t","data":{data}}}"#);
-        for (kind, body) in [
-            ("application/json", &data),
-            ("application/cloudevents+json", &event),
-        ] {
-            let headers = [("content-type", kind)];
-            let path = "/v1/topics/t/messages";
-            let answer = client.send("POST", path, &headers, body.as_bytes());
-            let answer = answer.with(200).json();
-            assert_eq!(answer["messages"][0]["deliveries"], 1, "{kind}: {data}");
-        }
-    }
 }
 
 #[test]

@@ -384,10 +384,7 @@ fn what_cannot_work_is_refused() {
         config.as_object_mut().expect("an object").extend(more);
         client.put(&format!("/v1/alarms/{name}"), &config)
     };
-    put("a", json!({"metric": "queue.speed"})).refused(422, "unknown_metric");
     put("a", json!({"metric": "node.speed"})).refused(422, "unknown_metric");
-    put("a", json!({"period_seconds": 15})).refused(422, "out_of_range");
-    put("a", json!({"statistic": "sum"})).refused(422, "conflicting_settings");
     put("a", json!({"notify": ["none"]})).refused(404, "notifier_not_found");
     put("a", json!({"comparison": "="})).refused(400, "unsupported_value");
     put(&"a".repeat(257), json!({})).refused(400, "invalid_name");

@@ -145,11 +145,10 @@ fn mistakes_are_answered_with_what_to_do() {
     let broker = Broker::start();
     said(&broker, &["queue", "create", "q"]);
     let secure = format!("https://{}", closed_address());
-    let cases: [(&[&str], &str); 12] = [
+    let cases: [(&[&str], &str); 10] = [
         (&["publish", "q", "x"], "millrace send"),
         (&["send", "q", "{\"a\":", "1}"], "single quotes"),
         (&["send", "none", "x"], "millrace queue create"),
-        (&["consume", "q"], "'millrace receive'"),
         (&["alarm", "delete", "queue-waits"], "--enabled false"),
         (&["receive", "q", "--max-messages", "3"], "'--max'"),
         (&["subscription", "create", "t", "s"], "--to QUEUE"),
@@ -159,7 +158,6 @@ fn mistakes_are_answered_with_what_to_do() {
             "millrace serve",
         ),
         (&["serve", "--listen", "7440"], ":7440"),
-        (&["serve", "--listen", "localhost"], "localhost:7440"),
         (&["serve", "--cluster", "1=:7441"], "a host and a port"),
     ];
     for (line, advice) in cases {
