@@ -18,12 +18,10 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use clap::Args;
 
-use crate::ClientArgs;
-use crate::client::servers;
-use crate::client_args::first_token;
+use crate::client::profile::{Profile, Profiles};
+use crate::client::{ClientArgs, first_token, servers};
 use crate::failure::Usage;
 use crate::output;
-use crate::profile::{Profile, Profiles};
 use cloud::{Cloud, CloudArgs};
 use item::Inventory;
 use plan::Plan;

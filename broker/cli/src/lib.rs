@@ -5,70 +5,39 @@
 //! to the commands stands what every command of the program uses: the [`client`], the [`output`],
 //! and how a [`failure`] is told.
 
-mod account;
-pub mod address;
-mod alarm;
-mod audit;
-mod choice;
+mod admin;
+mod auth;
+mod authoring;
+mod catalog;
 pub mod client;
-mod client_args;
-mod cluster;
-mod collaborator;
 mod config;
-mod credentials;
-mod destination;
-mod doctor;
-mod event;
-mod explain;
 pub mod failure;
-mod header;
 mod import;
-pub mod job;
-mod json_error;
-mod json_file;
-mod key;
-mod limits;
-mod link;
-mod log_line;
-mod login;
-mod moving;
-mod notifier;
+mod input;
+mod jobs;
+mod messaging;
+mod observe;
 pub mod output;
-mod parked;
 mod plugin;
-mod policy;
-pub mod process;
-mod profile;
-mod publish;
-mod queue;
-mod receive;
 mod resource;
-mod resource_policy;
-pub mod response;
-mod schedule;
-mod search;
-mod settle;
-mod shipped;
-mod silence;
-mod stages;
-mod steps;
-mod subscription;
-mod team;
+mod rollout;
 #[cfg(test)]
 mod testing;
-mod top;
-mod topic;
-mod trial;
-mod user;
 
 use anyhow::Result;
 use clap::Subcommand;
 
-pub use choice::JsonArg;
-pub use client_args::ClientArgs;
+pub use client::{ClientArgs, job, process, response};
 pub use config::{ApplyError, ConfigVerb, StartupConfig, print_project_schema};
+pub use input::values::JsonArg;
 
-use client_args::Group;
+use admin::{cluster, doctor};
+use auth::{account, audit, collaborator, key, login, policy, team, user};
+use catalog::{queue, subscription, topic};
+use client::Group;
+use jobs::{link, schedule};
+use messaging::{parked, publish, receive, settle};
+use observe::{alarm, explain, notifier, silence, top};
 use resource::ResourceArgs;
 
 /// The API paths of the named resources that `config` and `import` cover. A kind follows those

@@ -9,10 +9,10 @@ use super::{relative, sources};
 
 /// The product's code that starts processes, the harness, and other workspaces.
 const MAY_START_PROCESSES: [&str; 8] = [
-    "broker/cli/src/credentials.rs",
-    "broker/cli/src/plugin/author.rs",
-    "broker/cli/src/plugin/project.rs",
-    "broker/cli/src/process.rs",
+    "broker/cli/src/input/credentials.rs",
+    "broker/cli/src/authoring/cargo.rs",
+    "broker/cli/src/authoring/project.rs",
+    "broker/cli/src/client/process.rs",
     "plugins/guests/",
     "plugins/host/src/compile/process.rs",
     "tests/rivals/",

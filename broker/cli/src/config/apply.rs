@@ -7,7 +7,7 @@ use super::key::in_account;
 use super::rounds::Rounds;
 use crate::client::Client;
 use crate::failure::Problem;
-use crate::stages::timers;
+use crate::input::stages::timers;
 
 /// Applies the changes. A refused change does not stop the rest.
 pub(crate) async fn attempt(

@@ -11,10 +11,11 @@ use super::difference::Difference;
 use super::document::Document;
 use super::key::{Key, in_account};
 use super::listing::{self, PAUSABLE, SUBSCRIPTIONS, Things, kinds};
+use crate::catalog::subscription::{BECOMES_STRICT, becomes_strict};
 use crate::client::{Answer, Client, Endpoint, Payload};
+use crate::input::stages;
 use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
-use crate::subscription::{BECOMES_STRICT, becomes_strict};
-use crate::{failure, output, stages};
+use crate::{failure, output};
 
 /// Describes a change in which no visible field differs.
 pub(super) const SECRETS_CHANGE: &str = "its secrets change";
@@ -149,7 +150,7 @@ impl Change {
     }
 
     /// The subscription that it changes, if that can have timers.
-    pub(super) fn subscription_with_cursor(&self) -> Option<crate::choice::Subscription> {
+    pub(super) fn subscription_with_cursor(&self) -> Option<crate::input::values::Subscription> {
         let is_it = self.kind == SUBSCRIPTIONS && self.config()?["run"] == "from_events";
         self.name.parse().ok().filter(|_| is_it && !self.creates())
     }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::fields::{Fields, VERSION};
 use super::listing::TOPICS;
+use crate::input::stages;
 use crate::output::one_line;
-use crate::stages;
 
 /// The version of jq for which a project file writes `jq:`. It is fixed, so that an upgrade of the
 /// command changes no subscription.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::listing::{ACCOUNTS, SUBSCRIPTIONS, Things, kinds};
-use crate::choice::Subscription;
+use crate::input::values::Subscription;
 use crate::output;
 
 /// The member with the resources of other accounts.
@@ -53,7 +53,7 @@ impl Document {
 
 /// Reads JSON that has no name twice in an object, and no number that would be rounded.
 pub(super) fn exact_json(text: &str) -> Result<Value, String> {
-    let explain = |error| crate::json_error::explain(text, &error);
+    let explain = |error| crate::input::json_error::explain(text, &error);
     serde_json::from_str::<UniqueNames>(text).map_err(explain)?;
     // Parsing rounds such a number, so the broker could not refuse it any more.
     if let Some(number) = output::inexact_number(text) {

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::change::Change;
 use super::key::in_account;
 use super::rounds::{Refusals, Rounds};
+use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
-use crate::response::decode;
 
 /// The errors with which a broker declines a dry run as a whole: it is too old, or the run too big.
 const NO_DRY_RUN: [&str; 5] = [

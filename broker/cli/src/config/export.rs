@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, PAUSABLE, SUBSCRIPTIONS, Things};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, shipped};
+use crate::failure;
+use crate::input::stages;
+use crate::input::trial::{self, Trial};
 use crate::resource::ReadOnly;
-use crate::trial::{self, Trial};
-use crate::{failure, shipped, stages};
 
 const PLUGINS: &str = "these plugins";
 

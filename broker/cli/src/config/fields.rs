@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::listing::{SUBSCRIPTIONS, TOPICS};
-use crate::{stages, trial};
+use crate::input::{stages, trial};
 
 /// The field that holds a subscription's filter, stages and destinations, or a topic's admission.
 /// Its value has the form of a deployment's body.

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::listing::{RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS, kinds, policy_of};
-use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
+use crate::input::values::Subscription;
 use crate::output;
 
 /// A resource in a file or a broker.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use serde_json::Value;
 
+use crate::client::response::{Named, Pages, decode};
 use crate::client::{Client, Endpoint};
 use crate::resource::ReadOnly;
-use crate::response::{Named, Pages, decode};
 use crate::{KINDS, failure};
 
 /// The one kind that does not belong to an account.

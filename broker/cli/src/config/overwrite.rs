@@ -8,18 +8,17 @@ use millrace_trust::text;
 use serde_json::Value;
 
 use super::change::{self, Change, Listed, Verb};
-use super::difference;
 use super::document::Document;
 use super::dry_run::{self, Checked, DryRun, Rights};
 use super::fields::{Fields, VERSION};
 use super::key::{Key, in_account};
-use super::listing;
 use super::project::{self, Project};
 use super::rounds::Refusals;
+use super::{difference, listing};
 use crate::client::Client;
 use crate::failure::Usage;
+use crate::input::stages::timers;
 use crate::resource::ReadOnly;
-use crate::stages::timers;
 
 /// A file of either format.
 #[derive(Debug)]

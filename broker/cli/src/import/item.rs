@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::choice::Subscription;
 use crate::client::Endpoint;
 use crate::config::Things;
+use crate::input::values::Subscription;
 
 /// The bits of a sequence above these are the message's partition.
 pub(super) const SEQUENCE_BITS: u32 = 47;

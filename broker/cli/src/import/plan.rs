@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::item::{self, Gap, Inventory, List, Place};
 use crate::config::{self, Change, Things};
+use crate::input::trial::{self, Trial};
 use crate::resource::has;
-use crate::trial::{self, Trial};
 
 /// The changes to one account of the target.
 pub(super) struct Plan {

@@ -9,11 +9,11 @@ use hyper::Method;
 use serde::Deserialize;
 
 use super::item::Inventory;
+use crate::client::response::decode;
 use crate::client::{Answer, Client, Endpoint, Payload};
 use crate::config::{self, Things};
 use crate::failure::{self, Problem};
 use crate::resource::ReadOnly;
-use crate::response::decode;
 
 /// Attempts of one request while a broker is busy or elects a leader.
 const ATTEMPTS_MAX: u32 = 30;

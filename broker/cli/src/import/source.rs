@@ -11,13 +11,13 @@ use serde_json::value::RawValue;
 
 use super::item::{DeadLetter, Gap, Inventory, Item, List, Page, Place, State};
 use super::request::{self, Created, Listing};
-use crate::choice::Subscription;
+use crate::client::profile::Profile;
+use crate::client::response::{Page as Listed, decode};
 use crate::client::{Client, Endpoint};
 use crate::config::Things;
 use crate::failure::{Problem, Usage};
+use crate::input::values::Subscription;
 use crate::output::count;
-use crate::profile::Profile;
-use crate::response::{Page as Listed, decode};
 
 /// Items that one request asks for.
 const PAGE_ITEMS: u32 = 1_000;

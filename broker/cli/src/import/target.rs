@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::item::{Inventory, Item, List, Place};
 use super::request;
+use crate::client::profile::Profile;
 use crate::client::{Client, Endpoint};
 use crate::config::{self, Change};
 use crate::failure::{self, Usage};
-use crate::profile::Profile;
 
 /// One account of the target.
 pub(super) struct Target {

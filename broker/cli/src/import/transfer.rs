@@ -12,7 +12,7 @@ use super::report::{Copied, Report};
 use super::source::Source;
 use super::target::{Appended, Target};
 use crate::failure::Problem;
-use crate::json_file::batches;
+use crate::input::json_file::batches;
 use crate::output::{self, count};
 
 /// A request ends before its events pass this size, in bytes. The broker takes 4 MiB.

@@ -8,11 +8,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::choice::{PluginChoice, PluginVersion};
+use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
-use crate::log_line;
-use crate::output::{self, Output};
-use crate::response::decode;
+use crate::input::values::{PluginChoice, PluginVersion};
+use crate::output::{self, Output, log_line};
 
 /// Pause before nodes that did not answer are asked again.
 const MISSING_PAUSE: Duration = Duration::from_secs(1);
@@ -87,7 +86,7 @@ impl LogsArgs {
 
 /// A time as the broker reads it; `10m` is ten minutes ago.
 fn since(text: &str) -> Result<String, String> {
-    let time = crate::choice::full_time(text);
+    let time = crate::input::values::full_time(text);
     if time.parse::<Timestamp>().is_ok() {
         return Ok(time);
     }

@@ -8,14 +8,13 @@ use hyper::Method;
 use millrace_trust::{sign_plugin, text};
 use serde_json::{Value, json};
 
-use super::{project, sheet};
-use crate::choice::{PluginChoice, PluginVersion, Subscription};
-use crate::client::{Answer, Client, Endpoint, Payload};
-
+use crate::authoring::project;
+use crate::client::{Answer, Client, Endpoint, Payload, shipped};
 use crate::failure::{self, Usage};
+use crate::input::values::{PluginChoice, PluginVersion, Subscription};
 use crate::output::{self, Output};
 use crate::resource::{self, ListArgs};
-use crate::shipped;
+use crate::rollout::capabilities;
 
 const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", "description"];
 
@@ -46,7 +45,7 @@ pub(super) async fn push(
     let signature = key.map(|key| signature(&key, &name, &file)).transpose()?;
     let answer = upload(client, Method::PUT, plugin.endpoint(), &file, signature).await?;
     let stored = format!("{name} is stored");
-    sheet::show(out, &stored, &answer.json()?)
+    capabilities::show(out, &stored, &answer.json()?)
 }
 
 /// The signature of a component as a version of a plugin.

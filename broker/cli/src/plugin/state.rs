@@ -8,12 +8,12 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use crate::choice::Target;
+use crate::client::response::{Page, Pages, decode};
+use crate::client::steps::Steps;
 use crate::client::{Client, Endpoint};
+use crate::input::values::Target;
 use crate::output::{self, Output};
 use crate::resource::ListArgs;
-use crate::response::{Page, Pages, decode};
-use crate::steps::Steps;
 use import::import;
 
 /// What can be done with the state of a subscription.

@@ -11,13 +11,14 @@ use hyper::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{project, remote, trial};
-use crate::choice::{PluginChoice, PluginVersion};
+use super::{remote, trial};
+use crate::authoring::project;
 use crate::client::Client;
+use crate::client::process::{self, Process};
+use crate::client::response::decode;
 use crate::failure::Usage;
+use crate::input::values::{PluginChoice, PluginVersion};
 use crate::output::{Output, Verbatim};
-use crate::process::{self, Process};
-use crate::response::decode;
 
 /// Where a plugin has its cases.
 const FOLDER: &str = "tests";

@@ -13,12 +13,12 @@ use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use crate::choice::{JsonArg, PluginChoice, PluginVersion};
-use crate::client::{Client, Payload};
+use crate::client::response::decode;
+use crate::client::{Client, Payload, shipped};
 use crate::failure::Usage;
+use crate::input::stages;
+use crate::input::values::{JsonArg, PluginChoice, PluginVersion};
 use crate::output::{self, Output, Verbatim};
-use crate::response::decode;
-use crate::{shipped, stages};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -132,7 +132,8 @@ pub(super) async fn run(
 pub(super) fn read(file: &Path) -> Result<String> {
     let trial = text::read(file)?;
     let parsed = serde_json::from_str::<&RawValue>(&trial);
-    let parsed = parsed.map_err(|it| anyhow::anyhow!(crate::json_error::explain(&trial, &it)));
+    let parsed =
+        parsed.map_err(|it| anyhow::anyhow!(crate::input::json_error::explain(&trial, &it)));
     parsed.with_context(|| format!("{} is not JSON", file.display()))?;
     Ok(trial)
 }

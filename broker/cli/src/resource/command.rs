@@ -8,9 +8,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand
 use serde_json::Value;
 
 use super::{Collection, Fields, Kind, ListArgs, missing};
-use crate::client::Client;
+use crate::client::{Client, ClientArgs};
 use crate::failure::Usage;
-use crate::{ClientArgs, choice};
+use crate::input::values;
 
 /// The options of `create` and `update` for one kind of resource.
 pub(crate) trait Resource: Args {
@@ -157,7 +157,7 @@ fn with_verbs(parent: Command, mut verbs: Vec<Command>, own: &Command) -> Comman
 
 fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> {
     let topic = kind.is_per_topic.then(|| {
-        let topic = Arg::new(TOPIC).required(true).value_parser(choice::topic);
+        let topic = Arg::new(TOPIC).required(true).value_parser(values::topic);
         topic.value_name("TOPIC").help("Name of the topic")
     });
     let named = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name(kind));

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::str::FromStr;
 
-use millrace_cli::address::host_and_port;
+use millrace_cli::client::address::host_and_port;
 use serde::{Deserialize, Serialize};
 
 /// An address to listen on, written `HOST:PORT`. The host is an IP address or a name such as

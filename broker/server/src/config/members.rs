@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use millrace_cli::address::member;
+use millrace_cli::client::address::member;
 use serde::{Deserialize, Serialize};
 
 /// Members of a cluster with their peer addresses, written `1=HOST:PORT,2=HOST:PORT`.

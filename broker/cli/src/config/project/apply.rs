@@ -20,8 +20,8 @@ use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
 use crate::config::key::in_account;
 use crate::failure::{self, Judged};
+use crate::input::stages::timers;
 use crate::output::{self, Output};
-use crate::stages::timers;
 
 const UNSIGNED: &str =
     "Store it with `millrace plugin push NAME@VERSION FILE`, signed, under this name and version.";

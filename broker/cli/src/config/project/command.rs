@@ -15,8 +15,7 @@ use super::merge::Standing;
 use super::plan::{self, Options};
 use super::report::Report;
 use super::test;
-use crate::ClientArgs;
-use crate::client::Client;
+use crate::client::{Client, ClientArgs};
 use crate::failure::{Judged, Usage};
 use crate::output::{self, Output, OutputForm};
 

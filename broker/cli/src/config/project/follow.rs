@@ -9,11 +9,11 @@ use serde_json::Value;
 use super::impact::Impact;
 use super::item::Item;
 use super::record::{Record, digest};
-use crate::choice::Subscription;
 use crate::client::Client;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::in_account;
 use crate::failure;
+use crate::input::values::Subscription;
 use crate::output::one_line;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

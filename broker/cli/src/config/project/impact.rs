@@ -10,12 +10,12 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::choice::Subscription;
 use crate::client::Client;
+use crate::client::job::{Task, TaskState, Wait, wait_for_task};
+use crate::client::response::decode;
 use crate::failure::Problem;
-use crate::job::{Task, TaskState, Wait, wait_for_task};
+use crate::input::values::Subscription;
 use crate::output::{count, one_line};
-use crate::response::decode;
 
 /// A key that the file does not mention is shown if it occurs in this many events.
 const KEY_EVENTS_MIN: u64 = 5;

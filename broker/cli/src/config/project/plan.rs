@@ -25,7 +25,7 @@ use crate::config::dry_run::{self, Checked, DryRun, Rights};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::failure::{self, Problem};
-use crate::stages;
+use crate::input::stages;
 use state::State;
 
 /// The rules of a plan.

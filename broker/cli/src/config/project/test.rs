@@ -13,13 +13,13 @@ use tempfile::TempDir;
 use super::file::{Case, Project};
 use super::overwrite::overwrite;
 use crate::client::Client;
+use crate::client::process::{self, Process};
 use crate::config::apply::attempt;
 use crate::config::change::{Change, Verb};
 use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
 use crate::config::rounds::Refusals;
 use crate::output::{self, Output, one_line};
-use crate::process::{self, Process};
 use expectation::Mismatch;
 use run::Scene;
 

@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::client::response::decode;
+use crate::client::steps::Steps;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
-use crate::json_file;
+use crate::input::json_file;
 use crate::output::Output;
-use crate::response::decode;
-use crate::steps::Steps;
 
 /// Most keys of one request (the contract's limit).
 const REQUEST_KEYS_MAX: usize = 1_000;

@@ -12,7 +12,7 @@ use crate::config::difference::jq_stage;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::config::project::record::digest_of_bytes;
 use crate::config::project::yaml::{Content, Invalid, Node};
-use crate::stages;
+use crate::input::stages;
 
 /// A plugin that the project builds.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Planner;
 use super::together::Upstream;
-use crate::choice::Subscription;
+use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run;
@@ -19,8 +19,8 @@ use crate::config::project::impact::{Facts, Impact, Vocabulary};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::loss;
 use crate::config::project::strategy::{self, COUPLED, Situation, Strategy};
-use crate::response::decode;
-use crate::stages::{self, timers};
+use crate::input::stages::{self, timers};
+use crate::input::values::Subscription;
 
 /// The settings of a topic, beside its admission, that decide which events it accepts.
 const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_message_bytes"];

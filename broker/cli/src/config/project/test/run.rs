@@ -8,13 +8,13 @@ use hyper::Method;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use crate::choice::Subscription;
+use crate::client::response::Pages;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::listing::SUBSCRIPTIONS;
 use crate::config::project::file::{Input, Message, Project};
 use crate::failure::Problem;
+use crate::input::values::Subscription;
 use crate::output::{count, one_line};
-use crate::response::Pages;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -1,0 +1,219 @@
+//! `millrace cluster …`
+
+mod moves;
+mod placement;
+mod replace;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+use crate::client::address::member;
+use crate::client::job::{Progress, Wait, wait_for_job};
+use crate::client::response::{Cluster, decode};
+use crate::client::{Client, Endpoint, Group};
+use crate::output::Output;
+use crate::resource::Fields;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterVerb {
+    /// Show the groups, their leaders and their members
+    Status,
+    /// Show where the groups are placed, and what the controller would do next
+    ///
+    /// Changes nothing. While balancing is off, it shows what turning it on would do.
+    Plan {
+        /// Show the recent steps instead
+        #[arg(long)]
+        history: bool,
+    },
+    /// Turn balancing on, or change its settings
+    ///
+    /// The controller then keeps a fixed number of replicas of each data group, spreads them over
+    /// nodes and zones, and replaces those of dead nodes. Surplus replicas are deleted. Balancing
+    /// can be paused, but not turned off; preview it with `millrace cluster plan`.
+    Balance(placement::BalanceArgs),
+    /// Move all replicas off a node, and remove the node
+    ///
+    /// Requires balancing. Stop the node's broker afterwards.
+    Drain(placement::DrainArgs),
+    /// Add a node that is waiting to join
+    ///
+    /// First start the node with an empty data directory, listing itself and some existing members
+    /// in --cluster. It becomes a voter once it has caught up.
+    Add {
+        /// Number and peer address of the node
+        #[arg(value_name = "N=HOST:PORT", value_parser = member)]
+        member: (u64, String),
+        /// Maximum time to wait for the node to catch up, in seconds; 0 returns immediately
+        #[arg(long, value_name = "S", default_value_t = 600)]
+        wait: u64,
+    },
+    /// Remove a node, running or not
+    Remove {
+        /// Node number
+        node: u64,
+    },
+    /// Rebuild a node that has lost its data
+    ///
+    /// Stop the node's broker and run this on its machine, with --server set to a healthy node. The
+    /// command removes the node, clears its data directory, and adds it again once you have started
+    /// its broker.
+    Replace(replace::ReplaceArgs),
+    /// Transfer leadership to a node
+    Transfer {
+        /// Node number
+        node: u64,
+        /// Group to transfer [default: all groups]
+        #[arg(long, value_name = "N")]
+        group: Option<u32>,
+    },
+    /// Move a queue or topic to another data group without downtime
+    ///
+    /// Queues that share a dead-letter queue move together. With balancing on, so do the resources
+    /// that transactions and queue limits tie to it.
+    Move(moves::MoveArgs),
+    /// Resume expiry, pushes, schedules and links after `millrace serve --hold`
+    ///
+    /// Messages whose retention or expiry time has passed are deleted at once.
+    EndHold,
+}
+
+/// Runs a `cluster` command.
+pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    match args.verb {
+        ClusterVerb::Status => {}
+        ClusterVerb::Plan { history } => return placement::plan(&mut client, out, history).await,
+        ClusterVerb::Balance(args) => return placement::balance(&mut client, out, args).await,
+        ClusterVerb::Drain(args) => return placement::drain(&mut client, out, args).await,
+        ClusterVerb::Add { member, wait } => add(&mut client, member, wait).await?,
+        ClusterVerb::Remove { node } => {
+            let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string()]);
+            client.delete(endpoint).await?;
+        }
+        ClusterVerb::Replace(args) => replace::run(&mut client, args).await?,
+        ClusterVerb::Transfer { node, group } => {
+            let body = Fields::default().with("node", Some(node));
+            let endpoint = Endpoint::of(["v1", "cluster", "transfer"]);
+            client.post(endpoint, &body.with("group", group)).await?;
+        }
+        ClusterVerb::EndHold => {
+            client
+                .delete(Endpoint::of(["v1", "cluster", "hold"]))
+                .await?;
+            return out.done(
+                "expiry, pushes, schedules and links are running",
+                &json!({ "on_hold": false }),
+            );
+        }
+        ClusterVerb::Move(args) => return moves::run(&mut client, out, args).await,
+    }
+    status(&mut client, out).await
+}
+
+async fn show(client: &mut Client) -> Result<Value> {
+    client.get(Endpoint::of(["v1", "cluster"])).await
+}
+
+async fn status(client: &mut Client, out: Output) -> Result<()> {
+    let answer = show(client).await?;
+    if out.is_json() {
+        return out.object(&answer);
+    }
+    let cluster: Cluster = decode(&answer)?;
+    cluster
+        .groups
+        .iter()
+        .filter_map(|it| it.halted.as_deref())
+        .for_each(crate::failure::note);
+    if cluster.on_hold {
+        crate::failure::note("the cluster is on hold until `millrace cluster end-hold`");
+    }
+    let rows = members(&cluster);
+    let columns = [
+        "group",
+        "leader",
+        "term",
+        "node",
+        "address",
+        "state",
+        "match_index",
+        "format",
+        "supports",
+    ];
+    let empty = "the cluster has no groups yet: not all initial members have connected";
+    out.items(&json!({ "items": rows }), &columns, empty)
+}
+
+async fn add(client: &mut Client, member: (u64, String), wait: u64) -> Result<()> {
+    take_in(client, &member).await?;
+    match wait {
+        0 => Ok(()),
+        wait => join(client, member.0, Instant::now() + Duration::from_secs(wait)).await,
+    }
+}
+
+/// Adds a waiting node as a member. The node then begins to catch up.
+async fn take_in(client: &mut Client, (node, address): &(u64, String)) -> Result<()> {
+    let body = json!({ "node": node, "address": address });
+    let endpoint = Endpoint::of(["v1", "cluster", "members"]);
+    client.post(endpoint, &body).await.map(drop)
+}
+
+/// Waits until a new member votes in every group that needs it.
+async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
+    let poll = async || {
+        let cluster: Cluster = decode(&show(client).await?)?;
+        let (mut progress, mut is_member, mut is_learner) = (Progress::default(), false, false);
+        for group in &cluster.groups {
+            for member in &group.members {
+                let index = member.match_index.unwrap_or(0);
+                if group.leader == Some(member.node) {
+                    progress.total += index;
+                }
+                if member.node == node {
+                    progress.done += index;
+                    is_member = true;
+                    is_learner |= member.state == "learner";
+                }
+            }
+        }
+        let votes = is_member && !is_learner && placement::is_replicated(client).await?;
+        Ok((votes, (!votes).then_some(progress)))
+    };
+    let wait = Wait {
+        label: Some("catching up"),
+        deadline: Some(deadline),
+        hint: None,
+    };
+    if !wait_for_job(wait, poll).await? {
+        bail!("node {node} was added but has not caught up yet; see `millrace cluster status`");
+    }
+    Ok(())
+}
+
+/// One row for each member of each group.
+fn members(cluster: &Cluster) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for group in &cluster.groups {
+        for member in &group.members {
+            let state = if member.reachable == Some(false) {
+                "unreachable"
+            } else {
+                &member.state
+            };
+            let node = cluster.nodes.iter().find(|it| it.node == member.node);
+            let formats = node.and_then(|it| it.format_version_min.zip(it.format_version_max));
+            rows.push(json!({
+                "group": group.id, "leader": group.leader, "term": group.term, "node": member.node,
+                "state": state, "match_index": member.match_index, "format": cluster.format_version,
+                "address": node.map(|it| &it.address),
+                "supports": formats.map(|(min, max)| format!("{min}–{max}")),
+            }));
+        }
+    }
+    rows
+}

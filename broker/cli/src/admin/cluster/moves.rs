@@ -1,0 +1,141 @@
+//! `millrace cluster move`: a queue or topic moves to another data group.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::job::{Progress, Wait, wait_for_job};
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint};
+use crate::output::Output;
+
+#[derive(Deserialize)]
+struct Move {
+    is_moving: bool,
+    entries_left: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MoveArgs {
+    /// Name of the queue, or with --topic of the topic
+    queue: String,
+    /// Number of the target group
+    group: u32,
+    /// Move the topic of this name, with its events and subscriptions
+    #[arg(long)]
+    topic: bool,
+    /// Move this partition of the queue [default: 0]
+    #[arg(long, value_name = "N", conflicts_with = "topic")]
+    partition: Option<u32>,
+    /// Maximum time to wait for the move, in seconds; 0 returns immediately
+    #[arg(long, value_name = "S", default_value_t = 3_600)]
+    wait: u64,
+}
+
+/// Starts a move, and waits for its end.
+pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Result<()> {
+    let MoveArgs {
+        queue: name,
+        group,
+        wait,
+        ..
+    } = args;
+    let kind = if args.topic { "topic" } else { "queue" };
+    let (mut body, mut what) = (
+        json!({ kind: name, "group": group }),
+        format!("{kind} {name}"),
+    );
+    if let Some(index) = args.partition {
+        body["partition"] = index.into();
+        what = format!("partition {index} of {what}");
+    }
+    let deadline = Instant::now() + Duration::from_secs(wait);
+    let json = follow(client, &body, deadline).await?;
+    let Move { is_moving, .. } = decode(&json)?;
+    if is_moving && wait > 0 {
+        bail!("{what} is still moving to group {group}; run the same command to keep waiting");
+    }
+    let state = if is_moving { "moving to" } else { "in" };
+    out.done(&format!("{what} is {state} group {group}"), &json)
+}
+
+/// Repeats the request until the move ends or `deadline` passes, and returns the last response.
+/// After the first response, errors are retried until the deadline.
+async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<Value> {
+    let (mut total, mut left, mut last) = (0, 0, Value::Null);
+    let poll = async || {
+        match client
+            .post(Endpoint::of(["v1", "cluster", "move"]), body)
+            .await
+        {
+            Ok(json) => last = json,
+            Err(error) if last.is_null() || Instant::now() >= deadline => return Err(error),
+            Err(_) => {}
+        }
+        let status: Move = decode(&last)?;
+        left = status.entries_left.unwrap_or(left);
+        total = left.max(total);
+        let done = total - left;
+        Ok((
+            last.clone(),
+            status.is_moving.then_some(Progress { done, total }),
+        ))
+    };
+    let wait = Wait {
+        label: Some("moving"),
+        deadline: Some(deadline),
+        hint: None,
+    };
+    wait_for_job(wait, poll).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::scripted::{Scripted, reply};
+    use crate::output::OutputForm;
+
+    const GOING: &str = r#"{"queue":"work","group":2,"is_moving":true,"from":1,"queues":["work"],"entries_left":7}"#;
+    const THERE: &str = r#"{"queue":"work","group":2,"is_moving":false,"entries_left":0}"#;
+    const AWAY: &str = r#"{"code":"no_quorum","detail":"no majority of the group can be reached"}"#;
+
+    async fn moved(replies: &[(u16, &str)], wait: u64) -> (Result<()>, usize) {
+        let replies = replies.iter().map(|(status, body)| reply(*status, body));
+        let server = Scripted::start(replies.collect()).await;
+        let mut client = Client::new(&server.url).expect("a URL");
+        let out = Output::new(OutputForm::Json);
+        let result = run(
+            &mut client,
+            out,
+            MoveArgs {
+                queue: "work".to_owned(),
+                group: 2,
+                topic: false,
+                partition: None,
+                wait,
+            },
+        )
+        .await;
+        (result, server.requests().len())
+    }
+
+    #[tokio::test]
+    async fn the_move_is_waited_for_through_a_moment_without_a_majority() {
+        let (result, asked) = moved(&[(202, GOING), (503, AWAY), (200, THERE)], 60).await;
+        result.expect("it is there");
+        assert_eq!(asked, 3);
+    }
+
+    #[tokio::test]
+    async fn what_cannot_begin_and_what_does_not_end_is_told() {
+        let (result, _) = moved(&[(503, AWAY)], 60).await;
+        let error = format!("{:#}", result.expect_err("it did not begin"));
+        assert!(error.contains("no_quorum"), "{error}");
+        let (result, asked) = moved(&[(202, GOING)], 0).await;
+        result.expect("nobody waits");
+        assert_eq!(asked, 1);
+    }
+}

@@ -1,0 +1,345 @@
+//! `millrace cluster plan`, `balance` and `drain`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use clap::Args;
+use indicatif::HumanBytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::job::{Progress, Wait, wait_for_job};
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint};
+use crate::failure;
+use crate::output::{Output, count};
+use crate::resource::Fields;
+
+const STEP_COLUMNS: [&str; 6] = ["at", "action", "group", "from", "to", "reason"];
+/// How long a drain waits for a broker that does not respond.
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+pub(crate) struct BalanceArgs {
+    /// Replicas of each data group: 1, 3 or 5 [initially: 3]
+    #[arg(long, value_name = "N")]
+    replicas: Option<u32>,
+    /// Number of data groups, up to 32; 0 follows the nodes' cores [initially: 0]
+    #[arg(long, value_name = "N")]
+    groups: Option<u32>,
+    /// Silence after which a node's replicas are rebuilt elsewhere, 10 to 604800 [initially: 900]
+    #[arg(long, value_name = "S")]
+    dead_after_seconds: Option<u32>,
+    /// Start no new moves; those in progress finish
+    #[arg(long, conflicts_with = "resume")]
+    pause: bool,
+    /// End a pause
+    #[arg(long)]
+    resume: bool,
+    /// Limit of each copy of a replica's data to another node; 0 for none [initially: 0]
+    #[arg(long, value_name = "MIB")]
+    copy_mib_per_second: Option<u32>,
+    /// Abandon the move of this group's replica, and keep the old one
+    #[arg(long, value_name = "GROUP")]
+    cancel_move: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    /// Node number
+    node: u64,
+    /// End a drain that has not finished, and keep the node
+    #[arg(long, conflicts_with = "wait")]
+    cancel: bool,
+    /// Maximum time to wait for the removal, in seconds; 0 returns immediately
+    #[arg(long, value_name = "S", default_value_t = 3_600)]
+    wait: u32,
+}
+
+#[derive(Deserialize)]
+struct Plan {
+    balancing: Option<Balancing>,
+    nodes: Vec<PlannedNode>,
+    groups: Vec<PlannedGroup>,
+    #[serde(default)]
+    moves: Vec<Value>,
+    steps: Vec<PlacementStep>,
+    warnings: Vec<String>,
+    history: Vec<PastStep>,
+}
+
+#[derive(Deserialize)]
+struct PastStep {
+    at: String,
+    step: PlacementStep,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+struct Balancing {
+    replicas: u32,
+    groups: u32,
+    dead_after_seconds: u32,
+    paused: bool,
+}
+
+#[derive(Deserialize)]
+struct PlannedNode {
+    node: u64,
+    address: String,
+    zone: Option<String>,
+    health: String,
+    draining: bool,
+    disk: Disk,
+}
+
+#[derive(Deserialize)]
+struct Disk {
+    size: u64,
+    free: u64,
+}
+
+#[derive(Deserialize)]
+struct PlannedGroup {
+    group: u32,
+    leader: Option<u64>,
+    nodes: Vec<u64>,
+    joining: Vec<u64>,
+    leaving: Vec<u64>,
+    bytes: u64,
+}
+
+#[derive(Deserialize)]
+struct PlacementStep {
+    action: String,
+    group: u32,
+    from: Vec<u64>,
+    to: Vec<u64>,
+    reason: String,
+}
+
+impl Plan {
+    /// The fewest complete replicas that a data group has on nodes that respond.
+    fn copies(&self) -> Option<usize> {
+        let responds = |node: &&u64| {
+            let mut nodes = self.nodes.iter();
+            nodes.any(|it| it.node == **node && ["up", "recovering"].contains(&it.health.as_str()))
+        };
+        let groups = self.groups.iter().filter(|it| it.group > 0);
+        let copies = groups.map(|it| {
+            let complete = it.nodes.iter().filter(|node| !it.joining.contains(node));
+            complete.filter(responds).count()
+        });
+        copies.min()
+    }
+
+    /// The data groups that have a replica on `node`.
+    fn groups_on(&self, node: u64) -> impl Iterator<Item = &PlannedGroup> {
+        self.groups.iter().filter(move |it| {
+            it.group > 0 && (it.nodes.contains(&node) || it.leaving.contains(&node))
+        })
+    }
+}
+
+async fn fetch(client: &mut Client) -> Result<Value> {
+    client.get(Endpoint::of(["v1", "cluster", "plan"])).await
+}
+
+/// Whether no group lacks a replica that the controller can give it. True without a controller.
+pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
+    let plan: Plan = match fetch(client).await {
+        Ok(response) => decode(&response)?,
+        // Older brokers and formats have no plan.
+        Err(error) => return Ok(!failure::may_pass(&error)),
+    };
+    let Some(balancing) = plan.balancing else {
+        return Ok(true);
+    };
+    let staying = plan.nodes.iter().filter(|it| !it.draining).count();
+    Ok(plan.groups.iter().all(|it| {
+        let wanted = if it.group == 0 {
+            3
+        } else {
+            balancing.replicas as usize
+        };
+        it.leader.is_some() && it.joining.is_empty() && it.nodes.len() >= wanted.min(staying)
+    }))
+}
+
+pub(super) async fn plan(client: &mut Client, out: Output, history: bool) -> Result<()> {
+    let response = fetch(client).await?;
+    if !history || out.is_json() {
+        return print(out, &response);
+    }
+    let plan: Plan = decode(&response)?;
+    let rows: Vec<_> = plan
+        .history
+        .iter()
+        .map(|it| step_row(&it.step, &it.at))
+        .collect();
+    out.items(
+        &json!({ "items": rows }),
+        &STEP_COLUMNS,
+        "the controller has taken no steps",
+    )
+}
+
+pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs) -> Result<()> {
+    let body = Fields::default()
+        .with("replicas", args.replicas)
+        .with("groups", args.groups)
+        .with("copy_mib_per_second", args.copy_mib_per_second)
+        .with("dead_after_seconds", args.dead_after_seconds)
+        .with("paused", (args.pause || args.resume).then_some(args.pause));
+    if let Some(group) = args.cancel_move {
+        let endpoint = Endpoint::of(["v1", "cluster", "balancing", "cancel"]);
+        client.post(endpoint, &json!({ "group": group })).await?;
+    }
+    let endpoint = Endpoint::of(["v1", "cluster", "balancing"]);
+    print(out, &client.post(endpoint, &body).await?)
+}
+
+pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> Result<()> {
+    let node = args.node;
+    let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string(), "drain"]);
+    let done = |state: &str| {
+        out.done(
+            &format!("node {node} is {state}"),
+            &json!({ "node": node, "state": state }),
+        )
+    };
+    if args.cancel {
+        client.delete(endpoint).await?;
+        return done("active");
+    }
+    let plan: Plan = decode(&client.post(endpoint, &json!({})).await?)?;
+    plan.warnings.iter().for_each(|it| failure::note(it));
+    if plan.balancing.is_some_and(|it| it.paused) {
+        failure::note("the drain starts after `millrace cluster balance --resume`");
+    }
+    if args.wait == 0 {
+        return done("draining");
+    }
+    let (total, mut responded) = (plan.groups_on(node).count() as u64, Instant::now());
+    let poll = async || {
+        let plan: Plan = match fetch(client).await {
+            // The drain moves leaders, possibly the controller's.
+            Err(error) if failure::may_pass(&error) && responded.elapsed() < OUTAGE_MAX => {
+                return Ok((false, Some(Progress { done: 0, total })));
+            }
+            response => decode(&response?)?,
+        };
+        responded = Instant::now();
+        let done = total.saturating_sub(plan.groups_on(node).count() as u64);
+        match plan.nodes.iter().find(|it| it.node == node) {
+            None => Ok((true, None)),
+            Some(it) if it.draining => Ok((false, Some(Progress { done, total }))),
+            Some(_) => bail!("the drain of node {node} was cancelled"),
+        }
+    };
+    let wait = Wait {
+        label: Some("draining"),
+        deadline: Some(Instant::now() + Duration::from_secs(args.wait.into())),
+        hint: Some(format!(
+            "to keep the node: millrace cluster drain {node} --cancel"
+        )),
+    };
+    if !wait_for_job(wait, poll).await? {
+        bail!("node {node} is still draining; see `millrace cluster plan`");
+    }
+    done("removed")
+}
+
+fn print(out: Output, response: &Value) -> Result<()> {
+    if out.is_json() {
+        return out.object(response);
+    }
+    let plan: Plan = decode(response)?;
+    let heading = plan.balancing.map_or_else(
+        || "Balancing is off: every node holds every group.".to_owned(),
+        |it| {
+            let state = if it.paused { "paused" } else { "on" };
+            let (groups, replicas) = (
+                count(it.groups.into(), "data group"),
+                count(it.replicas.into(), "replica"),
+            );
+            format!(
+                "Balancing is {state}: {groups} with {replicas}. A node is dead after {} s.",
+                it.dead_after_seconds
+            )
+        },
+    );
+    let nodes: Vec<_> = plan.nodes.iter().map(|it| node_row(&plan, it)).collect();
+    out.headed_rows(
+        &heading,
+        &nodes,
+        &[
+            "node", "address", "zone", "state", "groups", "leads", "stored", "free",
+        ],
+        response,
+    )?;
+    let moving = plan
+        .groups
+        .iter()
+        .filter(|it| !it.joining.is_empty() || !it.leaving.is_empty());
+    let moving: Vec<_> = moving
+        .map(|it| json!({ "group": it.group, "from": list(&it.leaving), "to": list(&it.joining) }))
+        .collect();
+    if !moving.is_empty() {
+        out.headed_rows(
+            "Moves in progress:",
+            &moving,
+            &["group", "from", "to"],
+            response,
+        )?;
+    }
+    if !plan.moves.is_empty() {
+        out.headed_rows(
+            "Moving between groups:",
+            &plan.moves,
+            &["resource", "from", "to"],
+            response,
+        )?;
+    }
+    let heading = match plan.balancing {
+        _ if plan.steps.is_empty() => "No further steps.",
+        Some(_) => "Next steps:",
+        None => "`millrace cluster balance` would take these steps:",
+    };
+    let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
+    out.headed_rows(heading, &steps, &STEP_COLUMNS[1..], response)?;
+    if let Some(copies) = plan.copies() {
+        let noun = if copies == 1 { "copy" } else { "copies" };
+        let sentence = format!("Each data group has at least {copies} {noun} on running nodes.");
+        out.done(&sentence, response)?;
+    }
+    plan.warnings
+        .iter()
+        .try_for_each(|it| out.done(&format!("warning: {it}"), response))
+}
+
+fn node_row(plan: &Plan, node: &PlannedNode) -> Value {
+    let groups = || plan.groups_on(node.node);
+    let led = groups().filter(|it| it.leader == Some(node.node));
+    let mut state = node.health.clone();
+    if node.draining {
+        state += ", draining";
+    }
+    json!({
+        "node": node.node, "address": node.address, "zone": node.zone, "state": state,
+        "groups": list(groups().map(|it| it.group)), "leads": list(led.map(|it| it.group)),
+        "stored": HumanBytes(groups().map(|it| it.bytes).sum()).to_string(),
+        "free": (node.disk.size > 0).then(|| HumanBytes(node.disk.free).to_string()),
+    })
+}
+
+fn step_row(step: &PlacementStep, at: &str) -> Value {
+    json!({
+        "at": at, "action": step.action, "group": step.group,
+        "from": list(&step.from), "to": list(&step.to), "reason": step.reason,
+    })
+}
+
+fn list(numbers: impl IntoIterator<Item = impl ToString>) -> String {
+    let numbers: Vec<_> = numbers.into_iter().map(|it| it.to_string()).collect();
+    numbers.join(" ")
+}

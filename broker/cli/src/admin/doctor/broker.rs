@@ -1,0 +1,89 @@
+//! The broker's own diagnosis, which the console shows too.
+
+use serde::Deserialize;
+
+use super::finding::{Finding, Severity};
+use super::older;
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint, Hints};
+use crate::failure::Problem;
+use crate::output::count;
+
+#[derive(Deserialize)]
+struct Diagnosis {
+    findings: Vec<ResourceFinding>,
+    unexamined: u64,
+    partial: bool,
+}
+
+#[derive(Deserialize)]
+struct ResourceFinding {
+    kind: String,
+    name: String,
+    code: String,
+    severity: String,
+    text: String,
+    fix: Option<String>,
+    #[serde(default)]
+    commands: Vec<String>,
+}
+
+/// The findings in the broker's order, or one that says why there are none.
+pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+    let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
+    let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
+        Ok(diagnosis) => diagnosis,
+        Err(error)
+            if error
+                .downcast_ref::<Problem>()
+                .is_some_and(|it| it.status == 404) =>
+        {
+            return older::look(client).await;
+        }
+        Err(error) => return vec![Finding::queues_unseen(&error)],
+    };
+    let hints = &client.hints;
+    let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(|it| convert(it, hints)));
+    if diagnosis.unexamined > 0 {
+        let text = format!(
+            "not examined: {} that may need attention too",
+            count(diagnosis.unexamined, "resource")
+        );
+        let fix = format!(
+            "`{}` shows the busiest queues, and `{}` any one.",
+            hints.command("top", &[]),
+            hints.command("queue diagnose", &[])
+        );
+        findings.push(Finding::new(Severity::Info, "unexamined", text, fix));
+    }
+    if diagnosis.partial {
+        let text = "the resources that you may not read were not checked";
+        let fix = "Run the doctor with `get` on all of them.";
+        findings.push(Finding::new(Severity::Info, "partial", text, fix));
+    }
+    findings
+}
+
+fn convert(found: ResourceFinding, hints: &Hints) -> Finding {
+    let severity = match found.code.as_str() {
+        // Release 0.3.0 reports a pause as a warning.
+        "subscription_paused" | "link_paused" => Severity::Info,
+        _ => Severity::named(&found.severity),
+    };
+    let ResourceFinding {
+        kind,
+        name,
+        code,
+        text,
+        fix,
+        commands,
+        ..
+    } = found;
+    // The other texts name their resource themselves.
+    let text = match kind.as_str() {
+        "queue" | "subscription" | "plugin" if code != "alarm_fires" => format!("{name}: {text}"),
+        _ => text,
+    };
+    let fix = hints.complete_advice(&fix.unwrap_or_default(), &commands);
+    Finding::new(severity, &code, text, fix)
+}

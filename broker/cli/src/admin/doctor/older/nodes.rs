@@ -1,0 +1,198 @@
+//! The findings for the groups and nodes of an older cluster.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use crate::admin::doctor::finding::{Finding, Severity};
+use crate::admin::doctor::node::{CERTIFICATE_FIX, CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
+use crate::client::response::{Cluster, Group, Live, decode};
+use crate::client::{Client, Endpoint, Hints};
+
+/// Log entries that a replica may lack: a busy one lacks some at any time.
+const LAG_MAX: u64 = 10_000;
+
+/// With a smaller share of its disk free, a node soon refuses events.
+const DISK_FREE_MIN: f64 = 0.05;
+
+#[derive(Deserialize)]
+struct Stats {
+    up: Option<f64>,
+    disk_free_ratio: Option<f64>,
+    clock_offset_seconds: Option<f64>,
+    certificate_seconds: Option<f64>,
+}
+
+pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = judge(cluster, &client.hints);
+    let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
+    let live = Endpoint::of(["v1", "live"]).query("watch", Some(nodes.join(",")));
+    // This fails if a node has just been removed.
+    let live = client.get(live).await;
+    if let Ok(Live::<Stats> { objects, .. }) = live.and_then(|it| decode(&it)) {
+        for (name, stats) in objects {
+            let stats = stats.filter(|it| it.up.is_some_and(|up| up > 0.0));
+            findings.extend(
+                stats
+                    .iter()
+                    .flat_map(|it| measured(&name.replace(':', " "), it, &client.hints)),
+            );
+        }
+    }
+    findings
+}
+
+fn judge(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
+    let halted = cluster.groups.iter().filter_map(|it| it.halted.as_ref());
+    let halted = halted.map(|why| Finding::new(Severity::Bad, "group_halted", why, ""));
+    let members = cluster.groups.iter().flat_map(|it| &it.members);
+    let unreachable = members.filter(|it| it.reachable == Some(false));
+    let unreachable = BTreeSet::from_iter(unreachable.map(|it| it.node));
+    halted
+        .chain(leaderless(cluster))
+        .chain(
+            unreachable
+                .into_iter()
+                .map(|node| away(cluster, node, hints)),
+        )
+        .chain(cluster.groups.iter().flat_map(behind))
+        .collect()
+}
+
+fn leaderless(cluster: &Cluster) -> Option<Finding> {
+    let groups = cluster.groups.iter();
+    let groups = groups.filter(|it| it.leader.is_none() && it.halted.is_none());
+    let text = match &Vec::from_iter(groups.map(|it| it.id.to_string()))[..] {
+        [] => return None,
+        [id] => format!("group {id} has no leader: its topics and queues are unavailable"),
+        ids => format!(
+            "groups {} have no leader: their topics and queues are unavailable",
+            ids.join(", ")
+        ),
+    };
+    let fix = "Start the missing nodes. If they are lost for good, or all are running, keep all \
+               data directories and follow \"Disaster recovery\" in the manual.";
+    Some(Finding::new(Severity::Bad, "no_leader", text, fix))
+}
+
+fn away(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
+    let own = cluster.nodes.iter().find(|it| it.node == node);
+    let address = own.and_then(|it| it.address.as_deref());
+    let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
+    let text = format!("node {node} is unreachable from the other nodes{at}");
+    // Without a majority a replacement fails, and every data directory may be needed.
+    let fix = cluster.groups.iter().all(|it| it.leader.is_some()).then(|| {
+        let address = address.unwrap_or("HOST:PORT");
+        let replace = hints.command(&format!("cluster replace {node}={address}"), &[]);
+        format!(
+            "Start it if it is stopped. If it has lost its data, the others refuse it until you \
+             run `{replace}`."
+        )
+    });
+    Finding::new(Severity::Bad, "node_away", text, fix.unwrap_or_default())
+}
+
+fn behind(group: &Group) -> impl Iterator<Item = Finding> {
+    let last = group.members.iter().filter_map(|it| it.match_index).max();
+    let reachable = group
+        .members
+        .iter()
+        .filter(|it| it.reachable != Some(false));
+    reachable.filter_map(move |member| {
+        let (node, lag) = (member.node, last? - member.match_index.unwrap_or(0));
+        let text = format!("node {node} is {lag} entries behind in group {}", group.id);
+        let fix = "Wait for it to catch up; if it does not, check its disk and load. Until then \
+                   the cluster may not survive the loss of another node.";
+        (lag > LAG_MAX).then(|| Finding::new(Severity::Warn, "member_behind", text, fix))
+    })
+}
+
+/// The findings in the statistics that a running node reports to the others.
+fn measured(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some(left) = stats
+        .certificate_seconds
+        .filter(|it| *it < CERTIFICATE_LEFT_MIN)
+    {
+        let (severity, when) = match left > 0.0 {
+            true => (
+                Severity::Warn,
+                format!("expires in {:.0} days", left / 86_400.0),
+            ),
+            false => (Severity::Bad, "has expired".to_owned()),
+        };
+        let text = format!("a certificate of {name} {when}");
+        findings.push(Finding::new(
+            severity,
+            "certificate_ends",
+            text,
+            CERTIFICATE_FIX,
+        ));
+    }
+    if let Some(free) = stats.disk_free_ratio.filter(|it| *it < DISK_FREE_MIN) {
+        let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
+        let top = hints.command("top", &[]);
+        let fix = format!("Events are refused once the disk is full. `{top}` shows what grows.");
+        findings.push(Finding::new(Severity::Warn, "disk_low", text, fix));
+    }
+    if let Some(offset) = stats
+        .clock_offset_seconds
+        .filter(|it| it.abs() > CLOCK_OFFSET_MAX)
+    {
+        let text = format!("the clock of {name} differs from the queried node's by {offset:.0} s");
+        let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
+        findings.push(Finding::new(Severity::Warn, "clock_offset", text, fix));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn codes(findings: Vec<Finding>) -> Vec<String> {
+        findings.into_iter().map(|it| it.code).collect()
+    }
+
+    #[test]
+    fn a_missing_leader_an_unreachable_node_and_a_slow_one_are_found_once() {
+        let group = |leader: Option<u64>, indexes: [u64; 3], away: u64| {
+            let members = Vec::from_iter((1..).zip(indexes).map(|(node, index): (u64, u64)| {
+                json!({"node": node, "state": "", "match_index": index, "reachable": node != away})
+            }));
+            json!({"id": 1, "leader": leader, "term": 1, "members": members})
+        };
+        let found = |groups: &[Value]| {
+            let cluster = json!({"format_version": 1, "nodes": [], "groups": groups});
+            codes(judge(
+                &decode(&cluster).expect("a cluster"),
+                &Hints::default(),
+            ))
+        };
+        assert_eq!(found(&[group(Some(1), [9, 8, 0], 0)]), [""; 0]);
+        let groups = [group(None, [0; 3], 3), group(Some(1), [50_000, 7, 5], 3)];
+        assert_eq!(found(&groups), ["no_leader", "node_away", "member_behind"]);
+    }
+
+    #[test]
+    fn a_node_is_judged_by_its_statistics() {
+        let found = |stats: &Value| {
+            codes(measured(
+                "node 2",
+                &decode(stats).expect("numbers"),
+                &Hints::default(),
+            ))
+        };
+        let healthy = json!({"disk_free_ratio": 0.2, "clock_offset_seconds": 1});
+        assert_eq!(found(&healthy), [""; 0]);
+        let sick = json!({
+            "disk_free_ratio": 0.01, "clock_offset_seconds": -60, "certificate_seconds": 86_400,
+        });
+        assert_eq!(
+            found(&sick),
+            ["certificate_ends", "disk_low", "clock_offset"]
+        );
+    }
+}

@@ -1,0 +1,42 @@
+//! The warnings of the placement controller. The diagnosis lacks its advice, and before release
+//! 0.4.0 all of them.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::finding::{Finding, Severity};
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint};
+
+/// Parts of the warnings that a healthy cluster can have, so that they do not fail the doctor.
+const ADVICE: [&str; 4] = [
+    "was silent recently",
+    "one zone has half of the replicas",
+    "surplus data groups stay",
+    "some nodes hold no data",
+];
+
+#[derive(Deserialize)]
+struct Plan {
+    balancing: Option<Value>,
+    warnings: Vec<String>,
+}
+
+/// Older brokers and formats have no plan, and so no findings.
+pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+    let response = client.get(Endpoint::of(["v1", "cluster", "plan"])).await;
+    let Some(plan) = response.ok().and_then(|it| decode::<Plan>(&it).ok()) else {
+        return Vec::new();
+    };
+    let findings = plan.warnings.into_iter().filter_map(|warning| {
+        let (code, severity) = match warning.as_str() {
+            it if it.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
+            // The others are about what balancing would do.
+            _ if plan.balancing.is_none() => return None,
+            it if ADVICE.iter().any(|part| it.contains(part)) => ("placement", Severity::Info),
+            _ => ("placement", Severity::Warn),
+        };
+        Some(Finding::new(severity, code, warning, ""))
+    });
+    findings.collect()
+}

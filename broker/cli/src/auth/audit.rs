@@ -1,0 +1,112 @@
+//! `millrace audit`
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use millrace_trust::text;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::response::{Pages, decode};
+use crate::client::{Client, ClientArgs, Endpoint};
+
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// Maximum number of rows
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
+    /// Only records older than this sequence number
+    #[arg(long, value_name = "N")]
+    after: Option<u64>,
+    /// Append new records to this file as JSON Lines, oldest first
+    ///
+    /// Fails if the last record in the file differs from the broker's. `millrace check FILE`
+    /// verifies that the file itself has not been modified.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["limit", "after"])]
+    save: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+struct Record {
+    sequence: u64,
+    operator: bool,
+    subject: Option<String>,
+}
+
+/// Runs `audit`.
+pub(crate) async fn run(args: AuditArgs) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    if let Some(file) = &args.save {
+        let saved = save(&mut client, file).await?;
+        let sentence = format!("changes added to {}: {saved}", file.display());
+        return out.done(&sentence, &json!({ "saved": saved }));
+    }
+    let endpoint = Endpoint::of(["v1", "audit"]).query("limit", args.limit);
+    let mut answer = client.get(endpoint.query("after", args.after)).await?;
+    let rows = answer["items"].as_array_mut().into_iter().flatten();
+    for row in rows.filter(|_| !out.is_json()) {
+        let record: Record = decode(row)?;
+        // An operator is no user, and has no name.
+        if record.operator {
+            row["user"] = "(operator)".into();
+        } else if let Some(subject) = record.subject {
+            row["user"] = subject.into();
+        }
+    }
+    out.items(&answer, &COLUMNS, "the audit log is empty")
+}
+
+const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
+
+/// Appends the records that `file` lacks, oldest first, and returns their number. Fails without
+/// writing if the broker does not have the last record of the file, or has a different one.
+async fn save(client: &mut Client, file: &Path) -> Result<usize> {
+    let name = file.display();
+    let last = last_of(file).with_context(|| format!("cannot read the last record of {name}"))?;
+    let number = last["sequence"].as_u64().unwrap_or(0);
+    let mut pages = Pages::new(Endpoint::of(["v1", "audit"]));
+    let (mut lines, mut known) = (Vec::new(), Value::Null);
+    while known.is_null()
+        && let Some(records) = pages.next(client).await?
+    {
+        for record in records {
+            if decode::<Record>(&record)?.sequence <= number {
+                known = record;
+                break;
+            }
+            lines.push(format!("{record}\n"));
+        }
+    }
+    ensure!(
+        known == last,
+        "change {number} in {name} does not match the broker's audit log: it was modified, or is \
+         too old. Save to another file and compare"
+    );
+    let saved = lines.len();
+    lines.reverse();
+    let mut file = OpenOptions::new().create(true).append(true).open(file)?;
+    file.write_all(lines.concat().as_bytes())?;
+    file.sync_all()?;
+    Ok(saved)
+}
+
+/// The last record of a file; null if the file is missing or empty.
+fn last_of(file: &Path) -> Result<Value> {
+    let bytes = match text::read_bytes(file) {
+        Err(error) if error.is_not_found() => return Ok(Value::Null),
+        bytes => bytes?,
+    };
+    let text = text::decode(&file.display(), &bytes)?;
+    let is_utf8 = std::str::from_utf8(&bytes).is_ok();
+    ensure!(
+        is_utf8,
+        "records cannot be appended to UTF-16; save the file as UTF-8"
+    );
+    let last = text.lines().last().map(serde_json::from_str);
+    Ok(last.transpose()?.unwrap_or_default())
+}

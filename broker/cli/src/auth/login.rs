@@ -1,0 +1,129 @@
+//! `millrace login`, `logout` and `whoami`
+
+use std::io::{IsTerminal as _, stdin};
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::{Value, json};
+
+use crate::client::profile::{self, Profile, Profiles};
+use crate::client::response::{Me, Named, decode};
+use crate::client::{ClientArgs, Endpoint};
+use crate::failure;
+use crate::output::harmless;
+
+/// The help of `login` ends with this text.
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  millrace login --server https://broker.example:7440          # prompts for the token
+  millrace login --profile test --server test:7440 --token-file token
+  millrace login --profile prod --server https://a:7440,https://b:7440,https://c:7440
+  millrace queue list --profile test
+
+Later commands use the profile `default` unless --profile selects another.
+A profile's token is sent only to that profile's broker.
+Profiles are stored in ~/.config/millrace/profiles.json, readable only by you.";
+
+#[derive(Debug, Args)]
+pub struct LoginArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Saves a profile, if its broker accepts it.
+pub(crate) async fn login(args: LoginArgs) -> Result<()> {
+    let (args, name) = (&args.client, args.client.profile_name());
+    let mut profiles = Profiles::read()?;
+    // A new token for a known broker needs no other flags.
+    let known = profiles.0.get(name).filter(|it| args.is_for(it));
+    let known = known.cloned().map(|it| Profile { token: None, ..it });
+    let mut profile = args.over(known)?;
+    let me = prove(&mut profile).await?;
+    profile.ca = absolute(profile.ca)?;
+    profile.cert = absolute(profile.cert)?;
+    let (sentence, json) = described(&me, &profile, Some(name))?;
+    profiles.0.insert(name.to_owned(), profile);
+    let file = profiles.write()?;
+    let sentence = format!("{sentence}; saved in {}", file.display());
+    args.output().done(&sentence, &json)
+}
+
+/// Forgets a profile. Its key stays good at the broker.
+pub(crate) fn logout(args: &LoginArgs) -> Result<()> {
+    let (args, name) = (&args.client, args.client.profile_name());
+    let mut profiles = Profiles::read()?;
+    let removed = profiles.0.remove(name);
+    removed.ok_or_else(|| profiles.unknown(name))?;
+    profiles.write()?;
+    let sentence = format!("profile {name} deleted");
+    args.output().done(&sentence, &json!({ "deleted": name }))
+}
+
+/// Shows which broker the commands ask, and as whom.
+pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
+    let (args, saved) = (&args.client, args.client.saved()?);
+    let name = saved.is_some().then(|| args.profile_name());
+    let profile = args.over(saved)?;
+    let (sentence, json) = described(&me(&profile).await?, &profile, name)?;
+    args.output().done(&sentence, &json)
+}
+
+/// Checks the credentials with `GET /v1/me`. A missing token is read from a pipe, or is asked for
+/// on the terminal when the broker wants one.
+async fn prove(profile: &mut Profile) -> Result<Value> {
+    let shows_nothing = profile.token.is_none() && profile.cert.is_none();
+    let is_typed = stdin().is_terminal();
+    if shows_nothing && !is_typed {
+        profile.token = read_token()?;
+    }
+    match me(profile).await {
+        Err(error) if is_typed && failure::is(&error, "unauthenticated") => {
+            profile.token = ask_for_token(&profile.server)?;
+            me(profile).await
+        }
+        answer => answer,
+    }
+}
+
+async fn me(profile: &Profile) -> Result<Value> {
+    profile.client()?.get(Endpoint::of(["v1", "me"])).await
+}
+
+/// Reads a token from the terminal without showing it.
+fn ask_for_token(server: &str) -> Result<Option<String>> {
+    let shown = tcgetattr(stdin())?;
+    let mut hidden = shown.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    tcsetattr(stdin(), OptionalActions::Now, &hidden)?;
+    eprint!("Token for {server}: ");
+    let token = read_token();
+    tcsetattr(stdin(), OptionalActions::Now, &shown)?;
+    token
+}
+
+fn read_token() -> Result<Option<String>> {
+    let line = millrace_trust::text::read_stdin_line()?;
+    Ok(Some(line.trim().to_owned()).filter(|token| !token.is_empty()))
+}
+
+/// Makes the path absolute, so that later commands find the file from any folder.
+fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
+    Ok(file.map(std::path::absolute).transpose()?)
+}
+
+/// The answer of `GET /v1/me` with the broker and the profile: as a sentence, and as JSON.
+fn described(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String, Value)> {
+    let Me::<Named> { user, subject } = decode(me)?;
+    let who = match (user, subject) {
+        (Some(user), _) => format!("you are user {}", harmless(&user.name)),
+        (_, Some(subject)) => format!("you are {}", harmless(&subject.name)),
+        _ => "you have full access".to_owned(),
+    };
+    let named = name.filter(|name| *name != profile::DEFAULT);
+    let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));
+    let json = json!({ "server": profile.server, "profile": name, "me": me });
+    Ok((format!("{who} at {}{named}", profile.server), json))
+}

@@ -1,0 +1,179 @@
+//! The SDKs for plugins, packed into this program: `plugin new` writes one beside the plugin that
+//! uses it.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use clap::ValueEnum as _;
+
+use super::template::{Language, name_of};
+
+/// A file of `sdk-wit`: its path there, and its content.
+macro_rules! packed {
+    ($($path:literal),* $(,)?) => {
+        &[$(($path, include_bytes!(concat!("../../../../sdk-wit/", $path)).as_slice())),*]
+    };
+}
+
+/// The WIT contract, and the SDK of each language. An SDK finds the contract beside its own folder.
+const FILES: &[(&str, &[u8])] = packed![
+    "README.md",
+    "wit/plugin.wit",
+    "c/README.md",
+    "c/fetch-cjson",
+    "c/plugin.mk",
+    "c/src/admission/plugin.c",
+    "c/src/admission/plugin.h",
+    "c/src/admission/plugin_component_type.o",
+    "c/src/filter/plugin.c",
+    "c/src/filter/plugin.h",
+    "c/src/filter/plugin_component_type.o",
+    "c/src/migrating/plugin.c",
+    "c/src/migrating/plugin.h",
+    "c/src/migrating/plugin_component_type.o",
+    "c/src/millrace.c",
+    "c/src/millrace.h",
+    "c/src/router/plugin.c",
+    "c/src/router/plugin.h",
+    "c/src/router/plugin_component_type.o",
+    "c/src/stateful/plugin.c",
+    "c/src/stateful/plugin.h",
+    "c/src/stateful/plugin_component_type.o",
+    "c/src/stateful/state.c",
+    "c/src/transform/plugin.c",
+    "c/src/transform/plugin.h",
+    "c/src/transform/plugin_component_type.o",
+    "javascript/README.md",
+    "javascript/package.json",
+    "javascript/src/build.js",
+    "javascript/src/bundle.js",
+    "javascript/src/component.js",
+    "javascript/src/event.js",
+    "javascript/src/index.d.ts",
+    "javascript/src/index.js",
+    "javascript/src/json.js",
+    "javascript/src/output.js",
+    "javascript/src/quickjs.js",
+    "javascript/src/random.js",
+    "javascript/src/state.js",
+    "javascript/src/store.js",
+    "javascript/src/testing.d.ts",
+    "javascript/src/testing.js",
+    "javascript/src/text.js",
+    "python/README.md",
+    "python/millrace_plugin/__init__.py",
+    "python/millrace_plugin/__main__.py",
+    "python/millrace_plugin/answer.py",
+    "python/millrace_plugin/component.py",
+    "python/millrace_plugin/entropy.py",
+    "python/millrace_plugin/event.py",
+    "python/millrace_plugin/failure.py",
+    "python/millrace_plugin/files.py",
+    "python/millrace_plugin/instance.py",
+    "python/millrace_plugin/plugin.py",
+    "python/millrace_plugin/preload.py",
+    "python/millrace_plugin/py.typed",
+    "python/millrace_plugin/snapshot.py",
+    "python/millrace_plugin/state.py",
+    "python/millrace_plugin/store.py",
+    "python/millrace_plugin/testing.py",
+    "rust/Cargo.toml",
+    "rust/README.md",
+    "rust/src/admission.rs",
+    "rust/src/bindings.rs",
+    "rust/src/change.rs",
+    "rust/src/description.rs",
+    "rust/src/event.rs",
+    "rust/src/export.rs",
+    "rust/src/failure.rs",
+    "rust/src/filter.rs",
+    "rust/src/lib.rs",
+    "rust/src/log.rs",
+    "rust/src/migrating.rs",
+    "rust/src/output.rs",
+    "rust/src/problem.rs",
+    "rust/src/refusal.rs",
+    "rust/src/router.rs",
+    "rust/src/state.rs",
+    "rust/src/stateful.rs",
+    "rust/src/testing.rs",
+    "rust/src/testing/event.rs",
+    "rust/src/testing/harness.rs",
+    "rust/src/testing/stateful.rs",
+    "rust/src/testing/store.rs",
+    "rust/src/timers.rs",
+    "rust/src/transform.rs",
+    "rust/src/wishes.rs",
+];
+
+/// Writes what a plugin in this language needs into a directory.
+///
+/// # Errors
+/// When a file cannot be written.
+pub(crate) fn write(dir: &Path, language: Language) -> Result<()> {
+    let languages = Language::value_variants().iter();
+    let others: Vec<_> = languages.filter(|other| **other != language).collect();
+    for (path, content) in FILES {
+        let path = Path::new(path);
+        if !others.iter().any(|other| path.starts_with(name_of(*other))) {
+            write_file(&dir.join(path), content)?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a file, and the directories above it.
+///
+/// # Errors
+/// When that cannot be done.
+pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<()> {
+    let dir = path.parent().unwrap_or(path);
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    fs::write(path, content).with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::PathBuf;
+
+    use super::*;
+
+    /// The folders whose files all belong to an SDK. Beside them are examples and tests.
+    const WHOLE: [&str; 5] = [
+        "c/src",
+        "javascript/src",
+        "python/millrace_plugin",
+        "rust/src",
+        "wit",
+    ];
+
+    /// Every file below a directory of the repository's `sdk-wit`, by its path there.
+    fn below(dir: &str) -> Vec<String> {
+        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../sdk-wit");
+        let mut found = Vec::new();
+        for entry in fs::read_dir(root.join(dir)).expect("the SDK") {
+            let entry = entry.expect("an entry");
+            let path = format!("{dir}/{}", entry.file_name().display());
+            if entry.file_name() == "__pycache__" {
+                continue;
+            }
+            if entry.path().is_dir() {
+                found.extend(below(&path));
+            } else {
+                found.push(path);
+            }
+        }
+        found
+    }
+
+    #[test]
+    fn each_sdk_is_packed_whole() {
+        let packed = FILES.iter().map(|(path, _)| (*path).to_owned());
+        let is_below = |path: &String| WHOLE.iter().any(|dir| Path::new(path).starts_with(dir));
+        let packed: BTreeSet<_> = packed.filter(is_below).collect();
+        let there: BTreeSet<_> = WHOLE.iter().flat_map(|dir| below(dir)).collect();
+        assert_eq!(packed, there);
+    }
+}

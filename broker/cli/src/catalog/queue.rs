@@ -1,0 +1,269 @@
+//! `millrace queue …`
+
+mod config;
+mod dead_letters;
+mod diagnosis;
+mod kind;
+mod pause;
+pub(crate) mod push;
+mod redrive;
+mod transaction;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::search::SearchArgs;
+use crate::auth::resource_policy::ResourcePolicyVerb;
+use crate::client::response::{Counters, Queue, decode};
+use crate::client::{Client, Endpoint};
+use crate::failure::advised;
+use crate::output::{self, Output, Verbatim};
+use crate::resource::{Collection, Fields, ListArgs, Resource, Verbs};
+use kind::QueueKind;
+
+pub(crate) use config::QueueConfig;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum QueueVerb {
+    /// Create a queue
+    Create {
+        /// Name of the queue
+        name: String,
+        /// Delivery order [default: standard]
+        #[arg(long, value_enum)]
+        kind: Option<QueueKind>,
+        #[command(flatten)]
+        config: QueueConfig,
+    },
+    /// List queues with their event counts
+    List(ListArgs),
+    /// Show a queue's configuration and event counts
+    Show {
+        /// Name of the queue
+        name: String,
+    },
+    /// Diagnose why a queue is growing or stalled
+    Diagnose {
+        /// Name of the queue
+        name: String,
+    },
+    /// Stop deliveries to consumers, or for a push queue its push; events are still accepted
+    Pause {
+        /// Name of the queue
+        name: String,
+    },
+    /// Resume the deliveries of a paused queue
+    Resume {
+        /// Name of the queue
+        name: String,
+    },
+    /// Delete all events in a queue, or a single event
+    Purge {
+        /// Name of the queue
+        name: String,
+        /// Delete only the event with this sequence number, for example to cancel a delayed event
+        #[arg(long, value_name = "N")]
+        sequence: Option<u64>,
+    },
+    /// List a queue's events without receiving them
+    Peek(PeekArgs),
+    /// Search a queue's events by time and filter
+    Search(SearchArgs),
+    /// Show the recent attempts of a push queue
+    Attempts {
+        /// Name of the queue
+        name: String,
+    },
+    /// Count dead letters by source and reason, and redrive or delete a selection
+    ///
+    /// Without --redrive or --delete, nothing is changed.
+    DeadLetters(dead_letters::DeadLetterArgs),
+    /// Restore acknowledged events; requires `rewind_seconds` on the queue
+    Rewind {
+        /// Name of the queue
+        name: String,
+        /// Restore events accepted at or after this time (RFC 3339), such as 2030-01-31T08:00:00Z
+        #[arg(long, value_name = "TIME", value_parser = crate::input::values::time(), required_unless_present = "sequence")]
+        to: Option<String>,
+        /// Restore events from this sequence number on
+        #[arg(long, value_name = "N", conflicts_with = "to")]
+        sequence: Option<u64>,
+    },
+    /// Begin a transaction: hold an event until it is committed
+    Prepare(transaction::PrepareArgs),
+    /// Commit a transaction and deliver its events
+    Commit(transaction::EndArgs),
+    /// Roll back a transaction and discard its events
+    Rollback(transaction::EndArgs),
+    /// Move dead letters back to their source queues
+    Redrive(redrive::RedriveArgs),
+    /// Manage a queue's resource policy, which applies in addition to user policies
+    #[command(subcommand)]
+    Policy(ResourcePolicyVerb),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PeekArgs {
+    /// Name of the queue
+    name: String,
+    /// Only events in these states
+    #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = ["ready", "delayed", "leased"])]
+    state: Vec<String>,
+    /// Maximum number of events
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
+    /// Start after this sequence number, as printed at the end of the previous page
+    #[arg(long, value_name = "SEQUENCE")]
+    after: Option<String>,
+}
+
+impl Verbs for QueueVerb {
+    async fn run(self, queues: &mut Collection) -> Result<()> {
+        let (client, out) = (&mut queues.client, queues.out);
+        match self {
+            Self::Create { name, kind, config } => {
+                let fields = config.fields(&Value::Null)?;
+                kind::look_at_name(&name, kind);
+                queues.create(&name, fields.with("kind", kind)).await
+            }
+            Self::List(list) => {
+                queues.endpoint = queues.endpoint.clone().query("usage", Some(true));
+                queues.list(&list).await
+            }
+            Self::Show { name } => {
+                let json = queues.get(&name).await?;
+                let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
+                let state = pause::state(&json);
+                out.headed_object(&(counts(&name, &counters) + state), &json)
+            }
+            Self::Diagnose { name } => diagnosis::run(client, out, &name).await,
+            Self::Pause { name } => pause::set(queues, &name, true).await,
+            Self::Resume { name } => pause::set(queues, &name, false).await,
+            Self::Purge { name, sequence } => purge(client, out, &name, sequence).await,
+            Self::Peek(peek) => peek.run(client, out).await,
+            Self::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
+            Self::Search(search) => search.run(client, out, "queues", message_columns).await,
+            Self::Attempts { name } => diagnosis::attempts(client, out, &name).await,
+            Self::DeadLetters(letters) => letters.run(client, out).await,
+            Self::Prepare(prepare) => prepare.run(client, out).await,
+            Self::Commit(end) => end.commit(client, out).await,
+            Self::Rollback(end) => end.roll_back(client, out).await,
+            Self::Redrive(redrive) => redrive.run(client, out).await,
+            Self::Policy(verb) => verb.run(client, out, "queues").await,
+        }
+    }
+}
+
+fn endpoint(name: &str) -> Endpoint {
+    Endpoint::of(["v1", "queues", name])
+}
+
+#[derive(Deserialize)]
+struct Purged {
+    purged: u64,
+}
+
+#[derive(Deserialize)]
+struct Rewound {
+    rewound: u64,
+}
+
+fn counts(name: &str, counters: &Counters) -> String {
+    let (ready, leased, delayed) = (counters.ready, counters.leased, counters.delayed);
+    let mut text = format!("{name}: {ready} ready, {leased} leased, {delayed} delayed");
+    if let Some(age) = counters.oldest_ready_age_seconds {
+        text.push_str(&format!("; the oldest ready event is {age} s old"));
+    }
+    text
+}
+
+async fn purge(client: &mut Client, out: Output, name: &str, sequence: Option<u64>) -> Result<()> {
+    if let Some(sequence) = sequence {
+        let message = endpoint(name).then("messages").then(&sequence.to_string());
+        client.delete(message).await?;
+        let deleted = format!("event {sequence} deleted from {name}");
+        return out.done(&deleted, &json!({ "purged": 1 }));
+    }
+    let answer = client
+        .post(endpoint(name).then("purge"), &json!({}))
+        .await?;
+    let deleted = output::count(decode::<Purged>(&answer)?.purged, "event");
+    out.done(&format!("{deleted} deleted from {name}"), &answer)
+}
+
+async fn rewind(
+    client: &mut Client,
+    out: Output,
+    name: &str,
+    to: Option<String>,
+    sequence: Option<u64>,
+) -> Result<()> {
+    let body = Fields::default().with("to", to).with("sequence", sequence);
+
+    let answer = client.post(endpoint(name).then("rewind"), &body).await;
+    let advice = "Each run of this command is a new rewind: raise the limit before the next one.";
+    let answer = answer.map_err(|it| advised(it, "queue_full", advice))?;
+    let back = output::count(decode::<Rewound>(&answer)?.rewound, "event");
+    out.done(&format!("{back} restored to {name}"), &answer)
+}
+
+impl PeekArgs {
+    async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let states = (!self.state.is_empty()).then(|| self.state.join(","));
+        let endpoint = endpoint(&self.name).then("messages");
+        let endpoint = endpoint
+            .query("state", states)
+            .query("limit", self.limit)
+            .query("after", self.after.as_ref());
+        let answer = client.get_events(endpoint).await?;
+        let empty = match (&self.after, self.state.as_slice()) {
+            (None, []) => format!("{} is empty", self.name),
+            _ => format!("{} has no matching events", self.name),
+        };
+        out.event_rows(&answer, "items", message_columns(&answer), &empty)
+    }
+}
+
+/// The columns for a page of messages, which differ if it has dead letters.
+fn message_columns(page: &Verbatim) -> &'static [&'static str] {
+    match page.member("items") {
+        Some(Verbatim::Array(items))
+            if items.iter().any(|it| it.member("dead_letter").is_some()) =>
+        {
+            &dead_letters::COLUMNS
+        }
+        _ => &PEEK_COLUMNS,
+    }
+}
+
+const PEEK_COLUMNS: [&str; 6] = [
+    "sequence",
+    "state",
+    "receive_count",
+    "event/id",
+    "event/type",
+    "event/data",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_counts_are_told_in_words() {
+        let counters = Counters {
+            ready: 2,
+            leased: 1,
+            oldest_ready_age_seconds: Some(7),
+            ..Counters::default()
+        };
+        assert_eq!(
+            counts("q", &counters),
+            "q: 2 ready, 1 leased, 0 delayed; the oldest ready event is 7 s old"
+        );
+        let counters = Counters::default();
+        assert_eq!(counts("q", &counters), "q: 0 ready, 0 leased, 0 delayed");
+    }
+}

@@ -1,0 +1,215 @@
+//! `millrace queue dead-letters`
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stderr, stdin};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::catalog::search::{Conditions, Scan};
+use crate::client::Client;
+use crate::client::response::decode;
+use crate::failure;
+use crate::output::{self, Output};
+use crate::resource::Fields;
+
+/// The columns of a list of dead letters.
+pub(super) const COLUMNS: [&str; 8] = [
+    "sequence",
+    "state",
+    "dead_letter/queue as source",
+    "dead_letter/reason as reason",
+    "dead_letter/detail as detail",
+    "dead_letter/receives as receives",
+    "event/id",
+    "event/data",
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct DeadLetterArgs {
+    /// Name of the dead-letter queue
+    name: String,
+    /// Only those from this queue
+    #[arg(long, value_name = "QUEUE")]
+    source: Option<String>,
+    /// Only those with this reason
+    #[arg(long, value_parser = ["receives", "rejected", "expired"])]
+    reason: Option<String>,
+    /// Only those rejected with exactly this text; '' for those without one
+    #[arg(long, value_name = "TEXT")]
+    detail: Option<String>,
+    /// Only those with these sequence numbers
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    sequence: Option<Vec<u64>>,
+    /// Only those up to this sequence number; a count prints it, so that a repair spares newer ones
+    #[arg(long, value_name = "N")]
+    to_sequence: Option<u64>,
+    #[command(flatten)]
+    conditions: Conditions,
+    /// Move the selected dead letters back to their source queues
+    #[arg(long)]
+    redrive: bool,
+    /// With --redrive, move them to this queue instead
+    #[arg(long, value_name = "QUEUE", requires = "redrive")]
+    to: Option<String>,
+    /// Delete the selected dead letters
+    #[arg(long, conflicts_with_all = ["redrive", "to"])]
+    delete: bool,
+    /// Delete all dead letters without asking at a terminal
+    #[arg(long, requires = "delete")]
+    yes: bool,
+}
+
+#[derive(Deserialize)]
+struct Counts {
+    items: Vec<CauseCount>,
+    last_sequence: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct CauseCount {
+    queue: String,
+    reason: String,
+    detail: String,
+    count: u64,
+}
+
+#[derive(Deserialize)]
+struct Processed {
+    processed: u64,
+    skipped: u64,
+}
+
+impl DeadLetterArgs {
+    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let (mut causes, mut last) = (BTreeMap::<_, u64>::new(), None);
+        let mut scan = self.scan("count", "counting");
+        while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
+            let counts: Counts = decode(&page.view())?;
+            last = last.max(counts.last_sequence);
+            for it in counts.items {
+                *causes.entry((it.queue, it.reason, it.detail)).or_default() += it.count;
+            }
+        }
+        drop(scan);
+        let total = causes.values().sum();
+        if self.redrive || self.delete {
+            self.confirm(total)?;
+            return self.repair(client, out, total, last.unwrap_or(0)).await;
+        }
+        let mut causes = Vec::from_iter(causes);
+        causes.sort_by_key(|(_, count)| Reverse(*count));
+        let items = Vec::from_iter(causes.iter().map(|((queue, reason, detail), count)| {
+            json!({"count": count, "queue": queue, "reason": reason, "detail": detail})
+        }));
+        let heading = format!(
+            "{} selected in {}",
+            output::count(total, "dead letter"),
+            self.name
+        );
+        out.headed_rows(
+            &heading,
+            &items,
+            &["count", "queue as source", "reason", "detail"],
+            &json!({"count": total, "items": items, "last_sequence": last}),
+        )?;
+        if let Some(last) = last.filter(|_| !out.is_json()) {
+            let hint = format!(
+                "add `--to-sequence {last}` to --redrive or --delete these and no newer ones"
+            );
+            out.done(&hint, &Value::Null)?;
+        }
+        Ok(())
+    }
+
+    /// Asks before a person deletes everything. Scripts have no terminal, and are not asked.
+    fn confirm(&self, total: u64) -> Result<()> {
+        let has_selection = self.to_sequence.is_some()
+            || self.sequence.is_some()
+            || [&self.source, &self.reason, &self.detail]
+                .iter()
+                .any(|it| it.is_some())
+            || !self.conditions.fields().0.is_empty();
+        let is_person = stdin().is_terminal() && stderr().is_terminal();
+        if !self.delete || self.yes || has_selection || total == 0 || !is_person {
+            return Ok(());
+        }
+        let all = output::count(total, "dead letter");
+        output::tell(&format!(
+            "Nothing is selected. Delete {all} from {}? [y/N]",
+            self.name
+        ));
+        let mut answer = String::new();
+        stdin().read_line(&mut answer)?;
+        let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+        ensure!(is_yes, "nothing was deleted");
+        Ok(())
+    }
+
+    async fn repair(&self, client: &mut Client, out: Output, total: u64, last: u64) -> Result<()> {
+        let (route, doing, done) = if self.delete {
+            ("purge", "deleting", "deleted")
+        } else {
+            ("redrive", "moving", "moved")
+        };
+        let summary = |count| {
+            format!(
+                "{count} of {} {done} from {}",
+                output::count(total, "dead letter"),
+                self.name
+            )
+        };
+        let (mut scan, mut processed, mut skipped) = (self.scan(route, doing), 0, 0);
+        let repairing = async {
+            let body = || self.body(Some(last)).with("to", self.to.as_ref());
+            while let Some(page) = scan.next(client, body()).await? {
+                let step: Processed = decode(&page.view())?;
+                processed += step.processed;
+                skipped += step.skipped;
+            }
+            anyhow::Ok(())
+        };
+        let result = tokio::select! {
+            result = repairing => result,
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+        };
+        drop(scan);
+        if result.as_ref().is_err_and(failure::may_pass) {
+            failure::note(&format!(
+                "the last request may have {done} more; repeat the command with `--to-sequence \
+                 {last}` to finish"
+            ));
+        }
+        result.with_context(|| summary(processed))?;
+        out.done(
+            &summary(processed),
+            &json!({"count": total, "processed": processed}),
+        )?;
+        ensure!(
+            skipped == 0,
+            "the others are in use, or their target is deleted, is full or rejects them"
+        );
+        Ok(())
+    }
+
+    fn scan(&self, route: &str, verb: &'static str) -> Scan {
+        Scan::new(
+            super::endpoint(&self.name).then("dead-letters").then(route),
+            None,
+            verb,
+        )
+    }
+
+    fn body(&self, last: Option<u64>) -> Fields {
+        let letters = Fields::default()
+            .with("queue", self.source.as_ref())
+            .with("reason", self.reason.as_ref())
+            .with("detail", self.detail.as_ref())
+            .with("sequences", self.sequence.as_ref())
+            .with("to_sequence", last);
+        self.conditions.fields().with("dead_letter", Some(letters))
+    }
+}

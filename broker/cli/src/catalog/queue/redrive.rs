@@ -1,0 +1,160 @@
+//! `millrace queue redrive`: dead letters go back.
+
+use anyhow::Result;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::job::{Task, TaskState, Wait, wait_for_task};
+use crate::client::response::{Queue, decode};
+use crate::client::steps::Steps;
+use crate::client::{Client, Endpoint};
+use crate::failure;
+use crate::output::{self, Output};
+use crate::resource::Fields;
+
+/// Most events that one request moves.
+const STEP_MAX: u64 = 1_000;
+
+#[derive(Debug, Args)]
+pub(crate) struct RedriveArgs {
+    /// Name of the dead-letter queue
+    name: String,
+    /// Move the events to this queue instead of their source queues
+    #[arg(long, value_name = "QUEUE")]
+    to: Option<String>,
+    /// Maximum number of events [default: all]
+    #[arg(long, value_name = "N")]
+    max: Option<u64>,
+    /// Maximum events per second; the redrive continues if you interrupt this command
+    #[arg(long, value_name = "N")]
+    per_second: Option<u32>,
+    /// Cancel the running redrive with this ID
+    #[arg(long, value_name = "ID", conflicts_with_all = ["to", "max", "per_second"])]
+    cancel: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Moved {
+    moved: u64,
+}
+
+impl RedriveArgs {
+    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        if let Some(id) = self.cancel {
+            let endpoint = self.redrives().then(&id.to_string());
+            let stopped = client.delete(endpoint).await?;
+            return tell(out, &self.name, &stopped.json()?);
+        }
+        match self.per_second {
+            Some(_) => self.follow(client, out).await,
+            None => self.move_all(client, out).await,
+        }
+    }
+
+    fn redrives(&self) -> Endpoint {
+        super::endpoint(&self.name).then("redrives")
+    }
+
+    /// Asks again and again, until nothing moves any more.
+    async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
+        let endpoint = super::endpoint(&self.name).then("redrive");
+        let most = self.max.unwrap_or(u64::MAX);
+        // Events that are rejected again come back during the redrive, although they were moved.
+        let ready = self.ready(client).await.ok().flatten();
+        let before = ready.unwrap_or(u64::MAX);
+        let steps = Steps::new("moving", ready.map(|it| it.min(most)));
+        let moving = async {
+            while steps.done() < most {
+                let step = STEP_MAX.min(most - steps.done());
+                let body = Fields::default()
+                    .with("to", self.to.as_ref())
+                    .with("max", Some(step));
+                let Moved { moved } = decode(&client.post(endpoint.clone(), &body).await?)?;
+                steps.advance(moved);
+                if moved < step {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        steps.run(moving, |it| self.resumption(it)).await?;
+        let moved = steps.done();
+        let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
+        out.done(&text, &json!({ "moved": moved }))?;
+        let left = self.ready(client).await?;
+        match left.map(|it| it.min(before.saturating_sub(moved))) {
+            Some(left @ 1..) if moved < most => Err(stays(left)),
+            _ => Ok(()),
+        }
+    }
+
+    fn resumption(&self, moved: u64) -> String {
+        let left = self.max.map_or(u64::MAX, |it| it - moved);
+        let step = STEP_MAX.min(left);
+        let how = match self.max {
+            Some(_) if left == step => "check the counts before you move more".to_owned(),
+            Some(_) => format!(
+                "`--max {}` moves the rest without exceeding your limit",
+                left - step
+            ),
+            None => "repeat the command to finish".to_owned(),
+        };
+        let events = output::count(moved, "event");
+        format!("{events} moved, and perhaps up to {step} more by the last request; {how}")
+    }
+
+    async fn ready(&self, client: &mut Client) -> Result<Option<u64>> {
+        let queue = client.get(super::endpoint(&self.name)).await?;
+        Ok(decode::<Queue>(&queue)?.counters.map(|it| it.ready))
+    }
+
+    /// Begins a redrive with a set pace, and shows how it gets on.
+    async fn follow(&self, client: &mut Client, out: Output) -> Result<()> {
+        let body = Fields::default()
+            .with("to", self.to.as_ref())
+            .with("max", self.max)
+            .with("per_second", self.per_second);
+
+        let started = client.post(self.redrives(), &body).await;
+        if started.as_ref().is_err_and(failure::may_pass) {
+            failure::note("the redrive may have started: check the counts before you repeat it");
+        }
+        let started = started?;
+        let Task { id, .. } = decode(&started)?;
+        let cancel = format!("queue redrive --cancel {id}");
+        failure::note(&format!(
+            "redrive {id} continues if you interrupt this command; `{}` stops it",
+            client.hints.command(&cancel, &[&self.name])
+        ));
+        let wait = Wait {
+            label: Some("moving"),
+            ..Wait::default()
+        };
+        let endpoint = self.redrives().then(&id.to_string());
+        let redrive = wait_for_task(client, endpoint, started, wait).await?;
+        tell(out, &self.name, &redrive)
+    }
+}
+
+/// Says what came of a redrive.
+fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
+    let task: Task = decode(redrive)?;
+    let (moved, total) = (task.processed, task.total);
+    let is_cancelled = task.state == TaskState::Cancelled;
+    let end = if is_cancelled { "; cancelled" } else { "" };
+    let text = format!("{moved} of {total} events moved from {queue}{end}");
+    out.done(&text, redrive)?;
+    match task.state {
+        TaskState::Failed => Err(stays(total - moved)),
+        _ => Ok(()),
+    }
+}
+
+/// Says that events could not be moved.
+fn stays(left: u64) -> anyhow::Error {
+    anyhow::anyhow!(
+        "{left} events were not moved: they have no source queue, or it is deleted, is full or \
+         rejects them. Use `--to QUEUE` to move them to another queue"
+    )
+}

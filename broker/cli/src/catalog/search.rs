@@ -1,0 +1,187 @@
+//! `millrace topic search` and `millrace queue search`
+
+use anyhow::{Result, anyhow};
+use clap::Args;
+use indicatif::ProgressBar;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::subscription::Scope;
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint};
+use crate::failure;
+use crate::input::values::JsonArg;
+use crate::output::{self, Output, Verbatim};
+use crate::resource::Fields;
+
+/// The events that a scan looks for.
+#[derive(Debug, Args)]
+pub(crate) struct Conditions {
+    /// Only events that match this filter policy, such as '{"subject": ["customer-350"]}'
+    #[arg(long = "match", value_name = "JSON|FILE", group = "filter")]
+    policy: Option<JsonArg>,
+    /// Part of the event that the filter policy applies to [default: attributes]
+    #[arg(long, value_enum, requires = "policy", conflicts_with_all = ["tags", "keys"])]
+    scope: Option<Scope>,
+    /// Only events with one of these tags
+    #[arg(long, value_name = "TAG", value_delimiter = ',', group = "filter")]
+    tags: Option<Vec<String>>,
+    /// Only events whose routingkey matches one of these patterns
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',', group = "filter")]
+    keys: Option<Vec<String>>,
+    /// Only events that arrived at or after this time, such as 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = crate::input::values::time())]
+    from_time: Option<String>,
+    /// Only events that arrived before this time
+    #[arg(long, value_name = "TIME", value_parser = crate::input::values::time())]
+    to_time: Option<String>,
+}
+
+impl Conditions {
+    pub(crate) fn fields(&self) -> Fields {
+        let filter = Fields::default()
+            .with("match", self.policy.as_ref())
+            .with("scope", self.scope)
+            .with("tags", self.tags.as_ref())
+            .with("keys", self.keys.as_ref());
+        Fields::default()
+            .with("filter", Some(filter).filter(|it| !it.0.is_empty()))
+            .with("from_time", self.from_time.as_ref())
+            .with("to_time", self.to_time.as_ref())
+    }
+}
+
+#[derive(Default, Deserialize)]
+struct Progress {
+    scanned: u64,
+    undecided: u64,
+    remaining: u64,
+    next: Option<String>,
+}
+
+/// The requests of one scan, with a progress bar.
+pub(crate) struct Scan {
+    endpoint: Endpoint,
+    total: Progress,
+    has_ended: bool,
+    bar: ProgressBar,
+}
+
+impl Scan {
+    pub(crate) fn new(endpoint: Endpoint, next: Option<String>, verb: &'static str) -> Self {
+        Self {
+            endpoint,
+            total: Progress {
+                next,
+                ..Progress::default()
+            },
+            has_ended: false,
+            bar: output::progress(0, "events", verb),
+        }
+    }
+
+    /// The next response; `None` after the last.
+    pub(crate) async fn next(
+        &mut self,
+        client: &mut Client,
+        body: Fields,
+    ) -> Result<Option<Verbatim>> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let response = client
+            .post_json(
+                self.endpoint.clone(),
+                &body.with("after", self.total.next.as_ref()),
+            )
+            .await?
+            .verbatim()?;
+        let step: Progress = decode(&response.view())?;
+        self.total = Progress {
+            scanned: self.total.scanned + step.scanned,
+            undecided: self.total.undecided + step.undecided,
+            ..step
+        };
+        self.has_ended = self.total.next.is_none();
+        self.bar
+            .set_length(self.total.scanned.saturating_add(self.total.remaining));
+        self.bar.set_position(self.total.scanned);
+        Ok(Some(response))
+    }
+}
+
+impl Drop for Scan {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+        if let count @ 1.. = self.total.undecided {
+            failure::note(&format!(
+                "the filter exceeded its work limit on {}",
+                output::count(count, "event")
+            ));
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SearchArgs {
+    /// Name of the topic or queue
+    name: String,
+    #[command(flatten)]
+    conditions: Conditions,
+    /// Stop after this many matches, up to 1000; Ctrl-C stops earlier and prints those found
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    limit: u16,
+    /// Resume at this position, as printed by the previous search
+    #[arg(long, value_name = "POSITION")]
+    after: Option<String>,
+}
+
+impl SearchArgs {
+    /// Searches one of the `topics` or `queues`. Prints its matches even if it fails midway.
+    pub(crate) async fn run(
+        self,
+        client: &mut Client,
+        out: Output,
+        kind: &str,
+        columns: fn(&Verbatim) -> &'static [&'static str],
+    ) -> Result<()> {
+        let mut scan = Scan::new(
+            Endpoint::of(["v1", kind, &self.name, "search"]),
+            self.after,
+            "searching",
+        );
+        let mut items = Vec::new();
+        let searching = async {
+            while let left @ 1.. = usize::from(self.limit).saturating_sub(items.len())
+                && let Some(page) = scan
+                    .next(client, self.conditions.fields().with("limit", Some(left)))
+                    .await?
+            {
+                items.extend(page.into_items("items"));
+            }
+            anyhow::Ok(())
+        };
+        let result = tokio::select! {
+            result = searching => result,
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("the search was interrupted")),
+        };
+        let (scanned, next) = (scan.total.scanned, scan.total.next.take());
+        drop(scan);
+        if result.is_ok() || scanned > 0 {
+            let members = [
+                ("items", Verbatim::Array(items)),
+                ("scanned", Verbatim::Other(json!(scanned))),
+                ("next", Verbatim::Other(json!(next))),
+            ];
+            let found = Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into());
+            let empty = format!(
+                "no match among {} of {}",
+                output::count(scanned, "event"),
+                self.name
+            );
+            out.event_rows(&found, "items", columns(&found), &empty)?;
+        }
+        result
+    }
+}

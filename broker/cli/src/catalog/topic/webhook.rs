@@ -1,0 +1,122 @@
+//! The options of a topic's incoming webhook.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::failure::{self, Usage};
+use crate::input::values::JsonArg;
+use crate::resource::Fields;
+
+#[derive(Debug, Args)]
+pub(super) struct WebhookOptions {
+    /// Accept deliveries that are signed this way at /v1/topics/NAME/webhook
+    #[arg(long, value_enum, value_name = "SCHEME", help_heading = HEADING)]
+    webhook: Option<Scheme>,
+    /// File containing the sender's secret; use two lines during rotation
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    webhook_secret_file: Option<PathBuf>,
+    /// Details of the scheme `hmac`, such as {"header": "x-signature"}
+    #[arg(long, value_name = "JSON|FILE", help_heading = HEADING)]
+    webhook_hmac: Option<JsonArg>,
+}
+
+const HEADING: &str = "Incoming webhook";
+
+#[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Scheme {
+    /// GitHub
+    Github,
+    /// Stripe
+    Stripe,
+    /// Standard Webhooks, and Svix
+    Standard,
+    /// An HMAC as described by --webhook-hmac
+    Hmac,
+}
+
+/// Stripe retries a delivery for three days.
+const STRIPE_RETRY_SECONDS: u64 = 3 * 24 * 3_600;
+
+impl WebhookOptions {
+    /// Warns if the sender retries for longer than the topic's deduplication window.
+    pub(super) fn check_window(&self, seconds: Option<u64>) {
+        if matches!(self.webhook, Some(Scheme::Stripe)) && seconds < Some(STRIPE_RETRY_SECONDS) {
+            failure::note(&format!(
+                "Stripe retries for three days: to store each event once, add \
+                 --deduplication-seconds {STRIPE_RETRY_SECONDS}"
+            ));
+        }
+    }
+
+    /// The topic's new `webhook`, if an option was given. The rest stays as it is `present`.
+    pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+        let file = self.webhook_secret_file.as_deref();
+        let mut webhook = match self.webhook.map(|it| json!(it)) {
+            Some(scheme) if scheme == present["scheme"] => present.clone(),
+            Some(scheme) if file.is_some() => {
+                let Fields(mut webhook) = Fields::kept(present).with("scheme", Some(scheme));
+                // These details belong to the former scheme.
+                webhook.remove("hmac");
+                webhook.into()
+            }
+            Some(_) => return Err(Usage::new("--webhook requires --webhook-secret-file")),
+            None if file.is_none() && self.webhook_hmac.is_none() => return Ok(None),
+            None if present.is_object() => present.clone(),
+            None => return Err(Usage::new("the topic has no webhook: add --webhook SCHEME")),
+        };
+        if let Some(file) = file {
+            webhook["secrets"] = json!(read_secrets(file)?);
+        }
+        if let Some(JsonArg(hmac)) = &self.webhook_hmac {
+            webhook["hmac"] = hmac.clone();
+        }
+        Ok(Some(webhook))
+    }
+}
+
+/// A shorter secret can be found by trying.
+const SECRET_BYTES_MIN: usize = 12;
+
+/// One secret for each line, without comments. A secret can have spaces inside.
+fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
+    let wrong = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
+    let text = millrace_trust::text::read(file).map_err(|error| wrong(error.to_string()))?;
+    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
+    let (marked, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
+    // A random secret can start with `#` too.
+    let unspaced = marked.iter().filter(|it| it.len() > 1 && !it.contains(' '));
+    if secrets.is_empty() {
+        secrets.extend(unspaced.filter(|it| it.len() >= SECRET_BYTES_MIN));
+    } else if unspaced.count() > 0 {
+        failure::note("--webhook-secret-file: lines that start with `#` are comments");
+    }
+    if secrets.is_empty() {
+        let advice = "`--unset webhook` closes the webhook";
+        return Err(wrong(format!("{} is empty; {advice}", file.display())));
+    }
+    for doubt in secrets.iter().copied().filter_map(doubt) {
+        failure::note(&format!("--webhook-secret-file: {doubt}"));
+    }
+    Ok(secrets.into_iter().map(str::to_owned).collect())
+}
+
+/// Why a line is probably not the secret that the user meant.
+fn doubt(line: &str) -> Option<&'static str> {
+    let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let assignment = line.trim_start_matches("export ").split_once('=');
+    if assignment.is_some_and(|(name, value)| is_name(name) && value.len() > 1) {
+        Some("a line looks like NAME=value, and the whole line is used as the secret")
+    } else if line.starts_with(['"', '\'']) && line.ends_with(['"', '\'']) {
+        Some("a line is in quotes, and the quotes are used as part of the secret")
+    } else if line.contains(" #") {
+        Some("a comment needs a line of its own, and the whole line is used as the secret")
+    } else if line.len() < SECRET_BYTES_MIN {
+        Some("a secret is short enough to be guessed; `openssl rand -hex 20` makes a safe one")
+    } else {
+        None
+    }
+}

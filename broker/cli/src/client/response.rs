@@ -1,0 +1,230 @@
+//! Typed views of the broker's responses.
+//!
+//! A command keeps the response as JSON, which `--output json` prints unchanged, and uses [`decode`]
+//! for the fields that it acts on. Unknown fields are ignored, and a field that release 0.1.0 may
+//! omit is optional. Shared types are in this module; the others are next to their command.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::{Client, Endpoint};
+use crate::failure::Problem;
+use crate::output::log_line::LogLine;
+
+/// The largest page that the API returns.
+const PAGE_ITEMS: u32 = 1_000;
+
+/// [`queues`] ignores the queues beyond this number.
+const QUEUES_MAX: usize = 100_000;
+
+/// Reads a response, or a part of one, as `T`.
+///
+/// # Errors
+/// When a required field is missing, or a field has the wrong type.
+pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T> {
+    T::deserialize(json).context("unexpected response from the broker")
+}
+
+/// The label of a version as part of a sentence, where `none` would be misread.
+pub(crate) fn version_name(label: &str) -> &str {
+    match label {
+        "none" => "the version without a plugin",
+        label => label,
+    }
+}
+
+/// As [`version_name`], with the number of the version if it has one.
+pub(crate) fn numbered_name(label: &str, number: Option<u64>) -> String {
+    match (number, label) {
+        (None, label) => version_name(label).to_owned(),
+        (Some(number), "none") => format!("version {number} (no plugin)"),
+        (Some(number), label) => format!("version {number} ({label})"),
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    pub(crate) next: Option<String>,
+}
+
+/// Reads a list page by page.
+pub(crate) struct Pages {
+    first: Endpoint,
+    next: Option<Endpoint>,
+}
+
+impl Pages {
+    pub(crate) fn new(list: Endpoint) -> Self {
+        let first = list.query("limit", Some(PAGE_ITEMS));
+        let next = Some(first.clone());
+        Self { first, next }
+    }
+
+    /// Returns the items of the next page, or `None` after the last one.
+    pub(crate) async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<Value>>> {
+        let Some(endpoint) = self.next.take() else {
+            return Ok(None);
+        };
+        let Page { items, next } = decode(&client.get(endpoint).await?)?;
+        self.next = next.map(|after| self.first.clone().query("after", Some(after)));
+        Ok(Some(items))
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Named {
+    pub(crate) name: String,
+}
+
+/// The caller's identity. An operator is neither a user nor the subject of an identity provider.
+#[derive(Deserialize)]
+pub(crate) struct Me<T> {
+    pub(crate) user: Option<T>,
+    pub(crate) subject: Option<T>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Queue {
+    pub(crate) name: String,
+    pub(crate) max_entries: Option<u64>,
+    pub(crate) max_bytes: Option<u64>,
+    pub(crate) counters: Option<Counters>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+pub(crate) struct Counters {
+    pub(crate) ready: u64,
+    pub(crate) leased: u64,
+    pub(crate) delayed: u64,
+    #[serde(default)]
+    pub(crate) bytes: u64,
+    pub(crate) oldest_ready_age_seconds: Option<u64>,
+}
+
+/// Lists queues with their counters.
+pub(crate) async fn queues(client: &mut Client, prefix: Option<&str>) -> Result<Vec<Queue>> {
+    let list = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
+    let (mut pages, mut queues) = (Pages::new(list.query("prefix", prefix)), Vec::new());
+    while queues.len() < QUEUES_MAX
+        && let Some(items) = pages.next(client).await?
+    {
+        queues.extend(decode::<Vec<Queue>>(&items.into())?);
+    }
+    Ok(queues)
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Diagnosis {
+    pub(crate) findings: Vec<QueueFinding>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct QueueFinding {
+    pub(crate) code: String,
+    pub(crate) severity: String,
+    pub(crate) text: String,
+    pub(crate) fix: Option<String>,
+}
+
+/// The current statistics of objects, by names such as `queue:orders`.
+#[derive(Deserialize)]
+pub(crate) struct Live<T> {
+    pub(crate) at: String,
+    pub(crate) objects: BTreeMap<String, Option<T>>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Cluster {
+    pub(crate) format_version: u16,
+    #[serde(default)]
+    pub(crate) on_hold: bool,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) groups: Vec<Group>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Node {
+    pub(crate) node: u64,
+    pub(crate) format_version_min: Option<u16>,
+    pub(crate) format_version_max: Option<u16>,
+    pub(crate) address: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Group {
+    pub(crate) id: u32,
+    pub(crate) leader: Option<u64>,
+    pub(crate) term: u64,
+    pub(crate) members: Vec<Member>,
+    pub(crate) halted: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Member {
+    pub(crate) node: u64,
+    pub(crate) state: String,
+    pub(crate) match_index: Option<u64>,
+    pub(crate) reachable: Option<bool>,
+}
+
+/// The outcome of each event of a publish or send.
+#[derive(Deserialize)]
+pub(crate) struct Published {
+    pub(crate) messages: Vec<PublishResult>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct PublishResult {
+    pub(crate) id: Option<String>,
+    pub(crate) deliveries: Option<u64>,
+    #[serde(default)]
+    pub(crate) duplicate: bool,
+    pub(crate) error: Option<Problem>,
+    #[serde(default)]
+    pub(crate) subscriptions: Vec<Decision<String>>,
+}
+
+/// The outcome of an event in one subscription. `T` is a destination.
+#[derive(Deserialize)]
+pub(crate) struct Decision<T> {
+    pub(crate) topic: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) outcome: String,
+    pub(crate) to: Vec<T>,
+    pub(crate) plugin: Option<String>,
+    pub(crate) config_digest: Option<String>,
+    pub(crate) reason: Option<String>,
+    #[serde(default)]
+    pub(crate) log: Vec<LogLine>,
+}
+
+/// A measurement of the current plugin version (`from`) and of its replacement (`to`).
+#[derive(Default, Deserialize)]
+pub(crate) struct Versions {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unknown_fields_are_ignored_and_a_missing_one_is_named() {
+        let named: Named = decode(&json!({"name": "q", "new": 1})).expect("a name");
+        assert_eq!(named.name, "q");
+        let error = decode::<Named>(&json!({"title": "q"})).map(drop);
+        let error = format!("{:#}", error.expect_err("no name"));
+        assert_eq!(
+            error,
+            "unexpected response from the broker: missing field `name`"
+        );
+    }
+}

@@ -1,0 +1,268 @@
+//! `millrace config …`: all topics, queues and the rest as one document.
+
+mod apply;
+mod change;
+mod difference;
+mod document;
+mod dry_run;
+mod export;
+mod fields;
+mod key;
+pub(crate) mod listing;
+mod overwrite;
+mod project;
+mod rounds;
+mod startup;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+pub(crate) use apply::attempt;
+use change::Verb;
+pub(crate) use change::{Change, changes};
+use difference::Difference;
+pub(crate) use listing::{Things, all, list, settings, shown};
+use overwrite::{Mode, Prepared, Source};
+pub(crate) use project::{ApplyArgs, PlanArgs, TestArgs};
+use rounds::Refusals;
+pub use startup::{ApplyError, StartupConfig};
+
+use crate::client::steps::Steps;
+use crate::client::{Client, ClientArgs};
+use crate::output::{self, Output};
+use crate::{failure, start};
+
+/// What can be done with the configuration of a running broker.
+#[derive(Debug, Subcommand)]
+pub enum ConfigVerb {
+    /// Print topics, queues, schedules, alarms, users and policies as JSON
+    ///
+    /// Exports every account that you can read, or only the one given with --account. Plugins,
+    /// messages, user keys, and webhook secrets and headers are not exported; the affected
+    /// resources are listed on standard error.
+    Export {
+        /// Which broker.
+        #[command(flatten)]
+        client: ClientArgs,
+        /// Print a project file of this name in YAML, for `millrace plan` and `millrace apply`
+        #[arg(long, value_name = "NAME", value_parser = project::check_name)]
+        project: Option<String>,
+    },
+    /// Overwrite the broker's resources with those of a file
+    #[command(after_help = "\
+Examples:
+  millrace config export > broker.json
+  millrace config apply broker.json --dry-run
+
+The file wins over changes by hand, and versions switch at once, without a backtest or a guard.
+`millrace apply` is the safe way for a broker with traffic.
+
+Resources that are not in the file are kept, unless --prune is given. Settings that the
+file omits are reset to their defaults, except `paused`, a link's `drop_oldest`,
+and the `absence` of an unchanged filter. Each trial or pause that ends is named.")]
+    Apply {
+        /// Which broker.
+        #[command(flatten)]
+        client: ClientArgs,
+        /// File in the format of `config export`, or a project file; `-` for standard input
+        file: PathBuf,
+        /// Environment of a project file whose values `$var` takes
+        #[arg(long, value_name = "NAME")]
+        env: Option<String>,
+        /// Validate the file and list the changes without applying them
+        #[arg(long)]
+        dry_run: bool,
+        /// Delete resources that are not in the file, including queues and their messages; with a
+        /// project file, only those of its project
+        #[arg(long)]
+        prune: bool,
+    },
+}
+
+impl ConfigVerb {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// As [`crate::Command::run`].
+    pub fn run(self) -> Result<()> {
+        start(run(self))
+    }
+}
+
+/// Prints the JSON Schema of project files. `openapi` is the broker's OpenAPI document.
+///
+/// # Errors
+/// When the document lacks a kind of resource.
+pub fn print_project_schema(openapi: &[u8]) -> Result<()> {
+    output::write_json(&project::schema::of(&serde_json::from_slice(openapi)?)?)
+}
+
+async fn run(verb: ConfigVerb) -> Result<()> {
+    match verb {
+        ConfigVerb::Export { client, project } => {
+            let (mut client, _) = client.open()?;
+            let (document, notes) = export::export(&mut client, project.as_deref()).await?;
+            notes.iter().for_each(|note| failure::note(note));
+            match project {
+                Some(name) => output::write(
+                    project::export::text(&mut client, &name, &document)
+                        .await?
+                        .as_bytes(),
+                ),
+                None => output::write_json(&document),
+            }
+        }
+        ConfigVerb::Apply {
+            client,
+            file,
+            env,
+            dry_run,
+            prune,
+        } => {
+            let mode = Mode {
+                prunes: prune,
+                is_dry_run: dry_run,
+            };
+            apply_file(&client, &file, env.as_deref(), mode).await
+        }
+    }
+}
+
+async fn apply_file(
+    client: &ClientArgs,
+    file: &Path,
+    environment: Option<&str>,
+    mode: Mode,
+) -> Result<()> {
+    let (mut client, out) = client.open()?;
+    let source = Source::read(file, environment)?;
+    let Prepared { changes, refused } = overwrite::prepare(&mut client, &source, mode).await?;
+    let changes = match refused {
+        Ok(refused) if mode.is_dry_run => {
+            report(described(&changes, refused), "nothing was changed")?;
+            changes
+        }
+        Err(why) if mode.is_dry_run => {
+            failure::note(&format!("the broker did not validate the changes: {why}"));
+            changes
+        }
+        refused => {
+            // The refusals of a project are final. Those of a document are found again.
+            let mut refused = refused.unwrap_or_default();
+            refused.retain(|(at, _)| matches!(changes[*at].verb, Verb::Refused(_)));
+            let mut errors = described(&changes, refused);
+            let mut changes = changes;
+            changes.retain(|it| !matches!(it.verb, Verb::Refused(_)));
+            errors.extend(described(&changes, apply_all(&mut client, &changes).await?));
+            report(errors, "all other changes were applied")?;
+            changes
+        }
+    };
+    changes.iter().for_each(note_missing_secrets);
+    tell(out, &changes, mode.is_dry_run)
+}
+
+async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
+    let total = changes.len();
+    let steps = Steps::new("applying", Some(total as u64));
+    let resumption = |done| {
+        format!(
+            "{done} of {total} changes were applied, and perhaps one more; repeat the command to \
+             finish"
+        )
+    };
+    steps
+        .run(attempt(client, changes, &|| steps.advance(1)), resumption)
+        .await
+}
+
+/// The errors of refusals, each with its change.
+fn described(changes: &[Change], refused: Refusals) -> Vec<anyhow::Error> {
+    refused
+        .into_iter()
+        .map(|(at, error)| changes[at].failed(error))
+        .collect()
+}
+
+/// Returns the first refusal as an error, after notes with the others and with `summary`.
+fn report(refused: Vec<anyhow::Error>, summary: &str) -> Result<()> {
+    let mut refused = refused.into_iter();
+    let Some(first) = refused.next() else {
+        return Ok(());
+    };
+    refused.for_each(|error| failure::note(&format!("{error:#}")));
+    failure::note(summary);
+    Err(first)
+}
+
+/// Notes a new webhook without secrets: the file may be an export, which never has them.
+fn note_missing_secrets(change: &Change) {
+    let Some(config) = change.config().filter(|_| change.creates()) else {
+        return;
+    };
+    let webhook = config.get("push").or_else(|| config.get("webhook"));
+    let has = |field: &str| webhook.is_some_and(|it| it.get(field).is_some());
+    if has("scheme") && !has("secrets") {
+        failure::note(&format!(
+            "{change}: the file has no secret for its webhook, which refuses all deliveries until \
+             `topic update --webhook-secret-file` sets one"
+        ));
+    }
+    if has("url") && !has("secrets") && !has("headers") {
+        failure::note(&format!(
+            "{change}: the file has no secrets for it, so its requests are not signed"
+        ));
+    }
+}
+
+fn tell(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
+    let listed = Vec::from_iter(
+        changes
+            .iter()
+            .filter_map(|it| Some((it, it.listed.as_ref()?))),
+    );
+    let (mut rows, mut details) = (Vec::new(), String::new());
+    for (change, listed) in &listed {
+        let members = [
+            ("change", json!(change.word())),
+            ("kind", json!(change.kind)),
+            ("name", json!(change.name)),
+            ("account", json!(change.account)),
+            ("fields", json!(listed.differences)),
+            ("notes", json!(listed.notes)),
+        ];
+        let mut row = BTreeMap::from(members);
+        row.retain(|_, it: &mut Value| !it.is_null() && *it != json!([]));
+        rows.push(row);
+        let notes = listed.notes.iter().map(|it| format!("note: {it}"));
+        let lines = Vec::from_iter(
+            listed
+                .differences
+                .iter()
+                .flat_map(Difference::lines)
+                .chain(notes),
+        );
+        if !lines.is_empty() {
+            details += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
+        }
+    }
+    let mut columns = vec!["change", "kind", "name"];
+    if listed.iter().any(|(change, _)| change.account.is_some()) {
+        columns.push("account");
+    }
+    let answer = json!({ "changes": rows, "done": !dry_run });
+    out.rows(
+        &answer,
+        "changes",
+        &columns,
+        "no changes: the broker matches the file",
+    )?;
+    if out.is_json() {
+        return Ok(());
+    }
+    output::write(output::harmless(&details).as_bytes())
+}

@@ -1,0 +1,55 @@
+//! Splits files into JSON values, and many values into requests.
+
+use anyhow::{Result, anyhow};
+use serde_json::Deserializer;
+use serde_json::value::RawValue;
+
+use super::json_error;
+
+/// The values of the file `name`, as they stand in it: JSON Lines, values over several lines as
+/// `jq` prints them, or the items of arrays.
+///
+/// # Errors
+/// The text is not JSON.
+pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>> {
+    let mut stream = Deserializer::from_str(text).into_iter::<&RawValue>();
+    let (mut values, mut end) = (Vec::new(), 0);
+    while let Some(value) = stream.next() {
+        let value = value.map_err(|error| {
+            // A value that lacks its end is noticed in a later line only.
+            let start = text.len() - text[end..].trim_start().len();
+            let line = text[..start].matches('\n').count() + 1;
+            let (is_one_line, error) = (line == error.line(), json_error::explain(text, &error));
+            if is_one_line {
+                return anyhow!("{name} is not JSON: {error}");
+            }
+            anyhow!("{name} is not JSON: {error}, in the value that begins at line {line}")
+        })?;
+        end = stream.byte_offset();
+        if value.get().starts_with('[') {
+            values.extend(serde_json::from_str::<Vec<&RawValue>>(value.get())?);
+        } else {
+            values.push(value);
+        }
+    }
+    Ok(values)
+}
+
+/// Splits items into requests of at most `count` items and `bytes` bytes. An item that is larger
+/// goes alone.
+pub(crate) fn batches<T>(
+    mut items: &[T],
+    count: usize,
+    bytes: usize,
+    json: fn(&T) -> &RawValue,
+) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut sum = 0;
+        let fitting = items.iter().take(count).take_while(|item| {
+            sum += json(item).get().len() + 1;
+            sum <= bytes
+        });
+        let length = fitting.count().max(1);
+        items.split_off(..length)
+    })
+}

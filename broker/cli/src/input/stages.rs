@@ -1,0 +1,384 @@
+//! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
+
+pub(crate) mod bypass;
+mod options;
+pub(crate) mod shorthand;
+pub(crate) mod timers;
+
+use serde_json::{Map, Value, json};
+
+use super::values::{PluginChoice, Subscription};
+use crate::client::{Client, Endpoint};
+use crate::failure::Usage;
+pub(crate) use options::{read_expression, typed_expression};
+use shorthand::Purpose;
+
+const POSITIONAL: &str = "stages";
+const PLUGIN: &str = "plugin";
+const CONFIG: &str = "config";
+const JQ_FILE: &str = "jq-file";
+const USE_VERSION: &str = "use-version";
+pub(crate) const JQ: &str = "jq";
+const NO_PLUGIN: &str = "no-plugin";
+
+/// The version that a `plugin` command names, also in positional arguments.
+pub(crate) type VersionArgs = Stages<OF_COMMAND>;
+
+/// The version in the options of a subscription.
+pub(crate) type PluginOptions = Stages<OF_SUBSCRIPTION>;
+
+/// The admission in the options of a topic.
+pub(crate) type AdmissionOptions = Stages<OF_TOPIC>;
+
+const OF_COMMAND: usize = 0;
+const OF_SUBSCRIPTION: usize = 1;
+const OF_TOPIC: usize = 2;
+
+/// The names of the flags in one place.
+struct Flags {
+    plugin: &'static str,
+    config: &'static str,
+    jq: &'static str,
+    jq_file: &'static str,
+    owner: &'static str,
+}
+
+#[rustfmt::skip]
+const FLAGS: [Flags; 3] = [
+    Flags { plugin: PLUGIN, config: CONFIG, jq: JQ, jq_file: JQ_FILE, owner: "subscription" },
+    Flags { plugin: PLUGIN, config: "plugin-config", jq: JQ, jq_file: JQ_FILE, owner: "subscription" },
+    Flags { plugin: "admission", config: "admission-config", jq: "admission-jq", jq_file: "admission-jq-file",
+        owner: "topic" },
+];
+
+/// A version as the user has typed it.
+#[derive(Debug)]
+pub(crate) struct Stages<const PLACE: usize> {
+    /// `None` if no version was named, and empty for `--no-plugin`.
+    stages: Option<Vec<Stage>>,
+    /// A configuration that was given without a plugin.
+    config: Option<Value>,
+    /// The number of a version that the broker keeps.
+    number: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Stage {
+    plugin: PluginChoice,
+    config: Option<Value>,
+}
+
+impl Stage {
+    /// The version, or a placeholder. `is_existing` says that the stage replaces one of its plugin.
+    fn version(&self, is_existing: bool) -> &str {
+        match &self.plugin.version {
+            Some(version) => version,
+            None if is_existing && self.config.is_none() => shorthand::NEWEST,
+            None => shorthand::MATCHING,
+        }
+    }
+
+    /// The stage in a deployment, backtest or redo, where the broker inherits the configuration.
+    fn in_rollout(&self) -> Value {
+        json!({"name": self.plugin.name, "version": self.version(true), "config": self.config})
+    }
+}
+
+/// The configuration with which [`JQ`] runs an expression.
+pub(crate) fn jq_config(expression: &str) -> Value {
+    json!({ "expression": expression })
+}
+
+impl VersionArgs {
+    /// The ids of the arguments that name a version.
+    pub(crate) const IDS: [&str; 6] = [POSITIONAL, PLUGIN, JQ, JQ_FILE, NO_PLUGIN, USE_VERSION];
+
+    /// Chooses the versions that were not named. It must precede [`Self::add_to`].
+    pub(crate) async fn resolve(
+        &mut self,
+        client: &mut Client,
+        on: &Subscription,
+    ) -> anyhow::Result<()> {
+        let stages = self.stages.iter_mut().flatten().enumerate();
+        let open = Vec::from_iter(stages.filter(|(_, it)| it.plugin.version.is_none()));
+        if open.is_empty() {
+            return Ok(());
+        }
+        let owner = match on.is_admission() {
+            true => Endpoint::of(["v1", "topics", &on.topic]),
+            false => on.path(),
+        };
+        let present = shorthand::present(client, owner).await?;
+        for (index, stage) in open {
+            let wanted = stage.in_rollout();
+            let version = shorthand::version(client, &wanted, index, &present, Purpose::Rollout);
+            stage.plugin.version = Some(version.await);
+        }
+        Ok(())
+    }
+
+    /// Adds the version to a request: one plugin as the field `single`, and otherwise `plugins`.
+    pub(crate) fn add_to(&self, request: &mut Value, single: &str) {
+        if let Some(number) = self.number {
+            request["use_version"] = json!(number);
+        }
+        match self.stages.as_deref() {
+            None => {}
+            Some([only]) => request[single] = only.in_rollout(),
+            Some(stages) => request["plugins"] = stages.iter().map(Stage::in_rollout).collect(),
+        }
+    }
+}
+
+impl<const PLACE: usize> Stages<PLACE> {
+    /// Whether the options name stages.
+    pub(crate) fn is_given(&self) -> bool {
+        self.stages.is_some()
+    }
+
+    /// The stages as the API has them, if the options name or configure any.
+    fn bindings(&self, current: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
+        let flags = &FLAGS[PLACE];
+        match (&self.stages, &self.config) {
+            (Some(stages), _) => {
+                let bindings = (0..stages.len()).map(|at| binding(flags, stages, at, current));
+                bindings.collect::<Result<_, _>>().map(Some)
+            }
+            (None, Some(config)) => Ok(Some(vec![reconfigured(flags, current, config)?])),
+            (None, None) => Ok(None),
+        }
+    }
+}
+
+impl AdmissionOptions {
+    /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
+    pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+        let current = Vec::from_iter(with_later(present).cloned());
+        Ok(self.bindings(&current)?.map(|it| admission(&it, present)))
+    }
+}
+
+/// The `admission` of a topic with these stages, and the other fields of the `present` one.
+pub(crate) fn admission(stages: &[Value], present: &Value) -> Value {
+    let [first, then @ ..] = stages else {
+        return Value::Null;
+    };
+    let mut admission = present.as_object().cloned().unwrap_or_default();
+    admission.insert("plugin".to_owned(), first.clone());
+    match then {
+        [] => admission.remove("then"),
+        _ => admission.insert("then".to_owned(), then.into()),
+    };
+    admission.into()
+}
+
+/// As [`of`], with the later stages of an `admission`.
+pub(crate) fn with_later(holder: &Value) -> impl Iterator<Item = &Value> {
+    let later = holder["then"].as_array().into_iter().flatten();
+    of(holder).iter().chain(later)
+}
+
+impl PluginOptions {
+    /// The fields that change in a subscription. A configuration that is not given stays as it is
+    /// in `present`.
+    pub(crate) fn fields(&self, present: &Value) -> Result<Map<String, Value>, Usage> {
+        let stages = match self.bindings(of(present))? {
+            Some(stages) => stages,
+            // The broker always shows `plugin`, so `--unset plugin` has removed it.
+            None if present.get("plugin").is_none() => Vec::new(),
+            None => return Ok(Map::new()),
+        };
+        let mut fields = Map::new();
+        for field in ["plugin", "plugins"] {
+            // During a trial, `plugin` is always sent: an update that names plugins ends the trial.
+            if !present[field].is_null() || (field == "plugin" && present["canary"].is_object()) {
+                fields.insert(field.to_owned(), Value::Null);
+            }
+        }
+        match &stages[..] {
+            [] => None,
+            [only] => fields.insert("plugin".to_owned(), only.clone()),
+            _ => fields.insert("plugins".to_owned(), stages.into()),
+        };
+        Ok(fields)
+    }
+}
+
+/// The stage at `index` as the API has it. It inherits from the current stage of the same plugin,
+/// as in a deployment.
+fn binding(
+    flags: &Flags,
+    stages: &[Stage],
+    index: usize,
+    current: &[Value],
+) -> Result<Value, Usage> {
+    let Stage { plugin, config } = &stages[index];
+    let name = &plugin.name;
+    let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
+    let same = Vec::from_iter(current.iter().filter(|it| it["name"] == *name));
+    let inherited = match &same[..] {
+        [] => None,
+        [only] => Some(*only),
+        _ if same.len() == count(stages) => Some(same[count(&stages[..index])]),
+        _ if config.is_some() => same
+            .iter()
+            .find(|it| it.get("config") == config.as_ref())
+            .copied(),
+        _ => {
+            return Err(Usage::new(format!(
+                "the {} has {} stages of {name}: add --{} after stage {}",
+                flags.owner,
+                same.len(),
+                flags.config,
+                index + 1
+            )));
+        }
+    };
+    let mut binding = inherited
+        .cloned()
+        .unwrap_or_else(|| json!({ "name": name }));
+    binding["version"] = json!(stages[index].version(inherited.is_some()));
+    if let Some(config) = config {
+        binding["config"] = config.clone();
+    }
+    Ok(binding)
+}
+
+fn reconfigured(flags: &Flags, current: &[Value], config: &Value) -> Result<Value, Usage> {
+    let why = match current {
+        [only] => {
+            let mut binding = only.clone();
+            binding["config"] = config.clone();
+            return Ok(binding);
+        }
+        [] => "has no plugin",
+        _ => "has a pipeline, so list all its stages",
+    };
+    let (config, plugin, owner) = (flags.config, flags.plugin, flags.owner);
+    let sentence = format!("--{config} requires --{plugin}: the {owner} {why}");
+    Err(Usage::new(sentence))
+}
+
+/// The stages in the fields `plugin` and `plugins` of an object.
+pub(crate) fn of(holder: &Value) -> &[Value] {
+    match (&holder["plugin"], &holder["plugins"]) {
+        (Value::Null, Value::Array(stages)) => stages,
+        (Value::Null, _) => &[],
+        (only, _) => std::slice::from_ref(only),
+    }
+}
+
+/// The plugin versions that a topic or subscription uses.
+pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
+    let holders = [
+        config,
+        &config["canary"],
+        &config["admission"],
+        &config["admission_canary"],
+    ];
+    holders
+        .into_iter()
+        .flat_map(with_later)
+        .filter_map(|plugin| {
+            let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+            Some(format!("{name}@{version}"))
+        })
+}
+
+/// A subscription or topic as the broker stores it: `plugins` only for several stages.
+pub(crate) fn normalized(subscription: &Value) -> Value {
+    let mut subscription = subscription.clone();
+    for (pointer, omits_empty) in [("", true), ("/canary", false), ("/admission_canary", false)] {
+        let holder = subscription.pointer_mut(pointer);
+        let Some(holder) = holder.and_then(Value::as_object_mut) else {
+            continue;
+        };
+        let has_plugin = holder.get("plugin").is_some_and(|it| !it.is_null());
+        let stages = holder.get("plugins").and_then(Value::as_array);
+        let plugin = match stages.filter(|_| !has_plugin).map(Vec::as_slice) {
+            Some([only]) => only.clone(),
+            Some([]) if omits_empty => Value::Null,
+            _ => continue,
+        };
+        // A null also requires that the broker has no pipeline.
+        holder.insert("plugins".to_owned(), Value::Null);
+        holder.insert("plugin".to_owned(), plugin);
+    }
+    subscription
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{parse, try_parse};
+
+    fn request(line: &str) -> Result<Value, clap::Error> {
+        let version: VersionArgs = try_parse(&Vec::from_iter(line.split(' ')))?;
+        let mut request = json!({});
+        version.add_to(&mut request, "plugin");
+        Ok(request)
+    }
+
+    fn stage(name: &str, config: &Value) -> Value {
+        json!({"name": name, "version": "1.0.0", "config": config})
+    }
+
+    #[test]
+    fn stages_keep_their_order_and_each_has_its_configuration() {
+        let line = "a@1.0.0 --jq .x --plugin b@1.0.0 --config [1] c@1.0.0 --config [2]";
+        let stages = [
+            stage("a", &Value::Null),
+            json!({"name": "jq", "version": shorthand::MATCHING, "config": {"expression": ".x"}}),
+            stage("b", &json!([1])),
+            stage("c", &json!([2])),
+        ];
+        assert_eq!(request(line).unwrap(), json!({ "plugins": stages }));
+        let single = json!({"plugin": stage("a", &json!([1]))});
+        assert_eq!(request("--config [1] a@1.0.0").unwrap(), single);
+        assert_eq!(request("--no-plugin").unwrap(), json!({"plugins": []}));
+    }
+
+    #[test]
+    fn an_expression_can_come_from_a_file_as_an_editor_saves_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("slim.jq");
+        std::fs::write(&file, "\u{feff}# slim\r\n{id}\r\n").unwrap();
+        let sent = request(&format!("--jq .a --jq-file {} --jq .b", file.display())).unwrap();
+        let expressions = sent["plugins"].as_array().unwrap().iter();
+        let expressions = Vec::from_iter(expressions.map(|it| &it["config"]["expression"]));
+        assert_eq!(expressions, [".a", "# slim\n{id}", ".b"]);
+        assert!(request("--jq-file missing.jq").is_err());
+    }
+
+    #[test]
+    fn a_configuration_without_its_plugin_is_refused() {
+        for line in [
+            "--config [1]",
+            "--jq . --config [1]",
+            "--config [1] a@1 b@1",
+            "a@1 --config [1] --config [2]",
+            "--no-plugin --config [1]",
+            "--no-plugin a@1",
+            "--use-version 2 a@1",
+        ] {
+            assert!(request(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn an_update_replaces_the_pipeline_and_keeps_configurations() {
+        let stages = [stage("a", &json!([1])), stage("a", &json!([2]))];
+        let present = json!({"plugin": null, "plugins": stages});
+        let fields = |line: &[&str], present| parse::<PluginOptions>(line).fields(present);
+        let same = fields(&["--plugin", "a@1.0.0", "--plugin", "a@1.0.0"], &present);
+        assert_eq!(json!(same.unwrap()), json!({ "plugins": stages }));
+        assert!(fields(&["--plugin", "a@1.0.0"], &present).is_err());
+        assert!(fields(&["--plugin-config", "{}"], &present).is_err());
+        assert!(fields(&[], &present).unwrap().is_empty());
+        let unset = json!({ "plugins": stages });
+        assert_eq!(
+            json!(fields(&[], &unset).unwrap()),
+            json!({"plugins": null})
+        );
+    }
+}

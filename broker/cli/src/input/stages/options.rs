@@ -1,0 +1,157 @@
+//! Declares and reads the options that name the stages of a version.
+
+use std::path::Path;
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use millrace_trust::text;
+
+use super::{
+    CONFIG, FLAGS, JQ, JQ_FILE, NO_PLUGIN, OF_COMMAND, OF_SUBSCRIPTION, OF_TOPIC, PLUGIN,
+    POSITIONAL, Stage, Stages, USE_VERSION, jq_config,
+};
+use crate::input::values::{JsonArg, PluginChoice};
+
+const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq, and a new one \
+                       gets the broker's newest";
+
+/// The jq expression in a file. Line endings differ between checkouts, and must not make a new
+/// version.
+pub(crate) fn read_expression(file: &str) -> Result<String, String> {
+    Ok(text::read(Path::new(file))?
+        .replace("\r\n", "\n")
+        .trim_end()
+        .to_owned())
+}
+
+/// An expression on the command line, where `"$(cat FILE)"` keeps a byte order mark.
+pub(crate) fn typed_expression(text: &str) -> Result<String, &'static str> {
+    let is_jq_file = Path::new(text).extension().is_some_and(|it| it == "jq");
+    if is_jq_file && Path::new(text).is_file() {
+        return Err("this is a file: add `-file` to the name of the option, as in --jq-file");
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// The values of an argument, each with its position on the command line.
+fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Vec<(usize, T)> {
+    let positions = matches.indices_of(id).into_iter().flatten();
+    let values = matches.get_many::<T>(id).into_iter().flatten();
+    positions.zip(values.cloned()).collect()
+}
+
+impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut plugins = positioned::<PluginChoice>(matches, PLUGIN);
+        if PLACE == OF_COMMAND {
+            plugins.extend(positioned(matches, POSITIONAL));
+        }
+        let mut configs = positioned::<JsonArg>(matches, CONFIG);
+        // The configuration of the only plugin may stand anywhere.
+        let only = (plugins.len() <= 1 && configs.len() == 1).then(|| configs.remove(0));
+        let mut config = only.map(|(_, JsonArg(config))| config);
+        let mut stages = Vec::new();
+        for (position, plugin) in plugins {
+            let config = config.take();
+            stages.push((position, Stage { plugin, config }));
+        }
+        let expressions = [JQ, JQ_FILE].map(|id| positioned::<String>(matches, id));
+        for (position, expression) in expressions.into_iter().flatten() {
+            let (name, version) = (JQ.to_owned(), None);
+            let (plugin, config) = (PluginChoice { name, version }, Some(jq_config(&expression)));
+            stages.push((position, Stage { plugin, config }));
+        }
+        stages.sort_by_key(|(position, _)| *position);
+        let misplaced = || {
+            let flag = FLAGS[PLACE].config;
+            let sentence = format!("each --{flag} must follow the plugin that it configures\n");
+            clap::Error::raw(ErrorKind::ArgumentConflict, sentence)
+        };
+        for (position, JsonArg(config)) in configs {
+            let before = stages.iter_mut().rfind(|(own, _)| *own < position);
+            let open = before.filter(|(_, stage)| stage.config.is_none());
+            open.ok_or_else(misplaced)?.1.config = Some(config);
+        }
+        let is_named = !stages.is_empty() || (PLACE != OF_TOPIC && matches.get_flag(NO_PLUGIN));
+        if config.is_some() && (is_named || PLACE == OF_COMMAND) {
+            return Err(misplaced());
+        }
+        let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
+        let number = (PLACE == OF_COMMAND).then(|| matches.get_one(USE_VERSION).copied());
+        Ok(Self {
+            stages,
+            config,
+            number: number.flatten(),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl<const PLACE: usize> Args for Stages<PLACE> {
+    fn augment_args(command: Command) -> Command {
+        let repeated = |id, value_name| {
+            Arg::new(id)
+                .value_name(value_name)
+                .action(ArgAction::Append)
+        };
+        let versions = || value_parser!(PluginChoice);
+        let flags = &FLAGS[PLACE];
+        let plugin = repeated(PLUGIN, "NAME@VERSION").long(flags.plugin);
+        let plugin = plugin.value_parser(versions()).help(format!(
+            "Plugin to run; repeat it or combine it with --{} for a pipeline, in order",
+            flags.jq
+        ));
+        let config = match PLACE {
+            OF_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
+            _ => repeated(CONFIG, "JSON|FILE"),
+        };
+        let config = config.long(flags.config).help(format!(
+            "Configuration of the preceding plugin, as JSON or a JSON file [default: the {}'s]",
+            flags.owner
+        ));
+        let config = config.value_parser(value_parser!(JsonArg));
+        let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
+        let jq = jq.value_parser(typed_expression);
+        let jq_file = repeated(JQ_FILE, "FILE").long(flags.jq_file);
+        let jq_file = jq_file.value_parser(read_expression);
+        let jq_file = jq_file.help(format!("As --{}, with the expression in a file", flags.jq));
+        if PLACE == OF_TOPIC {
+            let help = format!(
+                "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
+            );
+            let options = [plugin, config, jq.help(help), jq_file];
+            return command.args(options.map(|option| option.help_heading("Admission")));
+        }
+        let jq = jq.help(format!(
+            "jq expression that reshapes, filters or routes each event; {JQ_HELP}"
+        ));
+        let none = Arg::new(NO_PLUGIN)
+            .long(NO_PLUGIN)
+            .action(ArgAction::SetTrue)
+            .conflicts_with_all([PLUGIN, JQ, JQ_FILE])
+            .help("Run no plugin");
+        let options = [plugin, config, jq, jq_file, none];
+        if PLACE == OF_SUBSCRIPTION {
+            return command.args(options.map(|option| option.help_heading("Plugin")));
+        }
+        let positional = repeated(POSITIONAL, "PLUGIN")
+            .value_parser(versions())
+            .conflicts_with(NO_PLUGIN)
+            .help("Name and version; several form a pipeline, in order");
+        let number = Arg::new(USE_VERSION)
+            .long(USE_VERSION)
+            .value_name("N")
+            .value_parser(value_parser!(u64).range(1..))
+            .conflicts_with_all([POSITIONAL, PLUGIN, JQ, JQ_FILE, NO_PLUGIN])
+            .help("Use this version from `plugin versions`");
+        command.arg(positional).args(options).arg(number)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}

@@ -1,0 +1,162 @@
+//! Chooses the version for `--jq`, and for a shipped plugin that is named without one.
+//!
+//! The options are read without a broker, so such a stage has a placeholder at first.
+
+use anyhow::Result;
+use serde_json::Value;
+
+use super::{JQ, with_later};
+use crate::client::{Client, Endpoint, shipped};
+use crate::failure;
+
+/// The version of an equal stage that exists, or else the newest. No version contains `@`.
+pub(super) const MATCHING: &str = "@matching";
+
+/// The newest version. An existing plugin that is named without a configuration asks for that.
+pub(super) const NEWEST: &str = "@newest";
+
+/// Where the body of a `PUT` has a stage or a list of them, in the order in which they run.
+const PLACES: [&str; 4] = [
+    "/plugin",
+    "/plugins",
+    "/admission/plugin",
+    "/admission/then",
+];
+
+/// What the stages are for.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Purpose {
+    Create,
+    Update,
+    /// A deployment, backtest or redo. It may continue a trial, whose stages therefore match first.
+    Rollout,
+}
+
+/// Whether the body of a `PUT` has a stage without a version.
+pub(crate) fn is_used(body: &Value) -> bool {
+    let is_open = |pointer: &String| body.pointer(pointer).is_some_and(has_placeholder);
+    pointers(body).iter().any(is_open)
+}
+
+/// Chooses the missing versions in the body of a `PUT`. `present` is the resource, if it exists.
+pub(crate) async fn resolve(
+    client: &mut Client,
+    body: &mut Value,
+    present: &Value,
+    purpose: Purpose,
+) {
+    for (index, pointer) in pointers(body).iter().enumerate() {
+        if let Some(stage) = body.pointer_mut(pointer).filter(|it| has_placeholder(it)) {
+            stage["version"] = version(client, stage, index, present, purpose).await.into();
+        }
+    }
+}
+
+/// The resource whose stages may match: `null` if it does not exist, or may not be read.
+pub(crate) async fn present(client: &mut Client, endpoint: Endpoint) -> Result<Value> {
+    client.get(endpoint).await.or_else(|error| {
+        let code = failure::code(&error);
+        match code == "forbidden" || code.ends_with("not_found") {
+            true => Ok(Value::Null),
+            false => Err(error),
+        }
+    })
+}
+
+/// The version for the placeholder in the stage at `index`.
+pub(super) async fn version(
+    client: &mut Client,
+    stage: &Value,
+    index: usize,
+    present: &Value,
+    purpose: Purpose,
+) -> String {
+    let name = stage["name"].as_str().unwrap_or_default();
+    let may_match = stage["version"] == MATCHING;
+    let existing = matching(stage, index, present, purpose).filter(|_| may_match);
+    if let (Some(existing), Purpose::Create) = (existing, purpose) {
+        return existing.to_owned();
+    }
+    let newest = shipped::newest(client, name).await;
+    match existing {
+        Some(existing) if existing != newest => failure::note(&format!(
+            "keeping {name}@{existing}, since its configuration is unchanged; the broker also has \
+             {name}@{newest}"
+        )),
+        None if !(may_match && name == JQ) => shipped::note_choice(name, &newest),
+        _ => {}
+    }
+    existing.map_or(newest, str::to_owned)
+}
+
+/// The version of an existing stage with the same plugin, and the same configuration if `stage` has
+/// one. A pipeline may have several, so the one at `index` comes first.
+fn matching<'p>(
+    stage: &Value,
+    index: usize,
+    present: &'p Value,
+    purpose: Purpose,
+) -> Option<&'p str> {
+    let mut pipelines = [
+        present,
+        &present["admission"],
+        &present["canary"],
+        &present["admission_canary"],
+    ];
+    if purpose == Purpose::Rollout {
+        pipelines.reverse();
+    }
+    let in_order = |holder| {
+        with_later(holder)
+            .nth(index)
+            .into_iter()
+            .chain(with_later(holder))
+    };
+    let found = pipelines.into_iter().flat_map(in_order).find(|it| {
+        it["name"] == stage["name"]
+            && (stage["config"].is_null() || it["config"] == stage["config"])
+    });
+    found?["version"].as_str()
+}
+
+fn has_placeholder(stage: &Value) -> bool {
+    stage["version"] == MATCHING || stage["version"] == NEWEST
+}
+
+/// The JSON pointer of each stage.
+fn pointers(body: &Value) -> Vec<String> {
+    let at = |place: &str| match body.pointer(place) {
+        Some(Value::Array(all)) => (0..all.len()).map(|at| format!("{place}/{at}")).collect(),
+        Some(Value::Object(_)) => vec![place.to_owned()],
+        _ => Vec::new(),
+    };
+    PLACES.into_iter().flat_map(at).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn jq(version: &str, expression: &str) -> Value {
+        json!({"name": "jq", "version": version, "config": {"expression": expression}})
+    }
+
+    #[test]
+    fn a_stage_matches_its_own_position_first_and_a_rollout_its_trial() {
+        let present = json!({
+            "plugins": [jq("1", ".a"), jq("2", ".a"), jq("3", ".b")],
+            "canary": {"plugin": jq("4", ".b")},
+        });
+        let found = |expression, index, purpose| {
+            matching(&jq(MATCHING, expression), index, &present, purpose)
+        };
+        assert_eq!(found(".a", 0, Purpose::Update), Some("1"));
+        assert_eq!(found(".a", 1, Purpose::Update), Some("2"));
+        assert_eq!(found(".b", 0, Purpose::Update), Some("3"));
+        assert_eq!(found(".b", 0, Purpose::Rollout), Some("4"));
+        assert_eq!(found(".a", 0, Purpose::Rollout), Some("1"));
+        assert_eq!(found(".c", 0, Purpose::Rollout), None);
+    }
+}

@@ -1,0 +1,91 @@
+//! The open trial in the configuration of a subscription or topic.
+//!
+//! The broker stores a guarded switch as the previous version with a canary of 100 %.
+
+use serde_json::Value;
+
+use super::stages;
+
+/// Which version a trial lets handle the events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trial {
+    /// A canary or shadow, beside the stored version.
+    Partial,
+    /// The new version handles all events.
+    GuardedSwitch,
+    /// The new version takes over when it has converted the state.
+    Migration,
+}
+
+impl Trial {
+    pub(crate) fn of(config: &Value) -> Option<Self> {
+        let canary = config.get(field(config)).filter(|it| it.is_object())?;
+        Some(if canary["migrates"] == true {
+            Self::Migration
+        } else if canary["share_percent"] == 100 {
+            Self::GuardedSwitch
+        } else {
+            Self::Partial
+        })
+    }
+}
+
+/// Removes the trial, and leaves the new version if `promotes`, or else the stored one.
+pub(crate) fn end(config: &mut Value, promotes: bool) {
+    let field = field(config);
+    let Some(fields) = config.as_object_mut() else {
+        return;
+    };
+    let Some(canary) = fields.remove(field).filter(|_| promotes) else {
+        return;
+    };
+    let stages = stages::of(&canary);
+    if field == "admission_canary" {
+        let present = fields.remove("admission").unwrap_or_default();
+        fields.insert("admission".to_owned(), stages::admission(stages, &present));
+        return;
+    }
+    for part in ["filter", "to"] {
+        fields.extend(canary.get(part).map(|own| (part.to_owned(), own.clone())));
+    }
+    fields.remove("plugins");
+    fields.insert("plugin".to_owned(), Value::Null);
+    match stages {
+        [] => None,
+        [only] => fields.insert("plugin".to_owned(), only.clone()),
+        _ => fields.insert("plugins".to_owned(), stages.into()),
+    };
+}
+
+/// Says which version is in force, if the fields of a configuration suggest another.
+pub(crate) fn note(config: &Value) {
+    if Trial::of(config) == Some(Trial::GuardedSwitch) {
+        crate::failure::note(&format!(
+            "the version in `{}` handles all events. The other one is kept for a rollback.",
+            field(config)
+        ));
+    }
+}
+
+/// Whether a field of a subscription or topic holds its stored version.
+pub(crate) fn is_version_field(field: &str) -> bool {
+    ["plugin", "plugins", "admission"].contains(&field)
+}
+
+/// Refuses to name the plugins of a configuration that keeps a guarded switch. If they are those of
+/// the replaced version, the broker sees no change, and the new version would keep all events.
+pub(crate) fn check_update(config: &Value) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        Trial::of(config) != Some(Trial::GuardedSwitch),
+        "a guarded switch is open, and its version handles all events: end it first with \
+         `millrace plugin rollback` or `millrace plugin promote` (deployment_open)"
+    );
+    Ok(())
+}
+
+fn field(config: &Value) -> &'static str {
+    match config.get("admission_canary") {
+        Some(_) => "admission_canary",
+        None => "canary",
+    }
+}

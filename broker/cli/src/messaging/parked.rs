@@ -1,0 +1,319 @@
+//! `millrace parked …`: the events that a subscription's plugin failed on, or that came while the
+//! subscription was paused.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::client::response::decode;
+use crate::client::steps::Steps;
+use crate::client::{Client, Endpoint, Group};
+use crate::input::values::Subscription;
+use crate::output::{self, Output};
+use crate::resource::Fields;
+
+/// The broker counts parked events up to this number.
+const COUNTED_MAX: u64 = 1_000;
+
+/// Says how many events stay parked after a resume or a rollback, and how to deliver them. The
+/// command has succeeded by then, so an error only omits the note.
+pub(crate) async fn note_remaining(client: &mut Client, on: &Subscription) {
+    if on.is_admission() {
+        return;
+    }
+    // Only the list has counters. A name sorts before all others that begin with it.
+    let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"]);
+    let list = list.query("prefix", Some(&on.name)).query("limit", Some(1));
+    let page = client.get(list.query("usage", Some(true))).await;
+    let count = page.unwrap_or_default()["items"][0]["counters"]["parked"].as_u64();
+    let count = count.unwrap_or_default();
+    if count > 0 {
+        let operand = format!("{}/{}", on.topic, on.name);
+        crate::failure::note(&format!(
+            "{}{} still parked; `{}` delivers parked events",
+            if count < COUNTED_MAX { "" } else { "at least " },
+            output::count(count, "event"),
+            client.hints.command("parked redrive", &[&operand])
+        ));
+    }
+}
+
+/// Which parked events are meant.
+#[derive(Debug, Default, Args, Serialize)]
+struct Reasons {
+    /// Only events parked with this error code
+    #[arg(long, value_name = "CODE")]
+    code: Option<String>,
+    /// Only events that this plugin version (NAME@VERSION) failed on
+    #[arg(long, value_name = "PLUGIN")]
+    plugin: Option<String>,
+}
+
+impl Reasons {
+    fn are_given(&self) -> bool {
+        self.code.is_some() || self.plugin.is_some()
+    }
+
+    /// The request body that selects these events, among `sequences` if there are any.
+    fn body(&self, sequences: &[u64]) -> Fields {
+        Fields::of(self).with("sequences", Some(sequences).filter(|it| !it.is_empty()))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ParkedVerb {
+    /// List parked events, oldest first
+    List(ListArgs),
+    /// Show a parked event and its plugin's log
+    Show {
+        /// Subscription, such as orders/route
+        #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+        on: Subscription,
+        /// Sequence number of the event, from `parked list`
+        sequence: u64,
+    },
+    /// Run parked events through the subscription again, in order
+    Redrive(RedriveArgs),
+    /// Permanently delete selected parked events, or all
+    Discard(DiscardArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Subscription, such as orders/route
+    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+    on: Subscription,
+    /// Maximum number of events
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
+    /// Start after this sequence number, as printed at the end of the previous page
+    #[arg(long, value_name = "SEQUENCE")]
+    after: Option<String>,
+    #[command(flatten)]
+    reasons: Reasons,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RedriveArgs {
+    /// Subscription, such as orders/route
+    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+    on: Subscription,
+    /// Sequence numbers of the events, from `parked list` [default: all]
+    sequences: Vec<u64>,
+    /// Maximum number of events, up to 1000 [default: all]
+    #[arg(long, value_name = "N")]
+    max: Option<u64>,
+    /// Only events after this sequence number, to skip those that keep failing
+    #[arg(long, value_name = "SEQUENCE")]
+    after: Option<u64>,
+    #[command(flatten)]
+    reasons: Reasons,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DiscardArgs {
+    /// Subscription, such as orders/route
+    #[arg(value_name = "TOPIC/SUBSCRIPTION")]
+    on: Subscription,
+    /// Sequence numbers of the events, from `parked list`
+    #[arg(required_unless_present_any = ["all", "code", "plugin"], conflicts_with = "all")]
+    sequences: Vec<u64>,
+    /// Discard all parked events of the subscription
+    #[arg(long, conflicts_with_all = ["code", "plugin"])]
+    all: bool,
+    #[command(flatten)]
+    reasons: Reasons,
+}
+
+/// The commands of the first release, below `plugin`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeprecatedVerb {
+    /// Deprecated: use `millrace parked list TOPIC/SUBSCRIPTION`
+    #[command(hide = true)]
+    Parked {
+        /// Name of the topic
+        topic: String,
+        /// Name of the subscription
+        subscription: String,
+        /// Maximum number of events
+        #[arg(long, value_name = "N")]
+        limit: Option<u32>,
+        /// Only events after this sequence
+        #[arg(long, value_name = "SEQUENCE")]
+        after: Option<String>,
+    },
+    /// Deprecated: use `millrace parked redrive TOPIC/SUBSCRIPTION`
+    #[command(hide = true)]
+    Redrive {
+        /// Name of the topic
+        topic: String,
+        /// Name of the subscription
+        subscription: String,
+        /// Maximum number of events
+        #[arg(long, value_name = "N", default_value_t = 1_000)]
+        max: u64,
+    },
+}
+
+impl DeprecatedVerb {
+    pub(crate) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        match self {
+            Self::Parked {
+                topic,
+                subscription,
+                limit,
+                after,
+            } => {
+                let list = ListArgs {
+                    on: Subscription::new(topic, subscription),
+                    limit,
+                    after,
+                    reasons: Reasons::default(),
+                };
+                list.run(client, out).await
+            }
+            Self::Redrive {
+                topic,
+                subscription,
+                max,
+            } => {
+                let redrive = RedriveArgs {
+                    on: Subscription::new(topic, subscription),
+                    sequences: Vec::new(),
+                    max: Some(max),
+                    after: None,
+                    reasons: Reasons::default(),
+                };
+                redrive.run(client, out).await
+            }
+        }
+    }
+}
+
+const COLUMNS: [&str; 6] = [
+    "sequence",
+    "parked_at",
+    "code",
+    "reason",
+    "plugin",
+    "event/id",
+];
+
+/// Runs a `parked` command.
+pub(crate) async fn run(args: Group<ParkedVerb>) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    let client = &mut client;
+    match args.verb {
+        ParkedVerb::List(list) => list.run(client, out).await,
+        ParkedVerb::Show { on, sequence } => {
+            let endpoint = on.endpoint("parked").then(&sequence.to_string());
+            out.event_object(&client.get_events(endpoint).await?)
+        }
+        ParkedVerb::Redrive(redrive) => redrive.run(client, out).await,
+        ParkedVerb::Discard(discard) => discard.run(client, out).await,
+    }
+}
+
+impl ListArgs {
+    async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let endpoint = self.on.endpoint("parked");
+        let endpoint = endpoint
+            .query("limit", self.limit)
+            .query("after", self.after.as_ref())
+            .query("code", self.reasons.code.as_ref())
+            .query("plugin", self.reasons.plugin.as_ref());
+        let answer = client.get_events(endpoint).await?;
+        let is_part = self.after.is_some() || self.reasons.are_given();
+        let empty = match is_part {
+            true => "no parked event matches",
+            false => "no event is parked",
+        };
+        out.event_rows(&answer, "items", &COLUMNS, empty)
+    }
+}
+
+#[derive(Deserialize)]
+struct Redriven {
+    redriven: u64,
+    parked: u64,
+    next: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Purged {
+    purged: u64,
+    next: Option<u64>,
+}
+
+impl RedriveArgs {
+    async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let body = self.reasons.body(&self.sequences);
+        let mut body = body.with("max", self.max).with("after", self.after);
+        let endpoint = || self.on.endpoint("parked").then("redrive");
+        let (steps, mut stay) = (Steps::new("redriving", None), 0);
+        let redriving = async {
+            loop {
+                let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
+                steps.advance(step.redriven);
+                stay += step.parked;
+                if step.next.is_none() || self.max.is_some() {
+                    return Ok(step.next);
+                }
+                body = body.with("after", step.next);
+            }
+        };
+        let next = steps
+            .run(redriving, |it| match self.max {
+                Some(most) => {
+                    format!("up to {most} events may have been redriven; see `parked list`")
+                }
+                None => resumption(it, "redriven"),
+            })
+            .await?;
+        let events = output::count(steps.done(), "event");
+        let mut said = format!("{events} redriven, tried but still parked: {stay}");
+        if stay > 0 {
+            said += "\nan event stays parked if it fails again, if a destination is full, or while \
+                     the subscription is paused; `millrace parked list` has the reasons";
+        }
+        if let Some(next) = next {
+            said += &format!("\nmore: --after {next}");
+        }
+        out.done(
+            &said,
+            &json!({"redriven": steps.done(), "parked": stay, "next": next}),
+        )
+    }
+}
+
+impl DiscardArgs {
+    async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+        let mut body = self.reasons.body(&self.sequences);
+        let endpoint = || self.on.endpoint("parked").then("purge");
+        let steps = Steps::new("discarding", None);
+        let discarding = async {
+            loop {
+                let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
+                steps.advance(step.purged);
+                if step.next.is_none() {
+                    return Ok(());
+                }
+                body = body.with("after", step.next);
+            }
+        };
+        steps
+            .run(discarding, |it| resumption(it, "discarded"))
+            .await?;
+        let purged = steps.done();
+        out.done(
+            &format!("{purged} parked events discarded"),
+            &json!({"purged": purged}),
+        )
+    }
+}
+
+fn resumption(count: u64, done: &str) -> String {
+    let events = output::count(count, "event");
+    format!("{events} {done}, and perhaps more by the last request; repeat the command to finish")
+}

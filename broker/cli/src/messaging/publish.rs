@@ -1,0 +1,185 @@
+//! `millrace publish` and `millrace send`.
+
+mod batch;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use hyper::Method;
+use serde_json::Value;
+
+use super::event::EventArgs;
+use super::header::Headers;
+use crate::client::response::{Published, decode};
+use crate::client::{Client, ClientArgs, Endpoint};
+use crate::failure::{self, Usage};
+use crate::observe::explain;
+use crate::output::Output;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millrace publish orders '{\"region\": \"eu\"}' --type order.placed
+  millrace publish orders --file order.json --explain
+  millrace publish orders --batch-file events.ndjson --idempotency-key import-7")]
+pub struct PublishArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// Name of the topic
+    topic: String,
+    #[command(flatten)]
+    what: What,
+    /// Show how each subscription handled the event
+    #[arg(long)]
+    explain: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millrace send work hello
+  millrace send work '{\"job\": 7}' --delay-seconds 60
+  generate | millrace send work")]
+pub struct SendArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// Name of the queue
+    queue: String,
+    #[command(flatten)]
+    what: What,
+}
+
+/// One event, or a file of them.
+#[derive(Debug, Args)]
+struct What {
+    #[command(flatten)]
+    event: EventArgs,
+    /// File of CloudEvents: JSON Lines, a JSON array, or concatenated JSON values; `-` is standard
+    /// input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "text", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
+    batch_file: Option<PathBuf>,
+    /// Leave out the first N events of the file, to resume an interrupted batch
+    #[arg(long, value_name = "N", requires = "batch_file", conflicts_with_all = ["file", "data", "text"])]
+    skip: Option<usize>,
+    /// Stop the batch at the first rejected event, so that no later one overtakes it
+    #[arg(long, requires = "batch_file", conflicts_with_all = ["file", "data", "text"])]
+    ordered: bool,
+    /// Key that makes retries safe: a repeated request is not published again
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+    /// Delay before the event is delivered, in seconds
+    #[arg(long, value_name = "S")]
+    delay_seconds: Option<u64>,
+}
+
+impl What {
+    /// The headers that concern the whole request.
+    fn headers(&self) -> Result<Headers, Usage> {
+        let mut headers = Headers::default();
+        if let Some(key) = &self.idempotency_key {
+            headers.give("--idempotency-key", "idempotency-key", key.clone())?;
+        }
+        if let Some(delay) = self.delay_seconds {
+            headers.give(
+                "--delay-seconds",
+                "millrace-delay-seconds",
+                delay.to_string(),
+            )?;
+        }
+        Ok(headers)
+    }
+
+    /// Posts the event to `place` and gives the answer, or posts the file of events and prints what
+    /// became of them. `place` is the path of the topic or queue, without its version.
+    async fn post(
+        &self,
+        client: &mut Client,
+        out: Output,
+        endpoint: Endpoint,
+        place: &str,
+    ) -> Result<Option<Value>> {
+        let headers = self.headers()?;
+        if let Some(file) = &self.batch_file {
+            batch::post(
+                client,
+                out,
+                &endpoint.query("ordered", self.ordered.then_some(true)),
+                batch::Source {
+                    file,
+                    skip: self.skip.unwrap_or(0),
+                    is_ordered: self.ordered,
+                },
+                &headers,
+            )
+            .await?;
+            return Ok(None);
+        }
+        let request = self.event.request(headers, place)?;
+        let headers = request.headers.pairs();
+        let answer = client
+            .send(Method::POST, endpoint, &headers, request.body)
+            .await?;
+        answer.json().map(Some)
+    }
+}
+
+/// Runs `publish`.
+pub(crate) async fn publish(args: PublishArgs) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    let endpoint = Endpoint::of(["v1", "topics", &args.topic, "messages"])
+        .query("explain", args.explain.then_some(true));
+    let place = format!("/topics/{}", args.topic);
+    let Some(answer) = args.what.post(&mut client, out, endpoint, &place).await? else {
+        return Ok(());
+    };
+    if args.explain {
+        return explain::print(out, &answer);
+    }
+    out.rows(
+        &answer,
+        "messages",
+        &["id", "sequence", "deliveries"],
+        NOTHING,
+    )?;
+    print_notes(out, &answer, true)
+}
+
+/// Runs `publish --explain`, under its other name `plugin explain`.
+pub(crate) async fn explain(mut args: PublishArgs) -> Result<()> {
+    args.explain = true;
+    publish(args).await
+}
+
+/// Runs `send`.
+pub(crate) async fn send(args: SendArgs) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    let endpoint = Endpoint::of(["v1", "queues", &args.queue, "messages"]);
+    let place = format!("/queues/{}", args.queue);
+    match args.what.post(&mut client, out, endpoint, &place).await? {
+        Some(answer) => {
+            out.rows(&answer, "messages", &["id", "sequence"], NOTHING)?;
+            print_notes(out, &answer, false)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Points out events that were not delivered anywhere, or were duplicates.
+fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
+    if out.is_json() {
+        return Ok(());
+    }
+    let Published { messages } = decode(json)?;
+    if is_topic && messages.iter().any(|it| it.deliveries == Some(0)) {
+        failure::note("0 deliveries: the event was filtered out, dropped or parked; see --explain");
+    }
+    let count = messages.iter().filter(|it| it.duplicate).count();
+    if count > 0 {
+        failure::note(&format!("duplicate events ignored: {count}"));
+    }
+    Ok(())
+}
+
+/// The text for an answer without events, which no broker gives.
+const NOTHING: &str = "no events were accepted";

@@ -1,0 +1,413 @@
+//! A file of CloudEvents, sent in requests as large as the contract allows.
+
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::{Result, anyhow, bail};
+use hyper::Method;
+use millrace_trust::text;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::client::response::{PublishResult, Published, decode};
+use crate::client::{Client, Endpoint, Payload};
+use crate::failure::{self, Problem, Usage};
+use crate::input::json_file;
+use crate::messaging::header::Headers;
+use crate::output::{self, Output};
+
+/// Most events of one request (the contract's limit).
+const REQUEST_EVENTS_MAX: usize = 1000;
+
+/// Most bytes of one request: the contract's limit of 4 MiB, less some room for the brackets and
+/// for a lower setting.
+const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// Refusals that are shown one by one; the rest is only counted.
+const SHOWN_MAX: usize = 10;
+
+/// The events to send.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) file: &'a Path,
+    /// How many events to leave out at its start.
+    pub(super) skip: usize,
+    /// Whether the first rejection ends the batch.
+    pub(super) is_ordered: bool,
+}
+
+/// What became of the events so far.
+#[derive(Debug, Default)]
+struct Tally {
+    accepted: u64,
+    deliveries: u64,
+    failed: u64,
+    /// The first errors, each with the index of its event.
+    errors: Vec<(usize, Problem)>,
+    /// The indexes of all rejected events.
+    rejected: Vec<Range<usize>>,
+    /// The indexes of the events that an ordered request did not try.
+    unattempted: Vec<usize>,
+    /// Whether the last request had a rejection that a later one may not get.
+    is_backed_up: bool,
+}
+
+/// Sends every event of the file, with a progress bar, and reports how many were accepted.
+///
+/// # Errors
+/// When one was refused, after all were tried. At once when the broker cannot be reached, or when
+/// later events could overtake refused ones with their key.
+pub(super) async fn post(
+    client: &mut Client,
+    out: Output,
+    endpoint: &Endpoint,
+    Source {
+        file,
+        skip,
+        is_ordered,
+    }: Source<'_>,
+    headers: &Headers,
+) -> Result<()> {
+    let (name, text) = if file.as_os_str() == "-" {
+        (text::STDIN.to_owned(), text::read_stdin()?)
+    } else {
+        (file.display().to_string(), text::read(file)?)
+    };
+    let events = json_file::values(&name, &text)?;
+    let Some(rest) = events.get(skip..) else {
+        let text = format!(
+            "--skip {skip}: {name} has only {}",
+            output::count(events.len() as u64, "event")
+        );
+        return Err(Usage::new(text).into());
+    };
+    let bar = output::progress(rest.len() as u64, "events", "sending");
+    let (mut tally, mut first) = (Tally::default(), skip);
+    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    for batch in batches(rest) {
+        let sent = tokio::select! {
+            sent = tally.request(client, endpoint, batch, first, headers) => sent,
+            _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
+        };
+        if sent.is_err() && batch.len() < events.len() {
+            bar.finish_and_clear();
+            failure::note(&tally.resumption(first..first + batch.len(), events.len()));
+        }
+        sent?;
+        bar.inc(batch.len() as u64);
+        if is_ordered && tally.failed > 0 {
+            bar.finish_and_clear();
+            failure::note(&tally.stop_advice(first + batch.len()));
+            break;
+        }
+        let has_keys = || batch.iter().any(|it| it.get().contains("\"partitionkey\""));
+        first += batch.len();
+        if std::mem::take(&mut tally.is_backed_up) && first < events.len() && has_keys() {
+            bar.finish_and_clear();
+            failure::note(&tally.order_advice(first));
+            break;
+        }
+    }
+    bar.finish_and_clear();
+    tally.report(out)
+}
+
+fn batches<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t RawValue]> {
+    json_file::batches(events, REQUEST_EVENTS_MAX, REQUEST_BYTES_MAX, |it| it)
+}
+
+impl Tally {
+    async fn request(
+        &mut self,
+        client: &mut Client,
+        endpoint: &Endpoint,
+        events: &[&RawValue],
+        first: usize,
+        headers: &Headers,
+    ) -> Result<()> {
+        let body = serde_json::to_vec(events)?;
+        let mut all = vec![(
+            "content-type",
+            "application/cloudevents-batch+json".to_owned(),
+        )];
+        // Each request of the file needs a key of its own, the same one when the file is sent
+        // again.
+        all.extend(headers.pairs().into_iter().map(|(name, value)| match name {
+            "idempotency-key" => (name, format!("{value}-{first}")),
+            other => (other, value.to_owned()),
+        }));
+        let all: Vec<_> = all
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        let answer = client
+            .exchange(Method::POST, endpoint.clone(), &all, Payload::bytes(body))
+            .await?;
+        if [500, 502, 504].contains(&answer.status.as_u16()) {
+            // These events were not rejected: they may be stored.
+            return Err(Problem::read(answer.status.as_u16(), &answer.body).into());
+        }
+        let json = answer.json()?;
+        match decode::<Published>(&json) {
+            Ok(published) => {
+                for (at, result) in published.messages.into_iter().enumerate() {
+                    self.count(first + at, result);
+                }
+            }
+            Err(error) if answer.status.is_success() => return Err(error),
+            Err(_) => self.refused(
+                first,
+                events.len() as u64,
+                decode(&json).unwrap_or_default(),
+            ),
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, index: usize, result: PublishResult) {
+        if let Some(error) = result.error {
+            if error.code == "not_attempted" {
+                return self.unattempted.push(index);
+            }
+            return self.refused(index, 1, error);
+        }
+        self.accepted += 1;
+        self.deliveries += result.deliveries.unwrap_or(0);
+    }
+
+    fn refused(&mut self, index: usize, count: u64, error: Problem) {
+        self.failed += count;
+        self.is_backed_up |= matches!(error.status, 429 | 503 | 507)
+            || error.code.ends_with("_full")
+            || error.code == "rate_limited";
+        let end = index + usize::try_from(count).expect("events of one request");
+        match self.rejected.last_mut().filter(|last| last.end == index) {
+            Some(last) => last.end = end,
+            None => self.rejected.push(index..end),
+        }
+        if self.errors.len() < SHOWN_MAX {
+            self.errors.push((index, error));
+        }
+    }
+
+    /// How to go on after a stop before the event with the index `next`.
+    fn order_advice(&self, next: usize) -> String {
+        let how = match &self.rejected[..] {
+            [only] if only.end == next => format!("resume with `--skip {}`", only.start),
+            _ => format!("send the rejected ones again, then resume with `--skip {next}`"),
+        };
+        format!(
+            "stopped after event {next}, so that later events with the same key do not overtake \
+             the rejected ones; when the destination accepts events again, {how}"
+        )
+    }
+
+    /// How to go on after a rejection in an ordered batch, whose last request ended before `next`.
+    fn stop_advice(&self, next: usize) -> String {
+        let first = self.rejected.first().map_or(next, |it| it.start);
+        if self.failed + self.unattempted.len() as u64 == (next - first) as u64 {
+            return format!(
+                "stopped at event {}; remove the cause and resume with `--skip {first}`, or leave \
+                 that event out with `--skip {}`",
+                first + 1,
+                first + 1
+            );
+        }
+        // Other partitions have accepted later events.
+        let open = self
+            .rejected
+            .iter()
+            .cloned()
+            .flatten()
+            .chain(self.unattempted.iter().copied());
+        let open = Vec::from_iter(open.map(|it| (it + 1).to_string()));
+        format!(
+            "stopped after event {next}; send these events again, then resume with \
+             `--skip {next}`: {}",
+            open.join(", ")
+        )
+    }
+
+    /// What is done and in doubt when the request for the events `pending` has no result.
+    fn resumption(&self, pending: Range<usize>, total: usize) -> String {
+        let (
+            Range { start, end },
+            Self {
+                accepted, failed, ..
+            },
+        ) = (pending, self);
+        let rejected = match failed {
+            0 => String::new(),
+            _ => format!(
+                "\nresuming does not send these again:\n{}",
+                self.rejections()
+            ),
+        };
+        format!(
+            "the first {start} of {total} events are done ({accepted} accepted and {failed} rejected \
+             in this run)\nevents {} to {end} may have been stored; the later ones were not sent\n\
+             resume with `--skip {start}`, which stores those twice unless both runs have the same \
+             --idempotency-key and the destination's `deduplication_seconds` have not passed; with \
+             another number, the key does not protect them{rejected}",
+            start + 1
+        )
+    }
+
+    fn report(self, out: Output) -> Result<()> {
+        let errors = Vec::from_iter(self.errors.iter().map(|(at, error)| shown(*at, error)));
+        let json = json!({
+            "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
+            "errors": errors,
+        });
+        out.done(
+            &format!(
+                "{} accepted, {}",
+                output::count(self.accepted, "event"),
+                output::count(self.deliveries, "delivery")
+            ),
+            &json,
+        )?;
+        if self.failed == 0 {
+            return Ok(());
+        }
+        bail!(self.rejections())
+    }
+
+    /// Lists the first errors. If more events were rejected, it adds the numbers of all of them.
+    fn rejections(&self) -> String {
+        let mut text = format!("rejected: {}", output::count(self.failed, "event"));
+        for (index, error) in &self.errors {
+            // People count from 1, and programs read the JSON.
+            let (number, detail, code) = (index + 1, &error.detail, &error.code);
+            let place = match output::one_line(error.pointer.as_deref().unwrap_or_default()) {
+                pointer if pointer.is_empty() => pointer,
+                pointer => format!(", at {pointer}"),
+            };
+            text.push_str(&format!(
+                "\n  event {number} of the file{place}: {detail} ({code})"
+            ));
+        }
+        if self.failed > self.errors.len() as u64 {
+            let ranges = Vec::from_iter(self.rejected.iter().map(|it| match it.len() {
+                1 => it.end.to_string(),
+                _ => format!("{} to {}", it.start + 1, it.end),
+            }));
+            text.push_str(&format!("\n  all of them: {}", ranges.join(", ")));
+        }
+        text
+    }
+}
+
+/// An error for JSON output. The response of a proxy may have neither code nor detail.
+fn shown(index: usize, error: &Problem) -> Value {
+    let [code, detail] = [&error.code, &error.detail].map(|it| (!it.is_empty()).then_some(it));
+    let mut shown = json!({ "event": index, "code": code, "detail": detail });
+    if let Some(pointer) = &error.pointer {
+        shown["pointer"] = json!(pointer);
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+    use crate::client::scripted::{Scripted, reply};
+
+    #[test]
+    fn the_advice_to_resume_names_all_rejected_events() {
+        let mut tally = Tally::default();
+        for (index, count) in [(4, 1), (1_500, 500), (2_000, 1)] {
+            tally.refused(index, count, Problem::default());
+        }
+        let text = tally.resumption(3_000..4_000, 5_000);
+        assert!(text.ends_with("all of them: 5, 1501 to 2001"), "{text}");
+    }
+    use crate::output::OutputForm;
+
+    fn split(text: &str) -> Result<Vec<&RawValue>> {
+        json_file::values("events", text)
+    }
+
+    #[tokio::test]
+    async fn every_event_is_sent_and_refusals_are_told_at_the_end() {
+        let first = r#"{"messages":[{"id":"1","sequence":1,"deliveries":2},{"error":{"code":"x","detail":"no"}}]}"#;
+        let server = Scripted::start(vec![reply(200, first)]).await;
+        let mut client = Client::new(&server.url).expect("a URL");
+        let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
+        file.write_all(b"{\"id\":\"1\"}\n{\"id\":\"2\"}\n")
+            .expect("written");
+        let mut headers = Headers::default();
+        headers
+            .give("--idempotency-key", "idempotency-key", "k".to_owned())
+            .expect("given once");
+        let out = Output::new(OutputForm::Json);
+        let result = post(
+            &mut client,
+            out,
+            &Endpoint::of(["v1"]),
+            Source {
+                file: file.path(),
+                skip: 0,
+                is_ordered: false,
+            },
+            &headers,
+        )
+        .await;
+        let error = result.expect_err("one was refused").to_string();
+        assert!(
+            error.contains("rejected: 1 event\n") && error.contains("event 2 of"),
+            "{error}"
+        );
+        let asked = &server.requests()[0];
+        assert!(
+            asked.head.contains("application/cloudevents-batch+json"),
+            "{}",
+            asked.head
+        );
+        assert!(
+            asked.head.contains("idempotency-key: k-0"),
+            "{}",
+            asked.head
+        );
+        assert_eq!(asked.json(), json!([{"id": "1"}, {"id": "2"}]));
+    }
+
+    #[test]
+    fn lines_and_arrays_are_split_alike() {
+        let lines = split("{\"id\":\"1\"}\n\n{\"id\":\"2\"}\n").expect("lines");
+        let array = split(" [{\"id\":\"1\"}, {\"id\":\"2\"}]").expect("an array");
+        assert_eq!(
+            lines.iter().map(|e| e.get()).collect::<Vec<_>>(),
+            array.iter().map(|e| e.get()).collect::<Vec<_>>()
+        );
+        let error = split("{\"id\":\"1\"}\nnonsense\n").expect_err("line 2");
+        assert!(error.to_string().contains("line 2"), "{error}");
+    }
+
+    #[test]
+    fn requests_keep_both_limits() {
+        let sizes = |text: String| {
+            let events = split(&text).expect("events");
+            Vec::from_iter(batches(&events).map(<[_]>::len))
+        };
+        let event = |bytes: usize| format!("\"{}\"\n", "x".repeat(bytes));
+        assert_eq!(sizes("{}\n".repeat(2500)), [1000, 1000, 500]);
+        assert_eq!(sizes(event(REQUEST_BYTES_MAX / 2).repeat(3)), [1, 1, 1]);
+        assert_eq!(sizes(event(REQUEST_BYTES_MAX * 2).repeat(2)), [1, 1]);
+    }
+
+    #[test]
+    fn results_are_counted_one_by_one() {
+        let mut tally = Tally::default();
+        let accepted = json!({"id": "1", "sequence": 1, "deliveries": 2});
+        let rejected = json!({"id": "2", "error": {"code": "schema_violation", "detail": "no"}});
+        tally.count(0, decode(&accepted).expect("a result"));
+        tally.count(1, decode(&rejected).expect("a result"));
+        assert_eq!((tally.accepted, tally.deliveries, tally.failed), (1, 2, 1));
+        assert_eq!(tally.errors[0].0, 1);
+        let expected = json!({"event": 1, "code": null, "detail": null});
+        assert_eq!(shown(1, &Problem::default()), expected);
+    }
+}

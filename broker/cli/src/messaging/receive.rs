@@ -1,0 +1,139 @@
+//! `millrace receive`.
+
+mod follow;
+
+use anyhow::Result;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::settle;
+use crate::client::response::decode;
+use crate::client::{Client, ClientArgs, Endpoint};
+use crate::failure;
+use crate::output::{self, Output, Verbatim};
+use crate::resource::Fields;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  millrace receive work --wait 20 --ack
+  millrace receive work --max 100 --output json
+  millrace receive work --follow --output json >> consumed.jsonl
+
+Without --ack, acknowledge each event with its receipt before its lease ends:
+  millrace ack work RECEIPT
+
+To view events without consuming them:
+  millrace queue peek work")]
+pub struct ReceiveArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// Name of the queue
+    queue: String,
+    /// Maximum number of events, 1 to 1000 [default: 1, or 100 per request with --follow]
+    #[arg(long, value_name = "N")]
+    max: Option<u32>,
+    /// In a FIFO queue, the maximum number of events with the same key
+    #[arg(long, value_name = "N")]
+    max_per_key: Option<u32>,
+    /// Time to wait for an event, 0 to 30 s [default: the queue's setting]
+    #[arg(long, value_name = "S", alias = "wait-seconds")]
+    wait: Option<u64>,
+    /// Lease duration, in seconds [default: the queue's setting]
+    #[arg(long, value_name = "S", alias = "visibility-seconds")]
+    visibility: Option<u64>,
+    /// Attempt ID: repeating the command with the same ID returns the same events
+    #[arg(long, value_name = "NAME", conflicts_with = "follow")]
+    attempt: Option<String>,
+    /// Acknowledge the events once they are printed
+    #[arg(long)]
+    ack: bool,
+    /// Consume events until Ctrl-C: print each on one line, then acknowledge it, which deletes it
+    #[arg(long, conflicts_with = "wait")]
+    follow: bool,
+}
+
+#[derive(Deserialize)]
+struct Message {
+    sequence: u64,
+    receipt: String,
+    event: Value,
+}
+
+/// Receives, prints, and acknowledges if asked.
+pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    if args.follow {
+        return follow::run(&mut client, out, &args).await;
+    }
+    let body = Fields::default()
+        .with("max", args.max)
+        .with("max_per_key", args.max_per_key)
+        .with("wait_seconds", args.wait)
+        .with("visibility_seconds", args.visibility)
+        .with("attempt", args.attempt.as_ref());
+    let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
+    let answer = client.post_json(endpoint.then("receive"), &body).await?;
+    let answer = answer.verbatim()?;
+    let is_empty = matches!(answer.member("messages"), Some(Verbatim::Array(it)) if it.is_empty());
+    let empty = if is_empty && !out.is_json() {
+        why_empty(&mut client, &args.queue).await
+    } else {
+        String::new()
+    };
+    out.event_rows(&answer, "messages", &COLUMNS, &empty)?;
+    let receipts = receipts(&answer.into_items("messages"))?;
+    if receipts.is_empty() {
+        return Ok(());
+    }
+    if !args.ack {
+        return tell_receipts(&client, out, &args.queue, &receipts);
+    }
+    let fields = Fields::default();
+    let acked = settle::post(&mut client, &args.queue, "ack", &receipts, fields).await;
+    if acked.as_ref().is_err_and(failure::may_pass) {
+        failure::note("these messages may have been acked; if not, they are delivered again");
+    }
+    settle::check(&acked?)
+}
+
+/// A consumer may lack the right to read the queue, and gets the general text then.
+async fn why_empty(client: &mut Client, name: &str) -> String {
+    let queue = client.get(Endpoint::of(["v1", "queues", name])).await;
+    let queue = queue.unwrap_or_default();
+    let has_ready = queue["counters"]["ready"].as_u64() > Some(0);
+    if queue["paused"] == true {
+        let resume = client.hints.command("queue resume", &[name]);
+        format!("{name} is paused; `{resume}` resumes it")
+    } else if has_ready
+        && queue
+            .get("max_leased")
+            .or(queue.get("max_leased_per_key"))
+            .is_some()
+    {
+        format!("{name} has reached its limit on leased events; --wait 20 waits for an ack")
+    } else {
+        format!("no event is ready in {name}; --wait 20 waits for one")
+    }
+}
+
+/// The id would leave no room for the data on a terminal of 80 columns.
+const COLUMNS: [&str; 4] = ["sequence", "receive_count", "event/type", "event/data"];
+
+/// Prints the receipts for people, as the command that needs them: a cell of the table would break
+/// them at a narrow terminal.
+fn tell_receipts(client: &Client, out: Output, queue: &str, receipts: &[String]) -> Result<()> {
+    if out.is_json() {
+        return Ok(());
+    }
+    let mut operands = vec![queue];
+    operands.extend(receipts.iter().map(String::as_str));
+    let text = format!("Acknowledge: {}\n", client.hints.command("ack", &operands));
+    output::write(text.as_bytes())
+}
+
+fn receipts(messages: &[Verbatim]) -> Result<Vec<String>> {
+    let receipt = |json: &Verbatim| Ok(decode::<Message>(&json.view())?.receipt);
+    messages.iter().map(receipt).collect()
+}

@@ -1,0 +1,147 @@
+//! `millrace receive --follow`: prints events and acknowledges them, at the pace of its reader.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Message, ReceiveArgs};
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint};
+use crate::failure;
+use crate::messaging::settle;
+use crate::output::{self, Output, Verbatim};
+use crate::resource::Fields;
+
+/// Pause before a broker that went away is asked again.
+const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// The leases are first extended after this long. The queue's own can be as short as a second.
+const FIRST_EXTEND_AFTER: Duration = Duration::from_millis(300);
+
+/// The length of an extension without `--visibility`.
+const EXTEND_SECONDS: u64 = 30;
+
+#[derive(Deserialize)]
+struct FailedReceipt {
+    receipt: String,
+}
+
+/// Receives until the user stops it, also while the broker is away for some time.
+pub(super) async fn run(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
+    failure::note(&format!(
+        "--follow acknowledges each event that it prints, which deletes it from the queue. To \
+         view events without deleting them: `{}`",
+        client.hints.command("queue peek", &[&args.queue])
+    ));
+    let (mut has_worked, mut is_away) = (false, false);
+    let mut printed = Vec::new();
+    loop {
+        match print_next(client, out, args, &mut printed).await {
+            Ok(()) => (has_worked, is_away) = (true, false),
+            Err(error) if has_worked && failure::may_pass(&error) => {
+                if !is_away {
+                    failure::note(&format!("{error:#}. Retrying"));
+                }
+                is_away = true;
+                tokio::time::sleep(TRY_AGAIN_AFTER).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Acknowledges the events of `printed`, waits for the next ones, and prints those.
+async fn print_next(
+    client: &mut Client,
+    out: Output,
+    args: &ReceiveArgs,
+    printed: &mut Vec<String>,
+) -> Result<()> {
+    // Never sent twice: after a failure the receipts may be used up.
+    let receipts = std::mem::take(printed);
+    let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
+    let body = Fields::default()
+        .with("max", Some(args.max.unwrap_or(100)))
+        .with("max_per_key", args.max_per_key)
+        .with("wait_seconds", Some(20))
+        .with("visibility_seconds", args.visibility)
+        .with("ack", Some(&receipts).filter(|it| !it.is_empty()));
+    let response = match client.post_json(endpoint, &body).await {
+        // An older broker.
+        Err(error) if failure::is(&error, "unknown_field") && !receipts.is_empty() => {
+            let acked = settle::post(client, &args.queue, "ack", &receipts, Fields::default());
+            let expired = receipts_of(&acked.await?["failed"])?;
+            ack_late(client, &args.queue, &expired).await;
+            return Ok(());
+        }
+        response => response?.verbatim()?,
+    };
+    if let Some(failed) = response.member("failed") {
+        let expired = receipts_of(&failed.view())?;
+        ack_late(client, &args.queue, &expired).await;
+    }
+    let messages = response.into_items("messages");
+    let receipts = super::receipts(&messages)?;
+    // A write blocks while the reader is busy, and this task must keep the leases meanwhile.
+    let mut printing = tokio::task::spawn_blocking(move || print(out, &messages));
+    let seconds = args.visibility.unwrap_or(EXTEND_SECONDS).max(1);
+    let mut pause = FIRST_EXTEND_AFTER;
+    loop {
+        if let Ok(result) = tokio::time::timeout(pause, &mut printing).await {
+            result??;
+            *printed = receipts;
+            return Ok(());
+        }
+        let fields = Fields::default().with("visibility_seconds", Some(seconds));
+        let extended = settle::post(client, &args.queue, "extend", &receipts, fields).await;
+        // If it keeps failing, the leases expire, and the late ack reports what that means.
+        pause = match extended {
+            Ok(_) => Duration::from_secs(seconds) / 3,
+            Err(_) => TRY_AGAIN_AFTER,
+        };
+    }
+}
+
+fn receipts_of(failed: &Value) -> Result<Vec<String>> {
+    let failed: Vec<FailedReceipt> = decode(failed)?;
+    Ok(failed.into_iter().map(|it| it.receipt).collect())
+}
+
+/// Deletes printed events whose leases have expired, so that they are not printed again.
+async fn ack_late(client: &mut Client, queue: &str, receipts: &[String]) {
+    if receipts.is_empty() {
+        return;
+    }
+    let fields = Fields::default().with("late", Some(true));
+    // The failure is reported below, and does not end the command.
+    let _ = settle::post(client, queue, "ack", receipts, fields).await;
+    failure::note(&format!(
+        "{} expired before the ack; those events may be delivered again",
+        output::count(receipts.len() as u64, "lease")
+    ));
+}
+
+fn print(out: Output, messages: &[Verbatim]) -> Result<()> {
+    for json in messages {
+        let message: Message = decode(&json.view())?;
+        out.line(json, || line(&message))?;
+    }
+    Ok(())
+}
+
+/// A message in a line for people.
+fn line(message: &Message) -> String {
+    let event = &message.event;
+    let text = |value: &Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    };
+    let data = event.get("data").or_else(|| event.get("data_base64"));
+    let sequence = message.sequence.into();
+    let parts = [&sequence, &event["type"], &event["id"]];
+    let parts = parts.into_iter().chain(data).map(text);
+    parts.collect::<Vec<_>>().join("  ")
+}

@@ -1,0 +1,9 @@
+//! Commands that monitor a broker: alarms, notifiers, silences, `top` and `explain`.
+//!
+//! May use `resource` and the folders below it, but no other commands.
+
+pub(crate) mod alarm;
+pub(crate) mod explain;
+pub(crate) mod notifier;
+pub(crate) mod silence;
+pub(crate) mod top;

@@ -1,0 +1,422 @@
+//! List, show, create, update and delete for named resources, such as topics, queues and users.
+
+mod command;
+mod missing;
+mod read_only;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::client::{Client, ClientArgs, Endpoint};
+use crate::failure::{self, Usage};
+use crate::input::stages::shorthand::{self, Purpose};
+use crate::output::Output;
+pub(crate) use command::{Resource, ResourceArgs, Verbs};
+pub(crate) use read_only::ReadOnly;
+
+/// Settings that a `PUT` changes only by naming them. Those at the top level are switches.
+pub(crate) const KEPT_IF_OMITTED: [&str; 2] = ["drop_oldest", "absence"];
+
+/// The fields that no update can change: the kind of a queue, and the ends of a link.
+const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
+
+/// The fields of a configuration, as far as they were given.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Fields(pub(crate) Map<String, Value>);
+
+impl Fields {
+    /// The options that were given and that serialize as fields of the same name.
+    pub(crate) fn of(options: &impl Serialize) -> Self {
+        let mut fields = json!(options).as_object().cloned().unwrap_or_default();
+        fields.retain(|_, value| !value.is_null());
+        Self(fields)
+    }
+
+    /// The fields of a setting as the broker has it, including those that this version does not
+    /// know. An option that changes a part of a setting starts from them.
+    pub(crate) fn kept(present: &Value) -> Self {
+        Self(present.as_object().cloned().unwrap_or_default())
+    }
+
+    /// With this field, if it has a value.
+    pub(crate) fn with(mut self, name: &str, value: Option<impl Serialize>) -> Self {
+        if let Some(value) = value {
+            self.0.insert(name.to_owned(), json!(value));
+        }
+        self
+    }
+}
+
+/// The part of a list that is wanted.
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Only names with this prefix
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    /// Maximum number of rows
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
+    /// Start after this name, as printed at the end of the previous page
+    #[arg(long, value_name = "NAME")]
+    after: Option<String>,
+}
+
+impl ListArgs {
+    /// Asks for the list, and prints these columns of it; `empty` is said when there is nothing at
+    /// all.
+    pub(crate) async fn run(
+        &self,
+        client: &mut Client,
+        out: Output,
+        endpoint: Endpoint,
+        columns: &[&str],
+        empty: &str,
+    ) -> Result<()> {
+        let page = client.get(self.query(endpoint)).await?;
+        out.items(&page, columns, &self.empty(empty))
+    }
+
+    /// The request for this part of a list.
+    pub(crate) fn query(&self, endpoint: Endpoint) -> Endpoint {
+        endpoint
+            .query("prefix", self.prefix.as_ref())
+            .query("limit", self.limit)
+            .query("after", self.after.as_ref())
+    }
+
+    /// The message for an empty page; `empty` if the whole list was asked for.
+    pub(crate) fn empty(&self, empty: &str) -> String {
+        match (&self.prefix, &self.after) {
+            (Some(prefix), _) => format!("no name begins with {prefix}"),
+            (None, Some(name)) => format!("no name comes after {name}"),
+            (None, None) => empty.to_owned(),
+        }
+    }
+}
+
+/// Describes one kind of named resource.
+pub(crate) struct Kind {
+    /// The singular name, for messages.
+    pub(crate) noun: &'static str,
+    /// The path of the collection below `/v1`.
+    pub(crate) path: &'static str,
+    /// Whether each resource belongs to a topic, whose name precedes its own.
+    pub(crate) is_per_topic: bool,
+    /// The settings that `update --unset` can remove.
+    pub(crate) fields: &'static [&'static str],
+    /// The columns of `list`.
+    pub(crate) columns: &'static [&'static str],
+    /// The message for an empty list, if it is not to refer to `create --help`.
+    pub(crate) empty: Option<&'static str>,
+    /// The value name and help of the argument that names a resource, if that is not `NAME`.
+    pub(crate) name: Option<(&'static str, &'static str)>,
+    /// The standard verbs whose help is not the usual one, such as "Create a team".
+    pub(crate) help: &'static [(&'static str, &'static str)],
+    /// The end of the help of `create`.
+    pub(crate) examples: Option<&'static str>,
+    pub(crate) update_examples: Option<&'static str>,
+    /// The value name and help of `update --unset`, if the kind has it.
+    pub(crate) unset: Option<(&'static str, &'static str)>,
+    /// A flag of `delete`, with its help. It sets the query parameter of the same name.
+    pub(crate) delete_flag: Option<(&'static str, &'static str)>,
+    /// An error code of `delete`, and the advice to print with it.
+    pub(crate) delete_advice: Option<(&'static str, &'static str)>,
+}
+
+impl Kind {
+    /// A kind with the usual help, and no fields yet.
+    pub(crate) const fn new(noun: &'static str, path: &'static str) -> Self {
+        Self {
+            noun,
+            path,
+            is_per_topic: false,
+            fields: &[],
+            columns: &[],
+            empty: None,
+            name: None,
+            help: &[],
+            examples: None,
+            update_examples: None,
+            unset: None,
+            delete_flag: None,
+            delete_advice: None,
+        }
+    }
+}
+
+/// The resources of one kind in a broker.
+pub(crate) struct Collection {
+    kind: &'static Kind,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) client: Client,
+    pub(crate) out: Output,
+}
+
+impl Collection {
+    pub(crate) fn open(args: &ClientArgs, kind: &'static Kind) -> Result<Self> {
+        let (client, out) = args.open()?;
+        let endpoint = Endpoint::of(["v1", kind.path]);
+        Ok(Self {
+            kind,
+            endpoint,
+            client,
+            out,
+        })
+    }
+
+    pub(crate) fn of_topic(&self, topic: &str) -> Endpoint {
+        Endpoint::of(["v1", "topics", topic, self.kind.path])
+    }
+
+    pub(crate) fn item(&self, name: &str) -> Endpoint {
+        self.endpoint.clone().then(name)
+    }
+
+    pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
+        let (endpoint, Kind { noun, path, .. }) = (self.endpoint.clone(), self.kind);
+        let usual = format!("there are no {path}; see `millrace {noun} create --help`");
+        let (columns, empty) = (self.kind.columns, self.kind.empty.unwrap_or(&usual));
+        list.run(&mut self.client, self.out, endpoint, columns, empty)
+            .await
+    }
+
+    pub(crate) async fn get(&mut self, name: &str) -> Result<Value> {
+        self.client.get(self.item(name)).await
+    }
+
+    pub(crate) async fn show(&mut self, name: &str) -> Result<()> {
+        let shown = self.get(name).await?;
+        if !self.out.is_json() {
+            crate::input::trial::note(&shown);
+        }
+        self.out.object(&shown)
+    }
+
+    /// Creates a resource. An existing one is left unchanged, and must have these fields.
+    pub(crate) async fn create(&mut self, name: &str, fields: Fields) -> Result<()> {
+        let (noun, out, mut wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
+        if shorthand::is_used(&wanted) {
+            let endpoint = self.item(name);
+            let present = shorthand::present(&mut self.client, endpoint).await?;
+            shorthand::resolve(&mut self.client, &mut wanted, &present, Purpose::Create).await;
+        }
+        if let Some(created) = self.client.create(self.item(name), &wanted).await? {
+            return out.done(&format!("{noun} {name} created"), &created.json()?);
+        }
+        let present = self.get(name).await?;
+        if has(&present, &wanted) {
+            return out.done(&format!("{noun} {name} already exists"), &present);
+        }
+        let fields = wanted.as_object().into_iter().flatten();
+        let different = fields.filter(|(field, value)| !has_field(&present, field, value));
+        let different = different.map(|(field, value)| {
+            let value = without_secrets(field, value);
+            match &present[field] {
+                Value::Null => format!("{field} has its default, not {value}"),
+                own => format!("{field} is {own}, not {value}"),
+            }
+        });
+        let different = different.collect::<Vec<_>>().join("; ");
+        let is_fixed = |field: &&str| {
+            wanted
+                .get(field)
+                .is_some_and(|it| !has_field(&present, field, it))
+        };
+        let advice = match FIXED_FIELDS.into_iter().find(is_fixed) {
+            Some(field) => format!("Its {field} cannot be changed: choose another name."),
+            None => "`update` changes it.".to_owned(),
+        };
+        bail!("{noun} {name} exists with another configuration: {different}. {advice}")
+    }
+
+    /// Changes some fields and keeps the rest, known or not. Fails if the resource is changed
+    /// concurrently.
+    ///
+    /// `changes` gets the current configuration without the `unset` fields, so that it can merge
+    /// fields that are given only in part.
+    pub(crate) async fn update(
+        &mut self,
+        name: &str,
+        changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
+        unset: &[&str],
+    ) -> Result<()> {
+        let updated = self.change(name, changes, unset).await?;
+        let sentence = format!("{} {name} updated", self.kind.noun);
+        self.out.done(&sentence, &updated)
+    }
+
+    /// As [`Self::update`], but returns the resource instead of printing it.
+    pub(crate) async fn change(
+        &mut self,
+        name: &str,
+        changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
+        unset: &[&str],
+    ) -> Result<Value> {
+        let (endpoint, Kind { fields, .. }) = (self.item(name), self.kind);
+        let client = &mut self.client;
+        let current = client.fetch(endpoint.clone()).await?;
+        let mut config = read_only::put_body(&current.json()?);
+        for &field in unset {
+            if !fields.contains(&field) {
+                let known = fields.join(", ");
+                bail!(Usage::new(format!("--unset {field}: choose from {known}")));
+            }
+            if config.remove(field).is_some() && KEPT_IF_OMITTED.contains(&field) {
+                config.insert(field.to_owned(), false.into());
+            }
+        }
+        let present = Value::Object(config.clone());
+        let Fields(given) = changes(&present)?;
+        let named = given
+            .keys()
+            .map(String::as_str)
+            .chain(unset.iter().copied());
+        let names_plugins = named.into_iter().any(crate::input::trial::is_version_field);
+        config.extend(given);
+        let mut config = Value::Object(config);
+        shorthand::resolve(client, &mut config, &present, Purpose::Update).await;
+        if names_plugins {
+            crate::input::trial::check_update(&config)?;
+        }
+        let updated = client.put(endpoint, &config, current.etag.as_deref());
+        updated.await?.json()
+    }
+
+    /// Deletes a resource. `flag` sets a query parameter, such as `if_empty` for `if-empty`.
+    pub(crate) async fn delete(&mut self, name: &str, flag: Option<&str>) -> Result<()> {
+        let parameter = flag.unwrap_or_default().replace('-', "_");
+        let endpoint = self.item(name).query(&parameter, flag.map(|_| true));
+        let deleted = self.client.delete(endpoint).await;
+        deleted.map_err(|error| match self.kind.delete_advice {
+            Some((code, advice)) => failure::advised(error, code, advice),
+            None => error,
+        })?;
+        let sentence = format!("{} {name} deleted", self.kind.noun);
+        self.out.done(&sentence, &json!({ "deleted": name }))
+    }
+}
+
+/// The value of a field as a message may quote it.
+fn without_secrets(field: &str, value: &Value) -> Value {
+    let mut value = value.clone();
+    for pointer in [
+        "/push/secrets",
+        "/push/headers",
+        "/webhook/secrets",
+        "/slack/url",
+        "/remote/credentials",
+    ] {
+        let inner = pointer[1..].strip_prefix(field);
+        if let Some(secret) = inner.and_then(|inner| value.pointer_mut(inner)) {
+            *secret = json!("(hidden)");
+        }
+    }
+    value
+}
+
+/// The fields that hold a document of the user. The broker adds nothing to such a document, so an
+/// extra key is a difference.
+const DOCUMENTS: [&str; 6] = [
+    "match",
+    "config",
+    "schema",
+    "destinations",
+    "labels",
+    "data",
+];
+
+/// Whether `present` contains `wanted`. Objects in `present` may have extra fields, since the
+/// broker adds some. The `DOCUMENTS` must be equal.
+pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
+    match wanted {
+        Value::Object(fields) => {
+            let mut fields = fields.iter();
+            present.is_object() && fields.all(|(name, value)| has_field(present, name, value))
+        }
+        _ => present == wanted,
+    }
+}
+
+/// Whether the field `name` of `present` contains `wanted`.
+fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
+    if let ("plugins" | "then", Value::Array(own), Value::Array(stages)) =
+        (name, &present[name], wanted)
+    {
+        let mut pairs = own.iter().zip(stages);
+        return own.len() == stages.len() && pairs.all(|(own, stage)| has(own, stage));
+    }
+    if KEPT_IF_OMITTED.contains(&name) && present[name].is_null() && *wanted == false {
+        return true;
+    }
+    if name == "admission" && wanted["then"].is_null() && present[name]["then"].is_array() {
+        return false;
+    }
+    match DOCUMENTS.contains(&name) {
+        true => present[name] == *wanted,
+        false => has(&present[name], wanted),
+    }
+}
+
+/// Deletes something that is not in a [`Collection`], such as a key.
+pub(crate) async fn delete(
+    client: &mut Client,
+    out: Output,
+    endpoint: Endpoint,
+    name: &str,
+) -> Result<()> {
+    client.delete(endpoint).await?;
+    out.done(&format!("{name} deleted"), &json!({ "deleted": name }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::scripted::{Scripted, reply};
+    use crate::output::OutputForm;
+
+    const SHOWN: &str = r#"{"name":"q","visibility_seconds":30,"dead_letter":{"queue":"d","max_receives":3},"counters":{"ready":1}}"#;
+    const QUEUES: Kind = Kind {
+        fields: &["visibility_seconds", "dead_letter"],
+        ..Kind::new("queue", "queues")
+    };
+
+    async fn update_with(changes: Fields, unset: &[&str]) -> (Result<()>, Scripted) {
+        let server = Scripted::start(vec![reply(200, SHOWN), reply(200, "{}")]).await;
+        let mut queues = Collection {
+            kind: &QUEUES,
+            endpoint: Endpoint::of(["v1", "queues"]),
+            client: Client::new(&server.url).expect("a URL"),
+            out: Output::new(OutputForm::Json),
+        };
+        let result = queues.update("q", |_| Ok(changes), unset).await;
+        (result, server)
+    }
+
+    #[tokio::test]
+    async fn an_update_sends_the_rest_back_over_the_version_it_saw() {
+        let changes = Fields::default().with("visibility_seconds", Some(60));
+        let (result, server) = update_with(changes, &[]).await;
+        result.expect("updated");
+        let put = &server.requests()[1];
+        assert!(put.head.starts_with("PUT /v1/queues/q "), "{}", put.head);
+        assert!(put.head.contains("if-match: \"v7\""), "{}", put.head);
+        let expected =
+            json!({"visibility_seconds": 60, "dead_letter": {"queue": "d", "max_receives": 3}});
+        assert_eq!(put.json(), expected);
+    }
+
+    #[tokio::test]
+    async fn an_unset_field_is_left_out_and_an_unknown_one_refused() {
+        let (result, server) = update_with(Fields::default(), &["dead_letter"]).await;
+        result.expect("updated");
+        assert_eq!(
+            server.requests()[1].json(),
+            json!({"visibility_seconds": 30})
+        );
+        let (result, server) = update_with(Fields::default(), &["colour"]).await;
+        assert!(result.expect_err("unknown").is::<Usage>());
+        assert_eq!(server.requests().len(), 1, "nothing is changed");
+    }
+}

@@ -1,0 +1,391 @@
+//! The report of a backtest: for people, and put together from the reports about parts of a range.
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::response::{Versions, decode, numbered_name};
+use crate::input::values::Subscription;
+use crate::output::{self, Output, Verbatim};
+
+/// Most groups of changes in a report, and most examples of a group.
+const GROUPS_MAX: usize = 100;
+const EXAMPLES_MAX: usize = 10;
+
+#[derive(Default, Deserialize)]
+pub(super) struct Report {
+    pub(super) from: Option<String>,
+    to: String,
+    from_version: Option<u64>,
+    to_version: Option<u64>,
+    from_sequence: u64,
+    pub(super) to_sequence: u64,
+    pub(super) events: u64,
+    pub(super) filtered: u64,
+    #[serde(default)]
+    excluded: u64,
+    #[serde(default)]
+    included: u64,
+    same: u64,
+    pub(super) changed: u64,
+    pub(super) gone: u64,
+    pub(super) rerouted: Changes<Reroute>,
+    pub(super) edited: Edits,
+    pub(super) newly_failing: Changes<Failure>,
+    pub(super) newly_passing: Changes<Failure>,
+    pub(super) fuel: Versions,
+    pub(super) costs: Costs,
+    /// Present if a version is stateful.
+    pub(super) state: Option<States>,
+    redo: Option<Forecast>,
+}
+
+#[derive(Deserialize)]
+struct Forecast {
+    changed: u64,
+}
+
+#[derive(Deserialize)]
+pub(super) struct States {
+    keys: Versions,
+    timers: Option<Timers>,
+}
+
+#[derive(Deserialize)]
+struct Timers {
+    compared: u64,
+    fired: Versions,
+    pending: Versions,
+    #[serde(default)]
+    fired_pending: bool,
+    #[serde(default)]
+    stored: u64,
+}
+
+impl Report {
+    /// The events that both versions only add to a window, if every window was compared.
+    pub(super) fn stored(&self) -> u64 {
+        let timers = self.state.as_ref().and_then(|it| it.timers.as_ref());
+        let is_whole = |it: &&Timers| it.fired_pending || it.pending.from + it.pending.to == 0;
+        timers.filter(is_whole).map_or(0, |it| it.stored)
+    }
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Costs {
+    pub(super) fuel_p99: Versions,
+    time_ns_p99: Versions,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Changes<T> {
+    pub(super) count: u64,
+    #[serde(rename = "routes", alias = "reasons")]
+    groups: Vec<T>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Reroute {
+    from: Vec<String>,
+    to: Vec<String>,
+    #[serde(flatten)]
+    events: Events,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Failure {
+    code: String,
+    detail: String,
+    #[serde(flatten)]
+    events: Events,
+}
+
+/// The events of a group.
+#[derive(Default, Deserialize)]
+struct Events {
+    count: u64,
+    examples: Vec<u64>,
+    /// The keys of the timers among the examples.
+    #[serde(default)]
+    timers: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Edits {
+    pub(super) count: u64,
+    examples: Vec<Edit>,
+    #[serde(default)]
+    paths: Vec<PathEdit>,
+    #[serde(default)]
+    other_paths: u64,
+}
+
+#[derive(Deserialize)]
+struct PathEdit {
+    op: String,
+    path: String,
+    #[serde(flatten)]
+    events: Events,
+}
+
+#[derive(Deserialize)]
+struct Edit {
+    sequence: u64,
+    /// A JSON Patch as text; see [`Verbatim::view`].
+    changes: String,
+}
+
+/// Prints what would change.
+pub(crate) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
+    let (report, json) = (decode(view)?, Verbatim::from_report(view));
+    let columns = ["change", "events", "examples"];
+    let mut summary = summary(&report);
+    if on.is_admission() {
+        summary +=
+            "\nretained events have already passed admission; refused events were never stored";
+    }
+    out.headed_rows(&summary, &changes(&report), &columns, &json)
+}
+
+fn summary(report: &Report) -> String {
+    let to = match (report.from_version, report.to_version, &*report.to) {
+        (Some(_), None, "none") => "a new version (no plugin)".to_owned(),
+        (Some(_), None, label) => format!("a new version ({label})"),
+        (_, number, label) => numbered_name(label, number),
+    };
+    let from = match (report.from.as_deref(), report.from_version) {
+        (None, None) => "no plugin".to_owned(),
+        (label, number) => numbered_name(label.unwrap_or("none"), number),
+    };
+    let mut said = format!(
+        "{to} compared with {from} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
+        output::count(report.events, "event"),
+        report.from_sequence,
+        report.to_sequence,
+        report.same,
+        report.changed,
+        report.filtered
+    );
+    let (fuel, time) = (&report.fuel, &report.costs.time_ns_p99);
+    if fuel.from > 0 {
+        said += &format!("; {:.2} times the fuel", fuel.to as f64 / fuel.from as f64);
+        let (from, to) = (time.from as f64 / 1_000.0, time.to as f64 / 1_000.0);
+        said += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
+    }
+    if report.gone > 0 {
+        said += &format!("; {} no longer retained", report.gone);
+    }
+    if report.excluded + report.included > 0 {
+        said += &format!(
+            "\nthe new filter rejects {} that the current one takes, and takes {} more",
+            output::count(report.excluded, "event"),
+            report.included
+        );
+    }
+    if let Some(redo) = report
+        .redo
+        .as_ref()
+        .filter(|it| it.changed != report.changed)
+    {
+        let events = output::count(redo.changed, "event");
+        said += &format!("\na redo would change {events}, compared with what was delivered");
+    }
+    if let Some(States { keys, timers }) = &report.state {
+        said += &format!(
+            "\neach version started with an empty state at sequence {}, and the new one ended \
+             with {} (was {}); the stored state was not used or migrated",
+            report.from_sequence,
+            output::count(keys.to, "key"),
+            keys.from
+        );
+        said.extend(timers.as_ref().map(Timers::summary));
+    }
+    said
+}
+
+impl Timers {
+    fn summary(&self) -> String {
+        let (fired, pending) = (&self.fired, &self.pending);
+        let rest = match self.fired_pending {
+            true => format!(
+                "{} of them early, as their windows were still open",
+                pending.to
+            ),
+            false => format!("and {} are not due yet", pending.to),
+        };
+        let stored = match self.stored {
+            0 => String::new(),
+            count => {
+                format!("; {count} events count as the same, and are compared by their windows")
+            }
+        };
+        format!(
+            "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {}){stored}",
+            output::count(self.compared, "timer"),
+            fired.to,
+            fired.from,
+            pending.from
+        )
+    }
+}
+
+/// A row for each group of changes.
+fn changes(report: &Report) -> Vec<Value> {
+    let mut rows = Vec::new();
+    let mut add = |change: String, events: &Events| {
+        let examples = match events.timers.len() == events.examples.len() {
+            true => Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}"))),
+            false => Vec::from_iter(events.examples.iter().map(u64::to_string)),
+        };
+        rows.push(
+            json!({"change": change, "events": events.count, "examples": examples.join(", ")}),
+        );
+    };
+    let names = |names: &[String]| match names {
+        [] => "nowhere".to_owned(),
+        names => names.join(", "),
+    };
+    for it in &report.rerouted.groups {
+        let change = format!("from {} to {}", names(&it.from), names(&it.to));
+        add(change, &it.events);
+    }
+    let (failing, passing) = (&report.newly_failing, &report.newly_passing);
+    for (label, failures) in [("failing", failing), ("passing", passing)] {
+        for it in &failures.groups {
+            add(
+                format!("newly {label}: {}: {}", it.code, it.detail),
+                &it.events,
+            );
+        }
+    }
+    let edited = &report.edited;
+    for it in &edited.paths {
+        add(format!("edited: {} {}", it.op, it.path), &it.events);
+    }
+    let events = |count, examples| Events {
+        count,
+        examples,
+        timers: Vec::new(),
+    };
+    if edited.other_paths > 0 {
+        add(
+            "edited: further paths".to_owned(),
+            &events(edited.other_paths, Vec::new()),
+        );
+    }
+    // One example shows values. An older broker has no paths, so all its examples are shown.
+    let (label, most) = match edited.paths[..] {
+        [] => ("edited", usize::MAX),
+        _ => ("for example", 1),
+    };
+    for it in edited.examples.iter().take(most) {
+        add(
+            format!("{label}: {}", it.changes),
+            &events(1, vec![it.sequence]),
+        );
+    }
+    rows
+}
+
+/// Adds the report about the next events. Numbers are summed up, and groups of the same changes are
+/// one group; the range ends where that of the new report does.
+pub(super) fn add(report: &mut Value, mut more: Value) {
+    if report.is_null() {
+        *report = more;
+        return;
+    }
+    let first = report["from_sequence"].take();
+    let last = more["to_sequence"].take();
+    sum(report, more);
+    (report["from_sequence"], report["to_sequence"]) = (first, last);
+}
+
+fn sum(total: &mut Value, more: Value) {
+    match (total, more) {
+        (Value::Object(total), Value::Object(more)) => {
+            for (name, value) in more {
+                let total = total.entry(&name).or_insert(Value::Null);
+                match name.as_str() {
+                    "costs" => raise(total, value),
+                    "from_version" | "to_version" => *total = value,
+                    _ => sum(total, value),
+                }
+            }
+        }
+        (Value::Array(total), Value::Array(more)) => {
+            more.into_iter().for_each(|group| sum_group(total, group));
+        }
+        (total @ Value::Number(_), Value::Number(more)) => {
+            let (own, more) = (total.as_u64(), more.as_u64());
+            *total = json!(own.unwrap_or_default() + more.unwrap_or_default());
+        }
+        (total @ Value::Null, more) => *total = more,
+        _ => {}
+    }
+}
+
+/// Merges the costs per event: keeps the larger of each pair of figures.
+fn raise(total: &mut Value, more: Value) {
+    match (total, more) {
+        (Value::Object(total), Value::Object(more)) => {
+            for (name, value) in more {
+                raise(total.entry(name).or_insert(Value::Null), value);
+            }
+        }
+        (total, more) if more.as_u64() > total.as_u64() => *total = more,
+        _ => {}
+    }
+}
+
+/// Adds a group of changes to the one with the same description, or as one more.
+fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
+    let without_events = |group: &Value| {
+        let mut group = group.clone();
+        (group["count"], group["examples"]) = (Value::Null, Value::Null);
+        group
+    };
+    let is_counted = !group["count"].is_null();
+    let description = without_events(&group);
+    let is_same = |one: &Value| is_counted && without_events(one) == description;
+    let Some(at) = groups.iter().position(is_same) else {
+        if groups.len() < GROUPS_MAX {
+            groups.push(group);
+        }
+        return;
+    };
+    sum(&mut groups[at]["count"], group["count"].take());
+    let examples = groups[at]["examples"].as_array_mut();
+    if let (Some(own), Value::Array(more)) = (examples, group["examples"].take()) {
+        own.extend(more);
+        own.truncate(EXAMPLES_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_about_parts_of_a_range_make_one() {
+        let route = |to: &str, count: u64, examples: &[u64]| json!({"from": ["eu"], "to": [to], "count": count, "examples": examples});
+        let part = |range: [u64; 2], changed: u64, routes: &[Value]| {
+            json!({
+                "from": "r@1", "to": "r@2", "from_sequence": range[0], "to_sequence": range[1],
+                "events": range[1] + 1 - range[0], "changed": changed,
+                "rerouted": {"count": changed, "routes": routes},
+            })
+        };
+        let mut report = Value::Null;
+        add(&mut report, part([1, 20], 3, &[route("us", 3, &[4, 5, 6])]));
+        add(
+            &mut report,
+            part([21, 50], 2, &[route("us", 1, &[30]), route("jp", 1, &[31])]),
+        );
+        let whole = part(
+            [1, 50],
+            5,
+            &[route("us", 4, &[4, 5, 6, 30]), route("jp", 1, &[31])],
+        );
+        assert_eq!(report, whole);
+    }
+}

@@ -1,0 +1,12 @@
+//! The `plugin` commands that change what a subscription runs: backtests, deployments and redos.
+//!
+//! The broker runs each of these jobs, so a command can be interrupted at any point. May use
+//! `catalog` and `messaging`.
+
+pub(crate) mod backtest;
+mod candidate;
+pub(crate) mod capabilities;
+pub(crate) mod deployment;
+pub(crate) mod history;
+mod progress;
+pub(crate) mod redo;
