@@ -2,11 +2,11 @@
 
 use millrace_model::{Fault, PayloadRef};
 
-use crate::keys::{self, row_kinds};
-use crate::outbox::Outgoing;
-use crate::parked::Parked;
+use crate::messaging::outbox::Outgoing;
+use crate::messaging::parked::Parked;
 use crate::queue::{AckedEntry, Entry};
-use crate::topics::Kept;
+use crate::storage::keys::{self, row_kinds};
+use crate::topic::Kept;
 
 macro_rules! visit {
     (NoPayload, $value:ident, $each:ident) => {

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_model::base::digest::{Digest, Digester};
 use millrace_model::{Fault, GroupId, QueueId, SubscriptionId, Tables, TopicId};
 
-use crate::keys;
-use crate::machine::Machine;
+use crate::Machine;
+use crate::group::State;
+use crate::plugin_state::values;
 use crate::queue::{Rules, Settings};
-use crate::recall;
-use crate::scan::{damaged, each_row, each_tagged};
-use crate::state::State;
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row, each_tagged};
 
 impl Machine<dyn Tables> {
     /// What does not hold, in words; empty when everything does. Reads every row: for tests, for
@@ -125,7 +125,7 @@ impl Machine<dyn Tables> {
 
     /// Plugins remember as much as their subscriptions say, and what nobody has waits to be swept.
     fn audit_states(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
-        let mut sizes = recall::sizes(&self.tables)?;
+        let mut sizes = values::sizes(&self.tables)?;
         let expiring: u64 = sizes.values().map(|(_, expiring)| expiring).sum();
         sizes.retain(|space, _| self.sweeps.dead(keys::VALUE, *space).is_none());
         let states = self.cursors.iter().flat_map(|(_, cursor)| {

@@ -1,12 +1,13 @@
 //! The audit of queues that move.
 
-use millrace_model::{Fault, Tables, base::row};
+use millrace_model::base::row;
+use millrace_model::{Fault, Tables};
 
-use crate::keys;
-use crate::machine::Machine;
-use crate::moves::{Awaited, Moves, Onward};
-use crate::scan::{damaged, each_tagged};
-use crate::topic_moves::TopicMoves;
+use crate::Machine;
+use crate::moves::queue::{Awaited, Moves, Onward};
+use crate::moves::topic::TopicMoves;
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_tagged};
 
 impl Machine<dyn Tables> {
     /// Every queue is in one place, what leaves is as its rows say, and the rows of moves are as

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::{self, Alarm, ByName, Notifier, SharedMap};
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::Expect;
@@ -13,15 +14,15 @@ use millrace_model::observe::alarm::{
 };
 use millrace_model::{
     Account, Catalog, Fault, FormatVersion, Name, Outcome, Refusal, Revision, Tables, Timestamp,
-    Versioned, base::row, limit,
+    Versioned, limit,
 };
 use serde::{Deserialize, Serialize};
 
 use super::account::account_of;
 use super::named::{self, Plain};
 use super::{Changed, Changing, check};
-use crate::keys;
-use crate::scan::each_tagged;
+use crate::storage::keys;
+use crate::storage::scan::each_tagged;
 
 impl Plain for AlarmConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;

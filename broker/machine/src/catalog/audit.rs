@@ -6,9 +6,10 @@ use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{Catalog, Fault, Tables, limit};
 
 use super::{
-    CatalogState, account, alarm, component, cursor, deployment, subscription, trail, user, within,
+    CatalogState, account, alarm, audit_log, component, cursor, deployment, subscription, user,
+    within,
 };
-use crate::state::State;
+use crate::group::State;
 
 impl CatalogState {
     /// The catalog is what the rows say, and everything that it refers to exists.
@@ -32,7 +33,7 @@ impl CatalogState {
         alarm::audit(catalog, violations);
         user::audit(catalog, violations);
         account::audit(catalog, violations);
-        trail::audit(tables, state, violations)?;
+        audit_log::audit(tables, state, violations)?;
         audit_former(catalog, state.former, violations);
         violations.extend(subscription::audit_chains(catalog));
         violations.extend(cursor::audit(catalog));

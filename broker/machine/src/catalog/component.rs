@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, base::row, limit};
+use millrace_model::base::row;
+use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, limit};
 use serde::{Deserialize, Serialize};
 
 use super::{CatalogState, Changed, Changing};
-use crate::keys;
-use crate::scan::{damaged, each_large_row};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_large_row};
 
 /// A component that has not come as a whole. No version has it yet.
 #[derive(Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::Outcome;
 
 use super::Changing;
-use crate::recovery;
+use crate::group::recovery;
 
 impl Changing<'_> {
     /// The data groups adopt the new state with the revision.

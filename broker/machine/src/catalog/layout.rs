@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use millrace_model::admin::layout::{Layout, NodeEntry};
-use millrace_model::{Fault, Outcome, Refusal, Revision, Tables, base::row};
+use millrace_model::base::row;
+use millrace_model::{Fault, Outcome, Refusal, Revision, Tables};
 
 use super::{Changed, Changing};
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     /// Takes no revision: no plan depends on the layout, and it must be able to change while a

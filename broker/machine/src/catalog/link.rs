@@ -12,7 +12,7 @@ use millrace_model::{Catalog, Name, Refusal, Revision};
 
 use super::named::Plain;
 use super::{Changed, Changing};
-use crate::memory::MemoryTables;
+use crate::storage::memory::MemoryTables;
 
 impl Plain for LinkConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;

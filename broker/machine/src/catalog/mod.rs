@@ -3,29 +3,30 @@
 mod account;
 mod alarm;
 mod audit;
+mod audit_log;
+mod commands;
 mod component;
 mod cursor;
 mod deployment;
+pub(crate) mod format;
 mod hold;
 pub(crate) mod layout;
 mod link;
-mod moving;
+mod load;
 mod named;
-mod news;
-mod open;
 mod partitions;
-mod place;
+mod placement;
 mod plugin;
 mod queue;
+mod queue_move;
 mod resource_policy;
 mod schedule;
 mod subscription;
 mod topic;
 mod topic_move;
-mod trail;
+mod updates;
 mod upgrade;
 mod user;
-pub(crate) mod version;
 mod versions;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 use millrace_model::auth::access::PolicyConfig;
 use millrace_model::auth::audit::Actor;
 use millrace_model::auth::user::{CollaboratorConfig, TeamConfig};
+use millrace_model::base::row;
 use millrace_model::catalog::ProjectRecord;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::config::subscription::DestinationRef;
@@ -40,15 +42,15 @@ use millrace_model::log::command::{CatalogCommand, Change, Expect};
 use millrace_model::observe::alarm::{NotifierConfig, SilenceConfig};
 use millrace_model::{
     Catalog, Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp,
-    Versioned, base::row,
+    Versioned,
 };
 
-pub(crate) use news::news;
-pub(crate) use partitions::settings_of;
-pub(crate) use trail::page as trail;
+use crate::group::State;
+use crate::storage::keys;
 
-use crate::keys;
-use crate::state::State;
+pub(crate) use audit_log::page as trail;
+pub(crate) use partitions::settings_of;
+pub(crate) use updates::news;
 
 /// The catalog in memory: one catalog that everybody shares until it changes.
 ///
@@ -303,7 +305,7 @@ impl Changing<'_> {
     fn tell(&mut self, group: GroupId, change: Change) {
         let key = keys::news(self.state.revision, self.news);
         self.news += 1;
-        let news = news::News { group, change };
+        let news = updates::News { group, change };
         self.tables.insert(&key, row::encode_json(&news));
     }
 

@@ -10,8 +10,8 @@ use millrace_model::{
 };
 
 use super::{Changed, Changing, check};
-use crate::keys;
-use crate::scan::json_rows;
+use crate::storage::keys;
+use crate::storage::scan::json_rows;
 
 /// The rules of a kind of resource. All have defaults.
 pub(super) trait Plain: NamedConfig {

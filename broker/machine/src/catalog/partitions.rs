@@ -6,7 +6,7 @@ use millrace_model::catalog::{Partitioning, Queue};
 use millrace_model::messaging::partition::Partition;
 use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
 
-use super::moving::settled;
+use super::queue_move::settled;
 use super::{Changed, Changing};
 use crate::queue::Settings;
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::config::subscription::PluginBinding;
-use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, base::row, limit};
+use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, limit};
 
 use super::{Changed, Changing};
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     /// Versions are immutable: the same bytes confirm, others are refused. `rest` is the component,

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::Queue;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
-use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, base::row, limit};
+use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limit};
 
 use super::account::Limited;
-use super::place::place;
-use super::settings_of;
-use super::{Changed, Changing, check};
-use crate::keys;
+use super::placement::place;
+use super::{Changed, Changing, check, settings_of};
 use crate::queue::Settings;
+use crate::storage::keys;
 
 impl Changing<'_> {
     pub(super) fn put_queue(

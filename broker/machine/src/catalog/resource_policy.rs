@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::base::row;
 use millrace_model::catalog::{Queue, ResourcePolicy, Topic, TopicRoute};
 use millrace_model::log::command::Expect;
-use millrace_model::{Outcome, Refusal, base::row};
+use millrace_model::{Outcome, Refusal};
 
 use super::{Changed, Changing, check};
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     pub(super) fn put_resource_policy(

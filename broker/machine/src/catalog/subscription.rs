@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::{FormerSubscription, SharedMap, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::filter::FilterConfig;
@@ -10,12 +11,12 @@ use millrace_model::log::command::{Change, Expect};
 use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{
     Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
-    Versioned, base::row, limit,
+    Versioned, limit,
 };
 
 use super::account::Limited;
 use super::{Changed, Changing, check, deployment, within};
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     pub(super) fn put_subscription(

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::{SharedMap, Subscription, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{Change, Expect};
 use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{
-    Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, base::row,
-    limit,
+    Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, limit,
 };
 
 use super::account::Limited;
 use super::deployment::{self, Deployed as _};
-use super::place::place;
+use super::placement::place;
 use super::{Changed, Changing, check, within};
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     pub(super) fn put_topic(

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::{Moving, Topic};
 use millrace_model::log::command::Change;
-use millrace_model::{GroupId, Name, Revision, base::row};
+use millrace_model::{GroupId, Name, Revision};
 
 use super::Changing;
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     /// Begins, confirms or cancels a move that the caller has checked.

@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::row;
 use millrace_model::catalog::{Link, Subscription};
 use millrace_model::config::link::Direction;
 use millrace_model::config::subscription::Destination;
 use millrace_model::filter::{Absence, FilterConfig};
-use millrace_model::{Feature, FormatVersion, base::row};
+use millrace_model::{Feature, FormatVersion};
 
 use super::Changing;
-use crate::keys;
+use crate::storage::keys;
 
 impl Changing<'_> {
     /// Adapts the resources that were stored at format `from` to the catalog's new format.

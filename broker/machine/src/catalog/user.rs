@@ -6,12 +6,13 @@ use millrace_model::auth::access::{PolicyConfig, shipped};
 use millrace_model::auth::user::{Key, KeyConfig, TeamConfig, UserConfig};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::id::KeyId;
+use millrace_model::base::row;
 use millrace_model::log::command::Expect;
-use millrace_model::{Catalog, Name, Outcome, Refusal, base::row, limit};
+use millrace_model::{Catalog, Name, Outcome, Refusal, limit};
 
 use super::named::Plain;
 use super::{Changed, Changing};
-use crate::keys;
+use crate::storage::keys;
 
 impl Plain for UserConfig {
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {

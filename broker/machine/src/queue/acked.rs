@@ -1,19 +1,18 @@
 //! Acked entries that can come back: a queue with `rewind_seconds` keeps them for a while.
 
+use millrace_model::base::row as form;
 use millrace_model::log::command::{MovedAcked, Part, Rewind};
 use millrace_model::log::outcome::Rewound;
 use millrace_model::messaging::intake::Intake;
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{
-    Fault, Feature, Marks, PayloadRef, Tables, Timestamp, base::row as form, limit,
-};
+use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
 use super::append::Arrival;
 use super::entry::Entry;
-use crate::keys;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 /// The counters and cursors of a queue's acked entries.
 ///

@@ -6,7 +6,7 @@ use millrace_model::{Fault, Lane, Marks, PayloadRef, Tables, Timestamp};
 
 use super::Queue;
 use super::entry::Entry;
-use crate::keys;
+use crate::storage::keys;
 
 /// An event that is about to be appended to a queue.
 #[derive(Clone, Debug)]

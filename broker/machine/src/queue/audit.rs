@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millrace_model::{Fault, Tables, Timestamp, base::row as form, limit};
+use millrace_model::base::row as form;
+use millrace_model::{Fault, Tables, Timestamp, limit};
 
-use super::ends::End;
 use super::entry::Entry;
 use super::row::QueueRow;
+use super::time_index::End;
 use super::{Coming, END, Queue, lanes};
-use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
 
 /// What a walk over all rows of a queue found.
 #[derive(Default)]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use millrace_model::Timestamp;
 
-use super::ends::{End, Ends};
 use super::runs::Runs;
+use super::time_index::{End, Ends};
 
 /// Delayed entries: which they are, and which are ready next.
 ///

@@ -8,8 +8,8 @@ use millrace_model::{Fault, Refusal, Tables, Timestamp};
 use super::Queue;
 use super::entry::Entry;
 use super::settle::{Dead, Retry};
-use crate::keys;
-use crate::scan::each_row;
+use crate::storage::keys;
+use crate::storage::scan::each_row;
 
 impl Queue {
     /// Does the work that is due at `at`, for at most `budget` entries. Returns the number of

@@ -13,25 +13,26 @@
 //! Memory has only the lanes with held entries, or in a fair queue with leases, and a cache.
 
 mod after;
+mod age;
 mod audit;
 mod dormant;
 mod key_limit;
-mod longest;
+mod prefetch;
 mod receive;
-mod upcoming;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::{Fault, Feature, Lane, Tables, base::row};
+use millrace_model::base::row;
+use millrace_model::{Fault, Feature, Lane, Tables};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
 use super::entry::Entry;
-use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
 use key_limit::LaneLeases;
-use upcoming::Upcoming;
+use prefetch::Upcoming;
 
 pub(super) use audit::Found;
 pub(super) use key_limit::Review;

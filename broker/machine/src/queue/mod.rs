@@ -5,16 +5,14 @@ mod age;
 mod append;
 mod audit;
 mod close;
-mod coming;
+pub(crate) mod collection;
 mod delays;
-mod ends;
 mod entry;
 mod expire;
 mod failing;
-mod figures;
+mod incoming;
+mod indexes;
 mod lanes;
-mod lapsed;
-mod late;
 mod leases;
 mod overflow;
 mod partition;
@@ -26,38 +24,40 @@ mod row;
 mod rules;
 mod runs;
 mod settle;
+mod settle_late;
 mod stamp;
+mod stats;
+mod time_index;
 mod window;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use millrace_model::base::row as form;
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::messaging::totals::Exit;
-use millrace_model::{
-    Fault, Feature, QueueId, Refusal, Tables, Timestamp, base::row as form, limit,
-};
+use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit};
+
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
+use acked::Acked;
+use delays::Delays;
+use failing::Failing;
+use lanes::{Lanes, Turns};
+use leases::Leases;
+use row::QueueRow;
+use time_index::{End, Ends};
+use window::Window;
 
 pub(crate) use acked::AckedEntry;
 pub(crate) use append::Arrival;
-pub(crate) use coming::{Chunk, Coming};
 pub(crate) use entry::Entry;
+pub(crate) use incoming::{Chunk, Coming};
 pub(crate) use lanes::Open;
 pub use receivable::Receivable;
 pub(crate) use redrive::Availability;
 pub(crate) use rules::{Conditions, Rules, Settings};
 pub(crate) use settle::Dead;
-
-use crate::keys;
-use crate::scan::{damaged, each_row};
-use acked::Acked;
-use delays::Delays;
-use ends::{End, Ends};
-use failing::Failing;
-use lanes::{Lanes, Turns};
-use leases::Leases;
-use row::QueueRow;
-use window::Window;
 
 /// An upper bound for all keys of entries that are listed by a time.
 const END: End = (Timestamp::MAX, u64::MAX);

@@ -8,8 +8,8 @@ use millrace_model::{Fault, Tables, Timestamp};
 use super::Queue;
 use super::entry::Entry;
 use super::window::WINDOW_SCAN;
-use crate::keys;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 /// Fewest rows that one step of a peek reads: some of them may be delayed.
 const PEEK_SCAN_MIN: usize = 16;

@@ -10,8 +10,8 @@ use super::Queue;
 use super::entry::{Entry, Term};
 use super::settle::Dead;
 use super::window::WINDOW_SCAN;
-use crate::keys;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 /// The leases of one receive.
 pub(super) struct Handful {

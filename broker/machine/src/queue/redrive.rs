@@ -6,8 +6,8 @@ use millrace_model::{Fault, Tables, Timestamp};
 
 use super::Queue;
 use super::entry::Entry;
-use crate::keys;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 /// Whether a redrive may take an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

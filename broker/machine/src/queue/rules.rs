@@ -1,15 +1,16 @@
 //! What the configuration of a queue means to the machine.
 
 use millrace_model::admin::recovery::Recovery;
+use millrace_model::base::row;
 use millrace_model::config::queue::Overflow;
 use millrace_model::messaging::partition::Partition;
 use millrace_model::messaging::transaction::Transactions;
 use millrace_model::{
-    Fault, Feature, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, base::row,
+    Fault, Feature, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::recovery;
+use crate::group::recovery;
 
 /// The receive whose nack starts the default backoff. Most dead-letter limits are reached before.
 const BACKOFF_FROM_RECEIVE: u32 = 5;

@@ -11,8 +11,8 @@ use millrace_model::{
 
 use super::Queue;
 use super::entry::Entry;
-use super::lapsed::Lapsed;
-use crate::keys;
+use super::settle_late::Lapsed;
+use crate::storage::keys;
 
 /// How long a transaction without a decision rests: nearly for ever.
 const PARKED_MS: u64 = limit::DURATION_SECONDS_MAX * 1_000;

@@ -11,9 +11,9 @@ use millrace_model::{
 };
 
 use super::{Salvage, unexpected};
-use crate::keys;
 use crate::queue::Settings;
-use crate::scan::each_tagged;
+use crate::storage::keys;
+use crate::storage::scan::each_tagged;
 
 const META: GroupId = GroupId::CATALOG;
 

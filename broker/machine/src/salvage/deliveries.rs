@@ -7,7 +7,7 @@ use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;
 use crate::Cargo;
-use crate::inbox::Inbox;
+use crate::messaging::inbox::Inbox;
 
 impl Salvage<'_> {
     /// Drops the deliveries that have arrived, and reports those that only one side knows.

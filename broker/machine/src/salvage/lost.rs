@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use millrace_model::{Fault, PayloadRef, QueueId, Tables};
 
 use super::Discrepancy;
-use crate::keys;
-use crate::machine::Machine;
+use crate::Machine;
 use crate::references::references;
-use crate::scan::each_row;
+use crate::storage::keys;
+use crate::storage::scan::each_row;
 
 impl Machine<dyn Tables> {
     /// Deletes the messages for which `is_lost` holds, and reports them. Retained, parked and acked

@@ -8,9 +8,10 @@ use millrace_model::log::outcome::Taken;
 use millrace_model::{Catalog, Fault, GroupId, Name, Outcome, QueueId, Revision, Tables};
 
 use super::{Salvage, unexpected};
-use crate::moves::read_settings;
+use crate::moves::queue::read_settings;
 use crate::queue::{Queue, Settings};
-use crate::{Machine, Portion, catalog, keys};
+use crate::storage::keys;
+use crate::{Machine, Portion, catalog};
 
 /// One group's copy of a queue. More advanced copies sort last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,8 +8,9 @@ use millrace_model::log::command::{Change, TopicStage};
 use millrace_model::{Catalog, Fault, GroupId, Outcome, Revision, SubscriptionId, Tables, TopicId};
 
 use super::{Salvage, unexpected};
-use crate::topic_moves::{Phase, TopicMove};
-use crate::{Machine, keys};
+use crate::Machine;
+use crate::moves::topic::{Phase, TopicMove};
+use crate::storage::keys;
 
 /// The moves that could not be completed.
 type Broken = BTreeMap<(TopicId, GroupId), TopicMove>;

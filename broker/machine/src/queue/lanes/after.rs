@@ -6,10 +6,10 @@ use millrace_model::log::command::ReceiveAfter;
 use millrace_model::{Fault, Lane, Tables};
 
 use super::{Queue, Turns};
-use crate::keys;
 use crate::queue::entry::Term;
 use crate::queue::receive::Handful;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 impl Queue {
     /// Leases entries behind `after`, smallest sequence first. Of a FIFO key, only the first entry

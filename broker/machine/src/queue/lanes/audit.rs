@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_model::{Fault, Lane, QueueKind, Tables};
 
 use super::{Lanes, Queue, lane_of};
-use crate::keys;
 use crate::queue::entry::Entry;
-use crate::scan::{damaged, each_row};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
 
 /// The entries of each lane, as their own rows tell.
 #[derive(Debug, Default)]

@@ -7,8 +7,8 @@
 use millrace_model::{Fault, Lane, Tables};
 
 use super::Queue;
-use crate::keys;
-use crate::scan::{damaged, each_row};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
 
 /// Above every sequence. A queue counts its turns from 0 in each group.
 const DORMANT_TURNS: u64 = 1 << 54;

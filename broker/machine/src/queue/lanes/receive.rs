@@ -5,10 +5,10 @@ use millrace_model::tables::Row;
 use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit};
 
 use super::{Open, Queue, Turns};
-use crate::keys;
 use crate::queue::entry::{Entry, Term};
 use crate::queue::receive::Handful;
-use crate::scan::damaged;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
 
 /// Of so many receives from a queue with priorities, one goes by turns, so that nothing waits for
 /// ever. Nonces are random, and so decide which.

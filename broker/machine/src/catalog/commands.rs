@@ -1,0 +1,112 @@
+//! The catalog is changed, and tells what data groups must adopt of it (group 0).
+
+use std::sync::Arc;
+
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::log::command::{Adopt, CatalogCommand, Change};
+use millrace_model::ports::CatalogCopy;
+use millrace_model::{
+    Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
+};
+
+use super::CatalogState;
+use crate::group::State;
+use crate::storage::memory::MemoryTables;
+use crate::{Machine, catalog};
+
+/// The ids that a copy of the catalog assigns start here, far above the real ones. So a query about
+/// a topic that exists only in the copy never finds the events of a real topic.
+const COPY_IDS_FROM: u32 = u32::MAX - (1 << 24);
+
+impl Machine<dyn Tables> {
+    /// A copy of `catalog` for a dry run.
+    #[must_use]
+    pub fn copy_catalog(catalog: Arc<Catalog>) -> Box<dyn CatalogCopy> {
+        let state = State {
+            revision: catalog.revision,
+            topic: COPY_IDS_FROM,
+            queue: COPY_IDS_FROM,
+            subscription: COPY_IDS_FROM,
+            former: catalog.former.get_max().map_or(0, |(number, _)| *number),
+            ..State::default()
+        };
+        let catalog = CatalogState::copy_of(catalog);
+        Box::new(DetachedCatalog { catalog, state })
+    }
+
+    /// Changes the catalog.
+    pub(crate) fn run_catalog(
+        &mut self,
+        command: CatalogCommand,
+        places: &[PayloadRef],
+        body: &[u8],
+    ) -> Result<Outcome, Fault> {
+        if self.group != GroupId::CATALOG {
+            return Err(Fault::new(
+                "apply a change of the catalog",
+                "this is a data group",
+            ));
+        }
+        let (tables, state) = (&mut self.tables, &mut self.state);
+        let outcome = self
+            .catalog
+            .change((tables, state), command, places, body)?;
+        self.format = self.catalog.current().version;
+        Ok(outcome)
+    }
+
+    /// What a data group at the revision `after` must adopt to stand where the catalog stands, or
+    /// nearer to it: once it is [`millrace_model::limit::NEWS_BYTES_MAX`], the rest is left to the
+    /// next news.
+    ///
+    /// # Errors
+    /// A [`Fault`] when a row cannot be read or is damaged.
+    pub fn news(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
+        let mut adopt = catalog::news(&self.tables, &self.state, after, group)?;
+        let recovery = self.catalog.current().recovery.at(self.format);
+        if recovery != Recovery::default() {
+            adopt.changes.insert(0, Change::Recovery(recovery));
+        }
+        if self.format > FormatVersion::MIN {
+            let version = self.format;
+            adopt.changes.insert(0, Change::Format { version });
+        }
+        Ok(adopt)
+    }
+}
+
+/// A catalog without rows. The rules of configuration read only the copy in memory.
+struct DetachedCatalog {
+    catalog: CatalogState,
+    state: State,
+}
+
+/// A copy gets no payloads, so it stores a plugin version with an empty component.
+fn empty_component(command: &mut CatalogCommand) {
+    match command {
+        CatalogCommand::By { command, .. } => empty_component(command),
+        CatalogCommand::PutPlugin { version } => version.bytes = 0,
+        _ => {}
+    }
+}
+
+impl CatalogCopy for DetachedCatalog {
+    fn change(&mut self, mut command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
+        self.state.at = at;
+        // The rows are dropped after each command, so its audit record has no predecessor.
+        self.state.trail = 0;
+        let rows: &mut dyn Tables = &mut MemoryTables::default();
+        empty_component(&mut command);
+        let empty = PayloadRef {
+            index: 0,
+            offset: 0,
+            len: 0,
+        };
+        self.catalog
+            .change((rows, &mut self.state), command, &[empty], &[])
+    }
+
+    fn current(&self) -> Arc<Catalog> {
+        self.catalog.current()
+    }
+}

@@ -1,0 +1,38 @@
+//! The row of a group's [`Recovery`], and what a restore changes in a group.
+
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::base::row;
+use millrace_model::{Fault, Tables, Timestamp};
+
+use crate::storage::keys;
+
+pub(crate) fn open(tables: &dyn Tables) -> Result<Recovery, Fault> {
+    match tables.get(keys::RECOVERY)? {
+        Some(value) => row::decode_json("the state of recovery", &value),
+        None => Ok(Recovery::default()),
+    }
+}
+
+pub(crate) fn write(tables: &mut dyn Tables, recovery: Recovery) {
+    tables.put(keys::RECOVERY, row::encode_json(&recovery));
+}
+
+/// Notes in the tables of a group that they were restored. A hold continues.
+///
+/// # Errors
+/// A [`Fault`] if the row cannot be read.
+pub fn mark_restored(
+    tables: &mut dyn Tables,
+    (backup_at, at): (Option<Timestamp>, Timestamp),
+    had_several_nodes: bool,
+) -> Result<(), Fault> {
+    let before = open(tables)?;
+    let recovery = Recovery {
+        restored_at: Some(at),
+        backup_at,
+        was_replicated: before.was_replicated || had_several_nodes,
+        ..before
+    };
+    write(tables, recovery);
+    Ok(())
+}

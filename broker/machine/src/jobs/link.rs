@@ -1,0 +1,197 @@
+//! Accepts the events of a link exactly once, and trims the buffer at its source.
+//!
+//! The records of both ends are deduplication rows, so they move with their topic or queue.
+
+use millrace_model::config::link::{Mark, Progress};
+use millrace_model::log::command::{Confirm, Pull, PullKind, Transfer, Transferred};
+use millrace_model::log::query::States;
+use millrace_model::messaging::totals::Entrance;
+use millrace_model::{
+    Answer, Fault, Feature, KeyScope, Outcome, PayloadRef, Query, QueueId, Refusal, Tables, limit,
+};
+
+use crate::Machine;
+use crate::deduplication::keyed::results;
+use crate::deduplication::{Deduplications, Marker};
+use crate::messaging::publish::{SendMode, is_new};
+use crate::queue::Arrival;
+
+impl Machine<dyn Tables> {
+    pub(crate) fn transfer(
+        &mut self,
+        transfer: &Transfer,
+        places: &[PayloadRef],
+    ) -> Result<Outcome, Fault> {
+        let (scope, mut mark) = (transfer.events.scope(), Mark::default());
+        if let Some(head) = &transfer.head {
+            if let Some(refusal) = self.unsettled(scope) {
+                return Ok(Outcome::Refused(refusal));
+            }
+            mark = self
+                .link_record(scope, Marker::Link.key(head.stream))?
+                .into();
+            if mark.position != head.after {
+                return Ok(Outcome::Refused(Refusal::LinkMoved));
+            }
+            if mark.count == 0
+                && let Some(refusal) = self.too_many_streams(scope)?
+            {
+                return Ok(Outcome::Refused(refusal));
+            }
+        }
+        let outcome = match &transfer.events {
+            Transferred::Publish(publish) => self.publish(publish, places, true)?,
+            Transferred::Send(send) => self.send(send, places, SendMode::InOrder)?,
+        };
+        if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
+            let is_first = mark.count == 0;
+            for (sequence, _) in head.sequences.iter().zip(results.iter().flatten()) {
+                mark = Mark {
+                    position: *sequence,
+                    count: mark.count + 1,
+                    time: mark.time.max(head.time),
+                };
+            }
+            if mark.position != head.after {
+                self.write_link_record(scope, Marker::Link.key(head.stream), &mark.values())?;
+                if is_first {
+                    self.count_stream(scope)?;
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    pub(crate) fn pull(&mut self, pull: &Pull, places: &[PayloadRef]) -> Result<Outcome, Fault> {
+        let outcome = match &pull.events {
+            Transferred::Publish(publish) => self.publish(publish, places, true)?,
+            Transferred::Send(send) => self.send(send, places, SendMode::Pulled(pull))?,
+        };
+        let scope = pull.events.scope();
+        // During a move, the count may not have arrived. Nodes count as well.
+        if let (Some(link), Outcome::Accepted(results)) = (pull.link, &outcome)
+            && results.iter().any(is_new)
+            && self.unsettled(scope).is_none()
+        {
+            let key = Marker::Link.key(link);
+            let [count] = self.link_record(scope, key)?;
+            let stored = results.iter().filter(|it| is_new(it)).count() as u64;
+            self.write_link_record(scope, key, &[count.saturating_add(stored)])?;
+        }
+        Ok(outcome)
+    }
+
+    /// Gives the arrival of event `at` what it keeps from its source.
+    pub(crate) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, at: usize) {
+        let origin = pull.origins.get(at).cloned().unwrap_or_default();
+        // The other clock may be ahead.
+        arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.at));
+        arrival.letter = origin.letter;
+        arrival.is_repair = pull.kind != PullKind::Dropping;
+        if pull.kind == PullKind::Rejected {
+            arrival.how = Entrance::DeadLetter;
+        }
+    }
+
+    /// The refusal of one more stream or origin, whose row would never be deleted.
+    pub(crate) fn too_many_streams(&self, scope: KeyScope) -> Result<Option<Refusal>, Fault> {
+        let [count] = self.link_record(scope, Marker::Streams.key(0))?;
+        let what = "link streams and import origins of one topic or queue";
+        let refusal = || Refusal::LimitReached(what.to_owned(), limit::LINK_STREAMS_MAX);
+        Ok((count >= limit::LINK_STREAMS_MAX).then(refusal))
+    }
+
+    pub(crate) fn count_stream(&mut self, scope: KeyScope) -> Result<(), Fault> {
+        if !self.format.has(Feature::AccountableLinks) {
+            return Ok(());
+        }
+        let key = Marker::Streams.key(0);
+        let [count] = self.link_record(scope, key)?;
+        self.write_link_record(scope, key, &[count + 1])
+    }
+
+    pub(crate) fn confirm(&mut self, confirm: &Confirm, tally: &[u64]) -> Result<Outcome, Fault> {
+        let scope = KeyScope::Queue(confirm.queue);
+        if let Some(refusal) = self.unsettled(scope) {
+            return Ok(Outcome::Refused(refusal));
+        }
+        let key = Marker::Link.key(0);
+        if Progress::from(self.link_record(scope, key)?).step + 1 != confirm.progress.step {
+            return Ok(Outcome::Refused(Refusal::LinkMoved));
+        }
+        self.write_link_record(
+            scope,
+            key,
+            &[&confirm.progress.values()[..], tally].concat(),
+        )?;
+        let queue = self
+            .queues
+            .touch(confirm.queue)
+            .expect("the queue was found");
+        queue
+            .delete_upto(&mut self.tables, confirm.upto)
+            .map(Outcome::Purged)
+    }
+
+    pub(crate) fn query_link_record(&self, scope: KeyScope, stream: u64) -> Result<Answer, Fault> {
+        if let Some(refusal) = self.unsettled(scope) {
+            return Ok(Answer::Refused(refusal));
+        }
+        let stored = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
+        Ok(Answer::Remembered(stored.map(|it| it.outcome)))
+    }
+
+    pub(crate) fn query_link_buffer(
+        &self,
+        queue: QueueId,
+        after: u64,
+        limit: u32,
+    ) -> Result<Answer, Fault> {
+        match self.unsettled(KeyScope::Queue(queue)) {
+            Some(refusal) => Ok(Answer::Refused(refusal)),
+            None => self.query(&Query::Peek {
+                queue,
+                states: States::ALL,
+                after: Some(after),
+                limit,
+            }),
+        }
+    }
+
+    /// The refusal if the group may lack rows of the topic or queue.
+    fn unsettled(&self, scope: KeyScope) -> Option<Refusal> {
+        match scope {
+            KeyScope::Topic(id) => self.topic_moves.phase(id).map(|_| Refusal::TopicMoving),
+            KeyScope::Queue(id) => match self.queues.get(id) {
+                Some(queue) => queue.coming().map(|_| Refusal::QueueMoving(id.into())),
+                None => Some(self.no_queue(id)),
+            },
+        }
+    }
+
+    fn link_record<const N: usize>(
+        &self,
+        scope: KeyScope,
+        key: [u8; 16],
+    ) -> Result<[u64; N], Fault> {
+        let stored = Deduplications::stored(&self.tables, scope, key)?;
+        let mut numbers = stored.into_iter().flat_map(|it| it.outcome).flatten();
+        Ok(std::array::from_fn(|_| {
+            numbers.next().map_or(0, |it| it.sequence)
+        }))
+    }
+
+    fn write_link_record(
+        &mut self,
+        scope: KeyScope,
+        key: [u8; 16],
+        numbers: &[u64],
+    ) -> Result<(), Fault> {
+        self.deduplications.overwrite(
+            &mut self.tables,
+            &self.state,
+            (scope, key),
+            results(numbers),
+        )
+    }
+}

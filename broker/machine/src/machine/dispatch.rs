@@ -1,0 +1,62 @@
+//! The commands of the log, in files named after their verbs: the parts of the machine do the work,
+//! and a command says which, and in which order.
+
+use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
+
+use super::Machine;
+use crate::messaging::publish::SendMode;
+
+impl Machine<dyn Tables> {
+    /// Runs one command. Its payloads are at `places`, in the `body` of its batch.
+    pub(crate) fn run(
+        &mut self,
+        command: Command,
+        places: &[PayloadRef],
+        body: &[u8],
+    ) -> Result<Outcome, Fault> {
+        if self.needs_moving_topic(&command) {
+            return Ok(Outcome::Refused(Refusal::TopicMoving));
+        }
+        Ok(match command {
+            Command::Catalog(command) => return self.run_catalog(*command, places, body),
+            Command::Adopt(adopt) => return self.adopt(adopt),
+            Command::Publish(publish) => return self.publish(&publish, places, false),
+            Command::Conclude(conclude) => return self.conclude(&conclude, places),
+            Command::Send(send) => return self.send(&send, places, SendMode::Each),
+            Command::Transfer(transfer) => return self.transfer(&transfer, places),
+            Command::Confirm(confirm) => return self.confirm(&confirm, &[]),
+            Command::ConfirmWithTally(it) => return self.confirm(&it.confirm, &it.tally.values()),
+            Command::Pull(pull) => return self.pull(&pull, places),
+            Command::Receive(receive) => return self.receive(&receive, None),
+            Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
+            Command::Rewind(rewind) => return self.rewind(&rewind),
+            Command::Settle(settle) => return self.settle(&settle),
+            Command::Purge(purge) => return self.purge(purge),
+            Command::Redrive(redrive) => return self.redrive(&redrive),
+            Command::RedriveStep(step) => return self.redrive_step(step),
+            Command::RedriveSelected(it) => return self.redrive_selected(&it),
+            Command::StartRedrive(start) => self.start_redrive(start),
+            Command::StopRedrive(stop) => self.stop_redrive(stop),
+            Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),
+            Command::Discard(discard) => return self.discard(discard),
+            Command::Import(import) => return self.import(&import, places),
+            Command::Close(close) => self.close(close),
+            Command::Keyed(keyed) => return self.keyed(keyed, places, body),
+            Command::Within(within) => return self.within(within, places, body),
+            Command::Tick => return self.tick(),
+            Command::Deliver(deliver) => return self.take_in(deliver, places),
+            Command::Delivered(delivered) => return self.delivered(&delivered),
+            Command::TakeOver(take_over) => return self.take_over(take_over, places),
+            Command::TakeTopic(part) => return self.take_topic(part, places),
+            Command::GiveWay { bytes } => return self.give_way(bytes),
+            Command::Advance(advance) => return self.advance(&advance, places),
+            Command::Replay(replay) => return self.replay(&replay),
+            Command::SetState(set) => return self.set_state(&set),
+            Command::StageState(stage) => return self.stage_state(&stage),
+            Command::Migrate(migrate) => return self.migrate(&migrate),
+            Command::StartRedo(start) => return self.start_redo(start),
+            Command::StopRedo(stop) => self.stop_redo(stop),
+            Command::Redo(redo) => return self.redo(&redo, places),
+        })
+    }
+}

@@ -1,0 +1,351 @@
+//! The machine: rows in, batches in, outcomes out.
+
+mod adopt;
+mod dispatch;
+mod query;
+mod sweep;
+mod tick;
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::log::command::{Command, TopicStage};
+use millrace_model::messaging::intake::Vacancy;
+use millrace_model::observe::metric::{QueueFigures, TopicFigures};
+use millrace_model::{
+    Batch, Catalog, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision,
+    SubscriptionId, Tables, Timestamp, TopicId,
+};
+
+use crate::catalog::{CatalogState, format};
+use crate::deduplication::Deduplications;
+use crate::group::State;
+use crate::jobs::cursor::Cursors;
+use crate::jobs::redrive_task::Redrives;
+use crate::messaging::inbox::Inboxes;
+use crate::messaging::outbox::Outboxes;
+use crate::messaging::parked::ParkedLists;
+use crate::moves::queue::Moves;
+use crate::moves::topic::TopicMoves;
+use crate::plugin_state::import::StateImports;
+use crate::plugin_state::timers::Timers;
+use crate::plugin_state::values::StateGaps;
+use crate::queue::collection::{Changed, Queues};
+use crate::queue::{Conditions, Receivable};
+use crate::rollout::redo::record::Redos;
+use crate::topic::Topics;
+use sweep::Sweeps;
+
+/// The state machine of one group.
+///
+/// Invariants:
+/// - The time of the group never goes back: a batch with an earlier time is applied at the time of
+///   the last.
+/// - Between two batches the rows hold everything: a machine opened from them goes on in the same
+///   way.
+/// - A command is refused as a whole or event by event; what is refused changes no row but cursors
+///   that only save work.
+/// - Every live entry, every parked event, every event for another group and every event that a
+///   topic keeps holds exactly one reference to its payload, and so does every dead row that waits
+///   to be swept.
+#[derive(Debug)]
+pub struct Machine<T: Tables + ?Sized> {
+    pub(crate) group: GroupId,
+    /// The format whose rules apply: the cluster's in group 0, the adopted one in a data group.
+    pub(crate) format: FormatVersion,
+    /// As a data group has stored it.
+    pub(crate) recovery: Recovery,
+    /// The names and vacancies of queues in other groups, during a command that has them.
+    pub(crate) vacancies: BTreeMap<QueueId, (String, Vacancy)>,
+    pub(crate) state: State,
+    pub(crate) catalog: CatalogState,
+    pub(crate) queues: Queues,
+    pub(crate) topics: Topics,
+    pub(crate) parked: ParkedLists,
+    pub(crate) deduplications: Deduplications,
+    pub(crate) sweeps: Sweeps,
+    pub(crate) outboxes: Outboxes,
+    pub(crate) inboxes: Inboxes,
+    pub(crate) moves: Moves,
+    pub(crate) topic_moves: TopicMoves,
+    pub(crate) redrives: Redrives,
+    pub(crate) redos: Redos,
+    pub(crate) cursors: Cursors,
+    pub(crate) timers: Timers,
+    pub(crate) state_imports: StateImports,
+    pub(crate) state_gaps: StateGaps,
+    /// Last, so that the rules see all tables as `dyn Tables`.
+    pub(crate) tables: T,
+}
+
+/// The result of a batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Applied {
+    /// One outcome a command, in order.
+    pub outcomes: Vec<Outcome>,
+    /// Queues that the batch may have changed, with what can be received now; `None` when the queue
+    /// is gone.
+    pub receivable: Vec<(QueueId, Option<Receivable>)>,
+    /// Topics that the batch may have changed or removed.
+    pub topics: Vec<TopicId>,
+    /// Whether the catalog changed, or what it knows of alarms (group 0).
+    pub catalog_changed: bool,
+    /// The log space that the parts of each move took. `u64::MAX` if its copy is complete.
+    pub copied: Vec<(Revision, u64)>,
+}
+
+impl<T: Tables + 'static> Machine<T> {
+    /// Opens a machine on its rows; empty tables are a new group. Reads cursors, configuration and
+    /// what was received or delayed, but never the entries of a backlog.
+    ///
+    /// # Errors
+    /// A [`Fault`] when a row cannot be read or is damaged.
+    pub fn open(group: GroupId, tables: T) -> Result<Self, Fault> {
+        let state = State::open(&tables)?;
+        let format = format::open(&tables)?;
+        let moves = Moves::open(&tables)?;
+        let cursors = Cursors::open(&tables)?;
+        Ok(Self {
+            group,
+            format,
+            recovery: crate::group::recovery::open(&tables)?,
+            vacancies: BTreeMap::new(),
+            catalog: CatalogState::open(&tables, state.revision)?,
+            queues: Queues::open(
+                &tables,
+                Conditions::open(&tables, format::open(&tables)?)?,
+                |id| moves.is_elsewhere(id),
+            )?,
+            topics: Topics::open(&tables, &cursors)?,
+            parked: ParkedLists::open(&tables)?,
+            deduplications: Deduplications::open(&tables, &state)?,
+            sweeps: Sweeps::open(&tables)?,
+            outboxes: Outboxes::open(&tables)?,
+            inboxes: Inboxes::open(&tables)?,
+            redrives: Redrives::open(&tables)?,
+            redos: Redos::open(&tables)?,
+            topic_moves: TopicMoves::open(&tables)?,
+            timers: Timers::open(&tables)?,
+            state_imports: StateImports::open(&tables)?,
+            state_gaps: StateGaps::default(),
+            moves,
+            cursors,
+            state,
+            tables,
+        })
+    }
+
+    /// The rows.
+    #[must_use]
+    pub fn tables(&self) -> &T {
+        &self.tables
+    }
+
+    /// The tables, so that their owner can commit a batch or close them.
+    pub fn tables_mut(&mut self) -> &mut T {
+        &mut self.tables
+    }
+}
+
+/// The rules are implemented for `Machine<dyn Tables>`, so they are compiled once, here, and not in
+/// each crate that has tables. A `Machine<T>` coerces to that type as an array does to a slice.
+impl<T: Tables + 'static> Deref for Machine<T> {
+    type Target = Machine<dyn Tables>;
+
+    fn deref(&self) -> &Self::Target {
+        self
+    }
+}
+
+impl<T: Tables + 'static> DerefMut for Machine<T> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        self
+    }
+}
+
+impl Machine<dyn Tables> {
+    /// Applies the body of the log entry `index`, as [`Batch::encode`] made it. All its writes are
+    /// made when this returns; making them one with the position is the tables' business.
+    ///
+    /// # Errors
+    /// A [`Fault`] when the body or a row is damaged. The tables must not be kept then.
+    pub fn apply(&mut self, index: u64, body: &[u8]) -> Result<Applied, Fault> {
+        let (batch, start) = Batch::decode(body)?;
+        let (before, format) = (self.state.clone(), self.format);
+        let layout = self.catalog.layout_version();
+        self.state.at = self.state.at.max(batch.at);
+        let places: Vec<_> = batch.payloads(index, start).collect();
+        let mut places = &places[..];
+        let mut outcomes = Vec::with_capacity(batch.items.len());
+        let (mut copied, command_bytes) = (Vec::new(), start as usize / batch.items.len().max(1));
+        for Item {
+            command,
+            payload_lens,
+        } in batch.items
+        {
+            let (own, others) = places.split_at(payload_lens.len());
+            let bytes =
+                || command_bytes as u64 + own.iter().map(|it| u64::from(it.len)).sum::<u64>();
+            match &command {
+                Command::TakeTopic(it) if it.next == TopicStage::Finish => {
+                    copied.push((it.revision, u64::MAX));
+                }
+                Command::TakeTopic(it) => copied.push((it.revision, bytes())),
+                Command::TakeOver(it) => copied.push((it.revision, bytes())),
+                _ => {}
+            }
+            outcomes.push(self.run(command, own, body)?);
+            places = others;
+        }
+        let (receivable, topics) = self.finish(&before)?;
+        Ok(Applied {
+            outcomes,
+            receivable,
+            topics,
+            copied,
+            catalog_changed: self.group == GroupId::CATALOG
+                && (self.catalog.layout_version() != layout
+                    || (self.state.revision, self.state.alarms, self.format)
+                        != (before.revision, before.alarms, format)),
+        })
+    }
+
+    pub(crate) fn conditions(&self) -> Conditions {
+        Conditions {
+            format: self.format,
+            recovery: self.recovery.at(self.format),
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.conditions().recovery.is_held()
+    }
+
+    pub(crate) fn finish(&mut self, before: &State) -> Result<(Vec<Changed>, Vec<TopicId>), Fault> {
+        assert!(
+            self.state.at >= before.at && self.state.revision >= before.revision,
+            "time and revision of group {} do not go back",
+            self.group
+        );
+        // On hold, a topic that exceeds its size drops nothing for its age.
+        let expiry_at = if self.is_held() {
+            Timestamp(0)
+        } else {
+            self.state.at
+        };
+        let topics = self.topics.finish(&mut self.tables, expiry_at)?;
+        self.pass_dropped(&topics)?;
+        self.cursors.finish(&mut self.tables);
+        self.timers.finish(&mut self.tables);
+        self.state_imports.finish(&mut self.tables);
+        self.parked.finish(&mut self.tables);
+        self.outboxes.finish(&mut self.tables);
+        self.inboxes.finish(&mut self.tables);
+        self.redrives.finish(&mut self.tables);
+        self.redos.finish(&mut self.tables);
+        if self.state != *before {
+            self.state.write(&mut self.tables);
+        }
+        Ok((self.queues.finish(&mut self.tables)?, topics))
+    }
+
+    /// Reads everything from the rows again, after their keeper replaced them by those of a
+    /// snapshot.
+    ///
+    /// # Errors
+    /// As [`Machine::open`]; the machine must not be used then.
+    pub fn reload(&mut self) -> Result<(), Fault> {
+        self.state = State::open(&self.tables)?;
+        self.format = format::open(&self.tables)?;
+        self.recovery = crate::group::recovery::open(&self.tables)?;
+        self.catalog = CatalogState::open(&self.tables, self.state.revision)?;
+        self.moves = Moves::open(&self.tables)?;
+        self.queues = Queues::open(&self.tables, self.conditions(), |id| {
+            self.moves.is_elsewhere(id)
+        })?;
+        self.cursors = Cursors::open(&self.tables)?;
+        self.topics = Topics::open(&self.tables, &self.cursors)?;
+        self.parked = ParkedLists::open(&self.tables)?;
+        self.deduplications = Deduplications::open(&self.tables, &self.state)?;
+        self.sweeps = Sweeps::open(&self.tables)?;
+        self.outboxes = Outboxes::open(&self.tables)?;
+        self.inboxes = Inboxes::open(&self.tables)?;
+        self.redrives = Redrives::open(&self.tables)?;
+        self.redos = Redos::open(&self.tables)?;
+        self.topic_moves = TopicMoves::open(&self.tables)?;
+        self.timers = Timers::open(&self.tables)?;
+        self.state_imports = StateImports::open(&self.tables)?;
+        self.state_gaps = StateGaps::default();
+        Ok(())
+    }
+
+    /// What can be received from a queue now; `None` when there is no such queue.
+    pub fn receivable(&self, queue: QueueId) -> Option<Receivable> {
+        self.queues.get(queue).map(|queue| queue.receivable())
+    }
+
+    /// What can be received from each queue now, in no order.
+    pub fn queues_receivable(&self) -> Vec<(QueueId, Receivable)> {
+        let queues = self.queues.iter();
+        let receivable = queues.map(|(id, queue)| (id, queue.receivable()));
+        receivable.collect()
+    }
+
+    /// Returns each queue's receivable count and statistics, in unspecified order.
+    pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
+        self.queues
+            .iter()
+            .map(|(id, queue)| (id, queue.receivable(), queue.figures()))
+    }
+
+    /// What is known of a queue; `None` when there is no such queue.
+    pub fn queue_figures(&self, queue: QueueId) -> Option<QueueFigures> {
+        self.queues.get(queue).map(|queue| queue.figures())
+    }
+
+    /// What is known of a topic; `None` when no event was ever published to it.
+    #[must_use]
+    pub fn topic_figures(&self, topic: TopicId) -> Option<TopicFigures> {
+        self.topics.figures(topic)
+    }
+
+    /// The subscriptions that have parked events, and how many.
+    pub fn parked_events(&self) -> impl Iterator<Item = (SubscriptionId, u64)> {
+        let counts = self
+            .parked
+            .iter()
+            .map(|(id, _)| (id, self.parked.count(id)));
+        counts.filter(|(id, count)| *count > 0 && !self.topic_moves.is_arriving(*id))
+    }
+
+    /// The topics that have figures.
+    pub fn topics(&self) -> impl Iterator<Item = TopicId> {
+        self.topics.ids()
+    }
+
+    /// How many bytes of events the topics keep.
+    #[must_use]
+    pub fn kept_bytes(&self) -> u64 {
+        self.topics.bytes()
+    }
+
+    /// The catalog (group 0; empty in a data group).
+    #[must_use]
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.current()
+    }
+
+    /// The revision: of the catalog in group 0, the adopted one in a data group.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.state.revision
+    }
+
+    /// The group's time: the latest time of any applied entry.
+    #[must_use]
+    pub fn at(&self) -> Timestamp {
+        self.state.at
+    }
+}

@@ -1,0 +1,221 @@
+//! Questions: answered from what is applied, between two batches.
+
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::log::query::Audit;
+use millrace_model::messaging::state::StateSelection;
+use millrace_model::{
+    Answer, DeduplicationKey, Fault, KeyScope, Query, QueueId, Receipt, Refusal, SubscriptionId,
+    Tables, limit,
+};
+
+use super::Machine;
+use crate::catalog;
+use crate::deduplication::Deduplications;
+use crate::plugin_state::values;
+
+fn page(limit: u32) -> usize {
+    limit.min(limit::PAGE_ITEMS_MAX) as usize
+}
+
+impl Machine<dyn Tables> {
+    /// Answers a query. The audit leaves `applied` at 0, because only the owner of the tables knows
+    /// the position.
+    ///
+    /// # Errors
+    /// A [`Fault`] when a row cannot be read or is damaged.
+    #[expect(clippy::too_many_lines, reason = "a table: one arm for each query")]
+    pub fn query(&self, query: &Query) -> Result<Answer, Fault> {
+        if self.reads_moving_topic(query) {
+            return Ok(Answer::Refused(Refusal::TopicMoving));
+        }
+        match query {
+            Query::Catalog => Ok(Answer::Catalog(self.catalog())),
+            Query::Component(digest) => Ok(match self.catalog.component(&self.tables, digest)? {
+                Some(bytes) => Answer::Component(bytes),
+                None => Answer::Refused(Refusal::PluginNotFound(digest.clone())),
+            }),
+            Query::Counters(queue) => self.with_queue(*queue, |queue| {
+                let counters = queue.counters(&self.tables, self.state.at)?;
+                Ok(Answer::Counters(counters))
+            }),
+            Query::Peek {
+                queue,
+                states,
+                after,
+                limit,
+            } => self.with_queue(*queue, |queue| {
+                let entries = queue.peek(&self.tables, *states, *after, *limit)?;
+                Ok(Answer::Peeked(entries))
+            }),
+            Query::Parked {
+                subscription,
+                after,
+                limit,
+            } => {
+                let page = self
+                    .parked
+                    .page(&self.tables, *subscription, *after, page(*limit));
+                page.map(Answer::Parked)
+            }
+            Query::Remembered {
+                scope,
+                key,
+                has_left,
+            } => self.remembered(*scope, key, *has_left),
+            Query::Moving(id) => match self.moves.frozen(*id) {
+                Some(queue) => Ok(Answer::Moving(queue.entries())),
+                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.missing()))),
+            },
+            Query::Events {
+                topic,
+                wanted,
+                limit,
+            }
+            | Query::EventsSoFar {
+                topic,
+                wanted,
+                limit,
+            } => {
+                let page = self
+                    .topics
+                    .page(&self.tables, *topic, *wanted, page(*limit));
+                page.map(Answer::Events)
+            }
+            Query::Decisions { topic, sequence } => {
+                let found = self.topics.decisions(&self.tables, *topic, *sequence)?;
+                Ok(Answer::Decisions(found))
+            }
+            Query::Redrives(queue) => self.with_queue(*queue, |_| {
+                let redrives = self.redrives.get(*queue);
+                let redrives = redrives.map_or(Vec::new(), |it| it.tasks().to_vec());
+                Ok(Answer::Redrives(redrives))
+            }),
+            Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
+                let holds = |receipt: &&Receipt| queue.holds(self.state.at, receipt).is_ok();
+                let leased = receipts.iter().filter(holds);
+                Ok(Answer::Leased(leased.copied().collect()))
+            }),
+            Query::LeasesOf { queue, nonce } => self.with_queue(*queue, |queue| {
+                Ok(Answer::LeasesOf(queue.leases_of(self.state.at, *nonce)))
+            }),
+            Query::LastUse(queue) => {
+                self.with_queue(*queue, |queue| Ok(Answer::LastUse(queue.used_at())))
+            }
+            Query::Trail { before, limit } => {
+                let limit = (*limit).min(limit::PAGE_ITEMS_MAX);
+                let page = catalog::trail(&self.tables, &self.state, *before, limit)?;
+                Ok(Answer::Trail(page))
+            }
+            Query::Cursor(id) => Ok(match self.cursors.get(*id) {
+                Some(cursor) => Answer::Cursor(cursor.clone(), self.topics.last(cursor.topic)),
+                None => Answer::Refused(Refusal::StalePlan(self.state.revision)),
+            }),
+            Query::State {
+                subscription,
+                step,
+                of_next,
+                wanted,
+            } => self.state((*subscription, *step), *of_next, wanted),
+            Query::Timers {
+                subscription,
+                step,
+                wanted,
+            } => match self.cursor_at(*subscription, *step) {
+                Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
+                None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
+            },
+            Query::Time => Ok(Answer::Time(self.state.at)),
+            Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
+            Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
+            Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
+            Query::LinkRecord(scope, stream) => self.query_link_record(*scope, *stream),
+            Query::LinkBuffer {
+                queue,
+                after,
+                limit,
+            } => self.query_link_buffer(*queue, *after, *limit),
+            Query::Vacancy(id) => self.with_queue(*id, |it| Ok(Answer::Vacancy(it.vacancy()))),
+            Query::QueueFootprint(id) => self.with_queue(*id, |it| {
+                self.queue_footprint(*id, it).map(Answer::Footprint)
+            }),
+            Query::TopicFootprint(id, subscriptions) => self
+                .topic_footprint(*id, subscriptions)
+                .map(Answer::Footprint),
+            Query::Audit => self.audited(),
+        }
+    }
+
+    fn audited(&self) -> Result<Answer, Fault> {
+        let (digest, rows) = self.digest()?;
+        Ok(Answer::Audit(Audit {
+            digest,
+            applied: 0,
+            revision: self.state.revision,
+            rows,
+            violations: self.audit()?,
+        }))
+    }
+
+    fn cursor_at(&self, id: SubscriptionId, step: Option<u64>) -> Option<&Cursor> {
+        let cursor = self.cursors.get(id);
+        cursor.filter(|it| step.is_none_or(|step| step == it.step))
+    }
+
+    /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is
+    /// building. Refused if `step` is given and the cursor is at another step.
+    fn state(
+        &self,
+        (subscription, step): (SubscriptionId, Option<u64>),
+        of_next: bool,
+        wanted: &StateSelection,
+    ) -> Result<Answer, Fault> {
+        let Some(cursor) = self.cursor_at(subscription, step) else {
+            return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
+        };
+        let migration = cursor.migration.as_ref();
+        let space = match of_next {
+            true => migration.map_or(0, |it| it.size.space),
+            false => cursor.state.space,
+        };
+        let found = values::find(&self.tables, &self.state_gaps, space, wanted)?;
+        Ok(Answer::State(found))
+    }
+
+    /// The remembered outcome of a request. Refused if the caller is wrong about whether the queue
+    /// has left this group.
+    fn remembered(
+        &self,
+        scope: KeyScope,
+        key: &DeduplicationKey,
+        has_left: bool,
+    ) -> Result<Answer, Fault> {
+        if let KeyScope::Queue(queue) = scope
+            && has_left == self.queues.get(queue).is_some()
+        {
+            let refusal = if has_left {
+                // The caller does not know yet that the queue has left.
+                Refusal::QueueMoving(queue.into())
+            } else {
+                self.no_queue(queue)
+            };
+            return Ok(Answer::Refused(refusal));
+        }
+        let recalled = Deduplications::recall(&self.tables, self.state.at, scope, key)?;
+        Ok(match recalled {
+            Some(Err(refusal)) => Answer::Refused(refusal),
+            Some(Ok(results)) => Answer::Remembered(Some(results)),
+            None => Answer::Remembered(None),
+        })
+    }
+
+    fn with_queue(
+        &self,
+        id: QueueId,
+        answer: impl FnOnce(&crate::queue::Queue) -> Result<Answer, Fault>,
+    ) -> Result<Answer, Fault> {
+        match self.queues.get(id) {
+            Some(queue) => answer(&queue),
+            None => Ok(Answer::Refused(self.no_queue(id))),
+        }
+    }
+}

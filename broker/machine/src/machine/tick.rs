@@ -1,0 +1,106 @@
+//! A tick: everything that is due is done, in bounded steps.
+
+use millrace_model::{Fault, Outcome, Tables, Timestamp, limit};
+
+use super::Machine;
+use crate::topic::ROW_WORK_MAX;
+
+/// Shares of a tick, so that no kind of work keeps the others waiting: half for queues, a quarter
+/// for deduplication windows, an eighth for what topics keep, the rest for sweeps. What is left
+/// then is for redrives, and for queues and topics again.
+const QUEUES_SHARE: usize = limit::TICK_WORK_MAX / 2;
+const WINDOWS_SHARE: usize = limit::TICK_WORK_MAX / 4;
+const TOPICS_SHARE: usize = limit::TICK_WORK_MAX / 8;
+
+const _: () = assert!(QUEUES_SHARE + WINDOWS_SHARE + TOPICS_SHARE < limit::TICK_WORK_MAX);
+const _: () = assert!(TOPICS_SHARE >= ROW_WORK_MAX);
+
+impl Machine<dyn Tables> {
+    /// Does what is due, at most [`limit::TICK_WORK_MAX`] things of it.
+    pub(crate) fn tick(&mut self) -> Result<Outcome, Fault> {
+        self.queues.list_touched();
+        self.topics.write_fresh(&mut self.tables);
+        let mut left = limit::TICK_WORK_MAX;
+        left -= self.expire_queues(QUEUES_SHARE)?;
+        left -= self
+            .deduplications
+            .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
+        left -= self.expire_topics(TOPICS_SHARE)?;
+        left -= self.expire_state_import();
+        left -= self.sweep(left)?;
+        left -= self.step_redrives(left)?;
+        left -= self.expire_queues(left)?;
+        left -= self.expire_topics(left)?;
+        Ok(Outcome::Ticked {
+            work: (limit::TICK_WORK_MAX - left) as u64,
+        })
+    }
+
+    pub(crate) fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
+        let (gaps, mut swept) = (&self.state_gaps, Vec::new());
+        let work = self
+            .sweeps
+            .run(&mut self.tables, gaps, budget, &mut swept)?;
+        self.note_purged(&swept)?;
+        Ok(work)
+    }
+
+    fn expire_topics(&mut self, budget: usize) -> Result<usize, Fault> {
+        if self.is_held() {
+            return Ok(0);
+        }
+        self.topics
+            .expire_due(&mut self.tables, self.state.at, budget)
+    }
+
+    /// Queues whose work is due first come first.
+    fn expire_queues(&mut self, budget: usize) -> Result<usize, Fault> {
+        let at = self.state.at;
+        let mut work = 0;
+        while work < budget
+            && let Some((due, id)) = self.queues.first_due()
+            && due <= at
+        {
+            let (done, dead) = self
+                .queues
+                .expire(&mut self.tables, at, id, budget - work)?;
+            self.bury(dead)?;
+            work += done;
+        }
+        Ok(work)
+    }
+
+    /// When a tick has work; `None` when nothing will ever be due without another command.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Timestamp> {
+        let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
+        let queues = self.queues.first_due().map(|(due, _)| due);
+        let topics = self.topics.first_due().filter(|_| !self.is_held());
+        let topics = topics.map(|(due, _)| due);
+        let redrives = self.first_redrive().map(|(due, _)| due);
+        let import = self.first_state_import().map(|(due, _)| due);
+        [
+            sweep,
+            queues,
+            topics,
+            redrives,
+            import,
+            self.deduplications.due(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+}
+
+impl Machine<dyn Tables> {
+    /// Drops the oldest events of the topic that keeps most, in bounded steps: queues must not
+    /// refuse events for lack of space while topics keep some.
+    pub(crate) fn give_way(&mut self, bytes: u64) -> Result<Outcome, Fault> {
+        self.topics.write_fresh(&mut self.tables);
+        let work = self
+            .topics
+            .give_way(&mut self.tables, bytes, limit::TICK_WORK_MAX)?;
+        Ok(Outcome::Ticked { work: work as u64 })
+    }
+}

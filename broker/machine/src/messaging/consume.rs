@@ -1,0 +1,76 @@
+//! Leases begin, end or go on: the commands for the entries of one queue.
+
+use millrace_model::log::command::{Purge, Receive, Rewind, Settle};
+use millrace_model::{Fault, Outcome, Refusal, Tables};
+
+use crate::Machine;
+
+impl Machine<dyn Tables> {
+    pub(crate) fn receive(
+        &mut self,
+        receive: &Receive,
+        after: Option<u64>,
+    ) -> Result<Outcome, Fault> {
+        let Some(queue) = self.queues.touch(receive.queue) else {
+            return Ok(self.refuse_queue(receive.queue));
+        };
+        if queue.is_closed_to_receives() {
+            return Ok(super::close::refuse_closed(receive.queue));
+        }
+        let at = self.state.at;
+        let (leases, mut dead) = queue.receive(&mut self.tables, at, receive, after)?;
+        // A lease of zero length ends at once.
+        let over = leases.iter().filter(|lease| lease.visible_at <= at);
+        let over = over.map(|lease| lease.receipt.sequence);
+        dead.extend(queue.end_at_once(&mut self.tables, at, over)?);
+        self.bury(dead)?;
+        Ok(Outcome::Received(leases))
+    }
+
+    /// Settles leases, each as its consumer asks. Dead letters move on.
+    pub(crate) fn settle(&mut self, settle: &Settle) -> Result<Outcome, Fault> {
+        let Some(queue) = self.queues.touch(settle.queue) else {
+            return Ok(self.refuse_queue(settle.queue));
+        };
+        let result = queue.settle(&mut self.tables, self.state.at, settle)?;
+        let mut settled = result.settled;
+        self.bury(result.dead)?;
+        for (ordinal, receipt) in result.gone {
+            if let Err(refusal) = self.ack_dead_letter(&receipt)? {
+                settled.done -= 1;
+                settled.failed.push((ordinal, refusal));
+            }
+        }
+        settled.failed.sort_by_key(|(ordinal, _)| *ordinal);
+        Ok(Outcome::Settled(settled))
+    }
+
+    /// Brings acked entries back.
+    pub(crate) fn rewind(&mut self, rewind: &Rewind) -> Result<Outcome, Fault> {
+        let Some(queue) = self.queues.touch(rewind.queue) else {
+            return Ok(self.refuse_queue(rewind.queue));
+        };
+        if queue.awaits_acked() {
+            return Ok(Outcome::Refused(Refusal::QueueMoving(rewind.queue.into())));
+        }
+        let rewound = queue.rewind(&mut self.tables, self.state.at, rewind)?;
+        Ok(Outcome::Rewound(rewound))
+    }
+
+    /// Deletes one entry, or all at once; the rows of all are swept by ticks.
+    pub(crate) fn purge(&mut self, purge: Purge) -> Result<Outcome, Fault> {
+        let id = purge.queue;
+        let Some(queue) = self.queues.touch(id) else {
+            return Ok(self.refuse_queue(id));
+        };
+        if let Some(sequence) = purge.sequence {
+            let was_there = queue.cancel(&mut self.tables, sequence, false)?;
+            return Ok(was_there.map_or_else(Outcome::Refused, |it| Outcome::Purged(it.into())));
+        }
+        let purged = queue.purge();
+        self.sweeps.entries(&mut self.tables, id, purged.rows);
+        self.sweeps.turns(&mut self.tables, id, purged.turns);
+        self.sweeps.acked(&mut self.tables, id, purged.acked);
+        Ok(Outcome::Purged(purged.entries))
+    }
+}

@@ -1,0 +1,117 @@
+//! Entries become dead letters, and a late ack deletes one that nobody has received yet.
+//!
+//! The last lease of a dead letter is stored like a deduplication key of its source queue, so the
+//! record expires and moves like one. Its nonce must match: the right to ack in the source must not
+//! be enough to delete arbitrary dead letters.
+
+use millrace_model::log::command::{CarriedTo, EventDeduplication};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::{
+    DeduplicationKey, Fault, Feature, GroupId, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
+};
+
+use crate::Machine;
+use crate::deduplication::{Deduplications, Marker};
+use crate::queue::Dead;
+
+impl Machine<dyn Tables> {
+    /// Moves entries to their dead-letter queues.
+    pub(crate) fn bury(&mut self, dead: Vec<Dead>) -> Result<(), Fault> {
+        for dead in dead {
+            if let Some(group) = self.remote_dead_letter_group(&dead) {
+                let to = CarriedTo::DeadLetter {
+                    queue: dead.to,
+                    marks: dead.marks,
+                    letter: dead.letter,
+                };
+                self.send_on(group, dead.payload, self.state.at, to);
+                continue;
+            }
+            let scope = KeyScope::Queue(dead.from);
+            let key = dead.nonce.map(|it| last_lease(dead.letter.sequence, it));
+            let sequence = self.queues.bury(&mut self.tables, self.state.at, dead)?;
+            if let Some(key) = key.filter(|_| self.format.has(Feature::LateSettlement)) {
+                let window_ms = limit::LATE_ACK_MS;
+                let letter = Accepted {
+                    sequence,
+                    deliveries: 1,
+                    is_duplicate: false,
+                    stamp: Stamp::None,
+                };
+                let (once, result) = (EventDeduplication { key, window_ms }, [Ok(letter)]);
+                self.deduplications.remember(
+                    &mut self.tables,
+                    &self.state,
+                    scope,
+                    &once,
+                    &result,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Where a partition sends its dead letters, if their queue is not here.
+    fn remote_dead_letter_group(&self, dead: &Dead) -> Option<GroupId> {
+        let known = self
+            .queues
+            .get(dead.from)?
+            .rules()
+            .partition
+            .as_ref()?
+            .dead_letter_group;
+        let group = known.map(|it| self.route_to(dead.to, it))?;
+        (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
+    }
+
+    /// Deletes the dead letter that the end of a receipt's lease made, unless it was received
+    /// since. Refused while a move hides the letter or its record.
+    pub(crate) fn ack_dead_letter(
+        &mut self,
+        receipt: &Receipt,
+    ) -> Result<Result<(), Refusal>, Fault> {
+        let source = self.queues.get(receipt.queue).expect("it was settled");
+        let rule = source.rules().dead_letter;
+        let whole = source
+            .rules()
+            .partition
+            .as_ref()
+            .map_or(receipt.queue, |it| it.all[0].0);
+        let Some(rule) = rule.filter(|_| self.format.has(Feature::LateSettlement)) else {
+            return Ok(Ok(()));
+        };
+        let scope = KeyScope::Queue(receipt.queue);
+        let key = last_lease(receipt.sequence, receipt.nonce);
+        let found = Deduplications::recall(&self.tables, self.state.at, scope, &key)?;
+        if found.is_none()
+            && source.coming().is_some()
+            && receipt.receive_count >= rule.receives_max
+        {
+            return Ok(Err(Refusal::QueueMoving(receipt.queue.into())));
+        }
+        let found = found.into_iter().flatten().flatten().flatten().next();
+        let Some(Accepted { sequence, .. }) = found else {
+            return Ok(Ok(()));
+        };
+        let Some(queue) = self.queues.touch(rule.queue) else {
+            return Ok(Ok(()));
+        };
+        let entry = match queue.find(&self.tables, sequence)? {
+            Ok(entry) => entry.filter(|entry| entry.receive_count == 0),
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        // The source may have another dead-letter queue by now.
+        let origin = entry.and_then(|it| it.letter.map(|it| (it.queue, it.sequence)));
+        if origin != Some((whole, receipt.sequence)) {
+            return Ok(Ok(()));
+        }
+        Ok(queue.cancel(&mut self.tables, sequence, false)?.map(drop))
+    }
+}
+
+fn last_lease(sequence: u64, nonce: u64) -> DeduplicationKey {
+    DeduplicationKey {
+        key: Marker::LastLease.key(sequence),
+        request: nonce,
+    }
+}

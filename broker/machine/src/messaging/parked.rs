@@ -1,0 +1,312 @@
+//! Parked events: each subscription has a list of those that its plugin failed on, or that came
+//! while it was paused.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use millrace_model::base::row;
+use millrace_model::log::command::{Discard, Park};
+use millrace_model::log::query::ParkedEvent;
+use millrace_model::{
+    Fault, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp, TopicId, limit,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::Machine;
+use crate::storage::keys;
+use crate::storage::records::{Record, Records};
+use crate::storage::scan::{damaged, each_row};
+
+/// The row of a parked event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Parked {
+    pub(crate) payload: PayloadRef,
+    pub(crate) parked_at: Timestamp,
+    pub(crate) code: String,
+    pub(crate) detail: String,
+    pub(crate) plugin: Option<String>,
+    /// The event that its topic keeps, with the topic; `None` when that is in another group.
+    pub(crate) of: Option<(TopicId, u64)>,
+    pub(crate) fuel: u64,
+}
+
+impl Parked {
+    pub(crate) fn new(
+        park: &Park,
+        payload: PayloadRef,
+        parked_at: Timestamp,
+        of: Option<(TopicId, u64)>,
+    ) -> Self {
+        Self {
+            payload,
+            parked_at,
+            code: park.code.clone(),
+            detail: park.detail.clone(),
+            plugin: park.plugin.clone(),
+            of,
+            fuel: park.fuel,
+        }
+    }
+
+    pub(crate) fn decode(value: &[u8]) -> Result<Self, Fault> {
+        row::decode("a parked event", value)
+    }
+}
+
+/// The cursors of one list.
+///
+/// Invariants: `head <= tail`; the events have sequences from `head` to before `tail`, and `count`
+/// counts them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct List {
+    head: u64,
+    tail: u64,
+    count: u64,
+}
+
+impl Default for List {
+    fn default() -> Self {
+        Self {
+            head: 1,
+            tail: 1,
+            count: 0,
+        }
+    }
+}
+
+impl Record for List {
+    type Id = SubscriptionId;
+    const TAG: u8 = keys::PARKED_LIST;
+    const NAME: &str = "a parked list";
+
+    fn violation(&self) -> Option<&'static str> {
+        if self.head > self.tail {
+            return Some("its cursors crossed");
+        }
+        (self.count > self.tail - self.head).then_some("it counts more than it has")
+    }
+}
+
+/// The parked lists of all subscriptions that ever parked an event.
+pub(crate) type ParkedLists = Records<List>;
+
+impl ParkedLists {
+    /// Whether all of `parks` fit into their lists.
+    pub(crate) fn room(&self, parks: &[Park]) -> Result<(), Refusal> {
+        let mut more = BTreeMap::<_, u64>::new();
+        for park in parks {
+            let more = more.entry(park.subscription).or_default();
+            *more += 1;
+            if self.count(park.subscription) + *more > limit::PARKED_EVENTS_MAX {
+                return Err(Refusal::ParkedFull);
+            }
+        }
+        Ok(())
+    }
+
+    /// How many events a list holds.
+    pub(crate) fn count(&self, subscription: SubscriptionId) -> u64 {
+        self.get(subscription).map_or(0, |list| list.count)
+    }
+
+    /// Parks an event at the end of a subscription's list, and returns its sequence there. The
+    /// reference to the payload is the caller's to count.
+    pub(crate) fn park(
+        &mut self,
+        tables: &mut dyn Tables,
+        subscription: SubscriptionId,
+        parked: &Parked,
+    ) -> u64 {
+        let list = self.touch(subscription);
+        let sequence = list.tail;
+        let key = keys::parked(subscription, sequence);
+        tables.insert(&key, row::encode(parked));
+        list.tail += 1;
+        list.count += 1;
+        sequence
+    }
+
+    /// Continues the list that another group has stored as `value`, without its events so far.
+    pub(crate) fn continue_list(&mut self, id: SubscriptionId, value: &[u8]) -> Result<(), Fault> {
+        let List { tail, .. } = row::decode(List::NAME, value)?;
+        *self.touch(id) = List {
+            head: tail,
+            tail,
+            count: 0,
+        };
+        Ok(())
+    }
+
+    /// Adds one of those events under its old sequence.
+    pub(crate) fn take_over(
+        &mut self,
+        tables: &mut dyn Tables,
+        id: SubscriptionId,
+        sequence: u64,
+        parked: &Parked,
+    ) {
+        tables.insert(&keys::parked(id, sequence), row::encode(parked));
+        tables.retain(parked.payload, 1);
+        let list = self.touch(id);
+        list.head = list.head.min(sequence);
+        list.count += 1;
+    }
+
+    /// A parked event, if it is there.
+    pub(crate) fn event(
+        &self,
+        tables: &dyn Tables,
+        subscription: SubscriptionId,
+        sequence: u64,
+    ) -> Result<Option<Parked>, Fault> {
+        let list = self.get(subscription);
+        if list.is_none_or(|list| !(list.head..list.tail).contains(&sequence)) {
+            return Ok(None);
+        }
+        let value = tables.get(&keys::parked(subscription, sequence))?;
+        value.as_deref().map(Parked::decode).transpose()
+    }
+
+    /// Takes an event out of its list. The reference to the payload is the caller's to drop.
+    pub(crate) fn take_out(
+        &mut self,
+        tables: &mut dyn Tables,
+        subscription: SubscriptionId,
+        sequence: u64,
+    ) {
+        tables.remove(&keys::parked(subscription, sequence));
+        let list = self.touch_known(subscription);
+        let list = list.expect("an event is taken out of the list that holds it");
+        assert!(list.count > 0, "a list counts its events");
+        list.count -= 1;
+    }
+
+    /// Empties a list: how many events it held, and where their rows are to be swept.
+    pub(crate) fn clear(&mut self, subscription: SubscriptionId) -> (u64, Range<u64>) {
+        let Some(list) = self.touch_known(subscription) else {
+            return (0, 0..0);
+        };
+        let dead = list.head..list.tail;
+        list.head = list.tail;
+        (std::mem::take(&mut list.count), dead)
+    }
+
+    /// Deletes a list: where its rows are to be swept.
+    pub(crate) fn delete(
+        &mut self,
+        tables: &mut dyn Tables,
+        subscription: SubscriptionId,
+    ) -> Option<Range<u64>> {
+        let list = self.remove(tables, subscription)?;
+        Some(list.head..list.tail)
+    }
+
+    /// Moves a list's head to its first event, so that nobody walks over what was removed.
+    pub(crate) fn advance(
+        &mut self,
+        tables: &dyn Tables,
+        subscription: SubscriptionId,
+    ) -> Result<(), Fault> {
+        let Some(list) = self.touch_known(subscription) else {
+            return Ok(());
+        };
+        let from = keys::parked(subscription, list.head);
+        let until = keys::parked(subscription, list.tail);
+        let first = tables.scan(&from, &until, 1)?;
+        list.head = match first.first() {
+            Some((key, _)) => keys::sequence(key).ok_or_else(|| damaged("a parked event"))?,
+            None => list.tail,
+        };
+        Ok(())
+    }
+
+    /// Parked events of a subscription behind `after`, oldest first.
+    pub(crate) fn page(
+        &self,
+        tables: &dyn Tables,
+        subscription: SubscriptionId,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<ParkedEvent>, Fault> {
+        let Some(list) = self.get(subscription) else {
+            return Ok(Vec::new());
+        };
+        let from = after
+            .map_or(0, |after| after.saturating_add(1))
+            .max(list.head);
+        let from = keys::parked(subscription, from);
+        let until = keys::parked(subscription, list.tail);
+        let rows = if from < until {
+            tables.scan(&from, &until, limit)?
+        } else {
+            Vec::new()
+        };
+        rows.iter().map(|(key, value)| shown(key, value)).collect()
+    }
+
+    /// What does not hold of the events.
+    pub(crate) fn audit_events(
+        &self,
+        tables: &dyn Tables,
+        violations: &mut Vec<String>,
+    ) -> Result<(), Fault> {
+        for (subscription, list) in self.iter() {
+            let mut count = 0;
+            let from = keys::parked(subscription, list.head);
+            let until = keys::parked(subscription, u64::MAX);
+            each_row(tables, &from, &until, |key, value| {
+                shown(key, value)?;
+                count += 1;
+                if keys::sequence(key).is_none_or(|sequence| sequence >= list.tail) {
+                    violations.push(format!("a parked event of {subscription} is past the tail"));
+                }
+                Ok(())
+            })?;
+            if count != list.count {
+                let counted = list.count;
+                violations.push(format!("list {subscription} counts {counted}, has {count}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Where the events of a list are.
+    pub(crate) fn extent(&self, subscription: SubscriptionId) -> Option<Range<u64>> {
+        self.get(subscription).map(|list| list.head..list.tail)
+    }
+}
+
+fn shown(key: &[u8], value: &[u8]) -> Result<ParkedEvent, Fault> {
+    let parked = Parked::decode(value)?;
+    Ok(ParkedEvent {
+        sequence: keys::sequence(key).ok_or_else(|| damaged("a parked event"))?,
+        parked_at: parked.parked_at,
+        code: parked.code,
+        detail: parked.detail,
+        plugin: parked.plugin,
+        fuel: parked.fuel,
+        payload: parked.payload,
+    })
+}
+
+impl Machine<dyn Tables> {
+    /// Drops one parked event of a subscription, or all of them. In the second case, later ticks
+    /// remove the rows.
+    pub(crate) fn discard(&mut self, discard: Discard) -> Result<Outcome, Fault> {
+        let subscription = discard.subscription;
+        let Some(sequence) = discard.sequence else {
+            let (count, dead) = self.parked.clear(subscription);
+            self.sweeps.parked(&mut self.tables, subscription, dead);
+            return Ok(Outcome::Purged(count));
+        };
+        let parked = self.parked.event(&self.tables, subscription, sequence)?;
+        let Some(parked) = parked else {
+            return Ok(Outcome::Purged(0));
+        };
+        self.parked
+            .take_out(&mut self.tables, subscription, sequence);
+        self.tables.release(parked.payload, 1);
+        self.parked.advance(&self.tables, subscription)?;
+        Ok(Outcome::Purged(1))
+    }
+}

@@ -1,0 +1,47 @@
+//! Finds the vacancy of a queue for a command, wherever the queue is.
+
+use millrace_model::log::command::Within;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::{Fault, Outcome, PayloadRef, QueueId, Refusal, Tables};
+
+use crate::Machine;
+
+impl Machine<dyn Tables> {
+    pub(crate) fn within(
+        &mut self,
+        within: Within,
+        places: &[PayloadRef],
+        body: &[u8],
+    ) -> Result<Outcome, Fault> {
+        let vacancies = within.vacancies.into_iter();
+        self.vacancies = vacancies.map(|(id, name, it)| (id, (name, it))).collect();
+        let outcome = self.run(*within.command, places, body);
+        self.vacancies.clear();
+        outcome
+    }
+
+    /// The intake of an event that was accepted before, with these payloads.
+    pub(crate) fn repair(&self, places: &[PayloadRef]) -> Intake {
+        let bytes = places.iter().map(|it| it.len).max();
+        Intake::repair_at(self.format, bytes.unwrap_or(0))
+    }
+
+    /// Refuses `count` messages that a queue does not take. A queue in another group takes all,
+    /// unless the command came with its vacancy.
+    pub(crate) fn admit(&self, id: QueueId, intake: Intake, count: u64) -> Result<(), Refusal> {
+        match (self.queues.get(id), self.vacancies.get(&id)) {
+            (Some(queue), _) if !queue.vacancy().takes(intake, count) => Err(queue.full()),
+            (None, Some((name, vacancy))) if !vacancy.takes(intake, count) => {
+                Err(Refusal::QueueFull(name.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts a message on its way to a queue in another group.
+    pub(crate) fn fill_vacancy(&mut self, id: QueueId, payload: PayloadRef) {
+        if let Some((_, vacancy)) = self.vacancies.get_mut(&id) {
+            vacancy.fill(payload.len.into());
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Estimates what a move of a queue or topic would copy, from a bounded number of rows.
+
+use std::ops::Range;
+
+use millrace_model::log::query::Footprint;
+use millrace_model::{Fault, KeyScope, QueueId, SubscriptionId, Tables, TopicId};
+
+use crate::Machine;
+use crate::deduplication::Deduplications;
+use crate::queue::Queue;
+use crate::references::references;
+use crate::storage::keys;
+
+/// What a row takes in the log and the tables, besides its event.
+const ROW_BYTES: u64 = 64;
+
+/// A sample has up to `SAMPLE_ROWS` rows from each of this many equal parts of a range.
+const SAMPLE_PARTS: u64 = 32;
+const SAMPLE_ROWS: usize = 8;
+
+impl Machine<dyn Tables> {
+    pub(crate) fn queue_footprint(&self, id: QueueId, queue: &Queue) -> Result<Footprint, Fault> {
+        let state = queue.figures().state;
+        let count = state.ready + state.leased + state.delayed;
+        let entries = state.bytes + count * ROW_BYTES;
+        let acked = queue.first_acked().unwrap_or(queue.tail())..queue.tail();
+        let history = self.sampled((keys::ACKED, id.0), acked, state.rewindable)?;
+        let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Queue(id))?;
+        // Consumers of a standard queue keep getting its oldest messages, which arrive first.
+        let has_lanes = queue.rules().kind.has_lanes();
+        Ok(Footprint {
+            bytes: entries + history + keys,
+            stalling_bytes: if has_lanes { entries } else { 0 },
+        })
+    }
+
+    pub(crate) fn topic_footprint(
+        &self,
+        id: TopicId,
+        subscriptions: &[SubscriptionId],
+    ) -> Result<Footprint, Fault> {
+        let retained = self.topics.figures(id).unwrap_or_default().state;
+        let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Topic(id))?;
+        let mut bytes = retained.retained_bytes + retained.retained * ROW_BYTES + keys;
+        let mut has_cursors = false;
+        for id in subscriptions {
+            let parked = self.parked.extent(*id).unwrap_or_default();
+            bytes += self.sampled((keys::PARKED, id.0), parked, self.parked.count(*id))?;
+            if let Some(cursor) = self.cursors.get(*id) {
+                let next = cursor.migration.iter().map(|it| it.size);
+                let sizes = next.chain([cursor.state, self.timers_size(*id)]);
+                bytes += sizes.map(|it| it.bytes + it.keys * ROW_BYTES).sum::<u64>();
+                has_cursors = true;
+            }
+        }
+        Ok(Footprint {
+            bytes,
+            stalling_bytes: if has_cursors { bytes } else { 0 },
+        })
+    }
+
+    /// The size of `count` rows with events, whose sequences are within `range`.
+    fn sampled(&self, (tag, id): (u8, u32), range: Range<u64>, count: u64) -> Result<u64, Fault> {
+        let step = range.end.saturating_sub(range.start).div_ceil(SAMPLE_PARTS);
+        let (mut rows, mut bytes, mut from) = (0_u64, 0, range.start);
+        while count > 0 && from < range.end {
+            let [first, end] = [from, from + step].map(|it| keys::sequenced(tag, id, it));
+            for (key, value) in self.tables.scan(&first, &end, SAMPLE_ROWS)? {
+                references(&key, &value, &mut |place| bytes += u64::from(place.len))?;
+                bytes += ROW_BYTES + value.len() as u64;
+                rows += 1;
+            }
+            from += step;
+        }
+        Ok(bytes.div_ceil(rows.max(1)).saturating_mul(count))
+    }
+}

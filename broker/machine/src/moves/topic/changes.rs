@@ -1,0 +1,128 @@
+//! The catalog changes that move a topic. `docs/internals/topic-moves.md` has the protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::jobs::cursor::Start;
+use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, TopicId};
+
+use super::{Arrival, Phase, TopicMove};
+use crate::Machine;
+
+impl Machine<dyn Tables> {
+    /// Freezes a topic, or awaits it if this group is `to`.
+    pub(crate) fn topic_leaves(
+        &mut self,
+        id: TopicId,
+        subscriptions: Vec<SubscriptionId>,
+        to: GroupId,
+        revision: Revision,
+    ) {
+        if let Some(earlier) = self.topic_moves.remove(&mut self.tables, id) {
+            let current: BTreeSet<_> = subscriptions.iter().collect();
+            for deleted in earlier
+                .subscriptions
+                .iter()
+                .filter(|it| !current.contains(it))
+            {
+                self.drop_parked(*deleted);
+            }
+        }
+        let phase = if to == self.group {
+            Phase::Arriving(Arrival {
+                stage: TopicStage::Begin,
+                began_at: self.state.at,
+                spaces: BTreeMap::new(),
+                timer_spaces: BTreeMap::new(),
+                deferred: Vec::new(),
+            })
+        } else {
+            Phase::Leaving(to)
+        };
+        self.topic_moves.put(
+            &mut self.tables,
+            id,
+            TopicMove {
+                revision,
+                subscriptions,
+                phase,
+            },
+        );
+    }
+
+    /// Deletes the rows of a frozen topic. Its idempotency keys expire by themselves.
+    pub(crate) fn topic_left(&mut self, id: TopicId) {
+        let Some(TopicMove {
+            subscriptions,
+            phase: Phase::Leaving(to),
+            ..
+        }) = self.topic_moves.get(id).cloned()
+        else {
+            return;
+        };
+        for subscription in subscriptions {
+            self.drop_cursor(subscription);
+            self.redos.remove(&mut self.tables, subscription);
+            if let Some(dead) = self.parked.delete(&mut self.tables, subscription) {
+                self.sweeps.parked(&mut self.tables, subscription, dead);
+            }
+        }
+        let dead = self.topics.remove(&mut self.tables, id);
+        self.sweeps.kept(&mut self.tables, id, dead);
+        self.topic_moves
+            .set_phase(&mut self.tables, id, Phase::Left(to));
+    }
+
+    /// Applies a change now if the rows that it needs are here, and otherwise when they are.
+    pub(crate) fn change_moving_topic(
+        &mut self,
+        id: TopicId,
+        mut change: Change,
+    ) -> Result<(), Fault> {
+        let Some(mut arrival) = self.topic_moves.arrival(id).cloned() else {
+            return self.change(change);
+        };
+        match &mut change {
+            _ if arrival.stage == TopicStage::Begin => {}
+            Change::TopicKeeps { .. } => return self.change(change),
+            // Events that are published from now on are the cursor's, however late it starts.
+            Change::SubscriptionFollows { start, .. }
+                if start.is_none_or(|it| it.sequence.is_some()) =>
+            {
+                let end = self.topics.last(id) + 1;
+                let sequence = start
+                    .and_then(|it| it.sequence)
+                    .map_or(end, |it| it.min(end));
+                *start = Some(Start {
+                    sequence: Some(sequence),
+                    time: None,
+                });
+            }
+            _ => {}
+        }
+        arrival.deferred.push(change);
+        self.topic_moves
+            .set_phase(&mut self.tables, id, Phase::Arriving(arrival));
+        Ok(())
+    }
+
+    /// Forgets the move of a topic that has arrived or is being deleted.
+    pub(crate) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
+        self.topic_left(id);
+        let Some(moving) = self.topic_moves.remove(&mut self.tables, id) else {
+            return Ok(());
+        };
+        let Phase::Arriving(arrival) = moving.phase else {
+            moving
+                .subscriptions
+                .into_iter()
+                .for_each(|it| self.drop_parked(it));
+            return Ok(());
+        };
+        self.pass_dropped(&[id])?;
+        arrival
+            .deferred
+            .into_iter()
+            .try_for_each(|it| self.change(it))
+    }
+}

@@ -1,0 +1,145 @@
+//! The topics that arrive in this group, leave it, or have left it.
+
+mod changes;
+mod gate;
+mod source;
+mod target;
+
+use std::collections::BTreeMap;
+
+use millrace_model::base::row;
+use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, Timestamp, TopicId};
+use serde::{Deserialize, Serialize};
+
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_tagged};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TopicMove {
+    /// The revision that began the move.
+    pub(crate) revision: Revision,
+    /// The subscriptions that the topic had when it left.
+    pub(crate) subscriptions: Vec<SubscriptionId>,
+    pub(crate) phase: Phase,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// The rows are still here, and only retention changes them.
+    Leaving(GroupId),
+    Left(GroupId),
+    Arriving(Arrival),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Arrival {
+    pub(crate) stage: TopicStage,
+    /// No copied event is younger, even if the source's clock is ahead.
+    pub(crate) began_at: Timestamp,
+    /// The owner of each state space of the source, and whether it is the space of a migration.
+    pub(crate) spaces: BTreeMap<u32, (SubscriptionId, bool)>,
+    /// The owner of each space of the source that holds timers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) timer_spaces: BTreeMap<u32, SubscriptionId>,
+    /// Catalog changes that wait for the rows.
+    pub(crate) deferred: Vec<Change>,
+}
+
+impl Phase {
+    /// The group that has the topic instead of this one.
+    pub(crate) fn onward(&self) -> Option<GroupId> {
+        match self {
+            Self::Leaving(to) | Self::Left(to) => Some(*to),
+            Self::Arriving(_) => None,
+        }
+    }
+
+    /// Whether events can be published and parked here.
+    pub(crate) fn accepts_events(&self) -> bool {
+        matches!(self, Self::Arriving(it) if it.stage != TopicStage::Begin)
+    }
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct TopicMoves {
+    moves: BTreeMap<TopicId, TopicMove>,
+    topics: BTreeMap<SubscriptionId, TopicId>,
+}
+
+impl TopicMoves {
+    pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
+        let mut all = Self::default();
+        each_tagged(tables, keys::TOPIC_MOVE, |key, value| {
+            let id = keys::number(key).ok_or_else(|| damaged("a topic's move"))?;
+            all.insert(TopicId(id), row::decode_json("a topic's move", value)?);
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.moves.is_empty()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicId, &TopicMove)> {
+        self.moves.iter()
+    }
+
+    pub(crate) fn get(&self, id: TopicId) -> Option<&TopicMove> {
+        self.moves.get(&id)
+    }
+
+    pub(crate) fn phase(&self, id: TopicId) -> Option<&Phase> {
+        Some(&self.get(id)?.phase)
+    }
+
+    /// The phase of a subscription's topic.
+    pub(crate) fn phase_of(&self, id: SubscriptionId) -> Option<&Phase> {
+        self.phase(*self.topics.get(&id)?)
+    }
+
+    /// Whether rows of a subscription may be missing here so far.
+    pub(crate) fn is_arriving(&self, id: SubscriptionId) -> bool {
+        matches!(self.phase_of(id), Some(Phase::Arriving(_)))
+    }
+
+    pub(crate) fn arrival(&self, id: TopicId) -> Option<&Arrival> {
+        match self.phase(id)? {
+            Phase::Arriving(arrival) => Some(arrival),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn put(&mut self, tables: &mut dyn Tables, id: TopicId, moving: TopicMove) {
+        tables.put(
+            &keys::numbered(keys::TOPIC_MOVE, id.0),
+            row::encode_json(&moving),
+        );
+        self.insert(id, moving);
+    }
+
+    pub(crate) fn set_phase(&mut self, tables: &mut dyn Tables, id: TopicId, phase: Phase) {
+        let moving = self.moves.get_mut(&id).expect("the topic moves");
+        moving.phase = phase;
+        tables.put(
+            &keys::numbered(keys::TOPIC_MOVE, id.0),
+            row::encode_json(moving),
+        );
+    }
+
+    pub(crate) fn remove(&mut self, tables: &mut dyn Tables, id: TopicId) -> Option<TopicMove> {
+        let moving = self.moves.remove(&id)?;
+        tables.remove(&keys::numbered(keys::TOPIC_MOVE, id.0));
+        for subscription in &moving.subscriptions {
+            self.topics.remove(subscription);
+        }
+        Some(moving)
+    }
+
+    fn insert(&mut self, id: TopicId, moving: TopicMove) {
+        self.topics
+            .extend(moving.subscriptions.iter().map(|it| (*it, id)));
+        self.moves.insert(id, moving);
+    }
+}

@@ -1,0 +1,114 @@
+//! The imports of plugin states. Each fills two spaces of its own, for values and for timers.
+
+use millrace_model::log::command::StageState;
+use millrace_model::messaging::state::Size;
+use millrace_model::{Fault, Outcome, Refusal, SubscriptionId, Tables, Timestamp, limit};
+use serde::{Deserialize, Serialize};
+
+use super::commands::too_much;
+use crate::Machine;
+use crate::storage::keys;
+use crate::storage::records::{Record, Records};
+
+/// The last import of each subscription, until it expires.
+pub(crate) type StateImports = Records<StateImport>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StateImport {
+    /// The number that the client chose.
+    pub(crate) id: u64,
+    /// The number of parts that have arrived.
+    pub(crate) parts: u32,
+    pub(crate) values: Size,
+    pub(crate) timers: Size,
+    /// Whether its spaces have become the state. The record then only recognizes retries.
+    pub(crate) is_done: bool,
+    pub(crate) expires_at: Timestamp,
+}
+
+impl Record for StateImport {
+    type Id = SubscriptionId;
+    const TAG: u8 = keys::STATE_IMPORT;
+    const NAME: &str = "an import of a state";
+
+    fn violation(&self) -> Option<&'static str> {
+        let has_spaces = self.values.space > 0 || self.timers.space > 0;
+        (self.is_done && has_spaces).then_some("it is done, and still has spaces")
+    }
+}
+
+impl Machine<dyn Tables> {
+    pub(crate) fn stage_state(&mut self, stage: &StageState) -> Result<Outcome, Fault> {
+        let (id, part) = (stage.subscription, stage.part);
+        let cursor = self.cursors.get(id).filter(|it| it.migration.is_none());
+        let Some(mut cursor) = cursor.cloned() else {
+            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+        };
+        let known = self.state_imports.get(id).filter(|it| it.id == part.id);
+        let (is_new, mut import) = (known.is_none(), known.copied().unwrap_or_default());
+        if part.part < import.parts {
+            return Ok(Outcome::Cursor(cursor));
+        }
+        let has_state = cursor.state.keys > 0 || self.timers_size(id).keys > 0;
+        let refusal = if part.part > import.parts || import.is_done {
+            Some(Refusal::ImportNotFound)
+        } else if has_state && !stage.clears {
+            Some(Refusal::StateNotEmpty)
+        } else {
+            too_much(import.values, &stage.writes)
+                .or_else(|| too_much(import.timers, &stage.timers))
+        };
+        if let Some(refusal) = refusal {
+            return Ok(Outcome::Refused(refusal));
+        }
+        if is_new {
+            self.drop_state_import(id);
+        }
+        // At time 0 nothing expires, so the due times of timers are safe too.
+        self.remember(&mut import.values, &stage.writes, Timestamp(0))?;
+        self.remember(&mut import.timers, &stage.timers, Timestamp(0))?;
+        if part.last {
+            self.forget_all(cursor.state);
+            cursor.state = std::mem::take(&mut import.values);
+            self.drop_timers(id);
+            if import.timers.space > 0 {
+                self.timers.touch(id).size = std::mem::take(&mut import.timers);
+            }
+            self.set_cursor(id, cursor)?;
+        }
+        *self.state_imports.touch(id) = StateImport {
+            id: part.id,
+            parts: part.part.saturating_add(1),
+            is_done: part.last,
+            expires_at: (self.state.at).plus_ms(limit::STATE_IMPORT_SECONDS_MAX * 1_000),
+            ..import
+        };
+        let cursor = self.cursors.get(id).expect("it was found above");
+        Ok(Outcome::Cursor(cursor.clone()))
+    }
+
+    /// Ends the import of a subscription, if it has one. Ticks remove its rows.
+    pub(crate) fn drop_state_import(&mut self, id: SubscriptionId) {
+        if let Some(import) = self.state_imports.get(id).copied() {
+            self.state_imports.remove(&mut self.tables, id);
+            self.forget_all(import.values);
+            self.forget_all(import.timers);
+        }
+    }
+
+    /// The import that expires first.
+    pub(crate) fn first_state_import(&self) -> Option<(Timestamp, SubscriptionId)> {
+        let all = self.state_imports.iter();
+        all.map(|(id, import)| (import.expires_at, id)).min()
+    }
+
+    /// Drops at most one import that has expired, and returns their number.
+    pub(crate) fn expire_state_import(&mut self) -> usize {
+        let first = self.first_state_import();
+        let expired = first.filter(|(due, _)| *due <= self.state.at);
+        expired.map_or(0, |(_, id)| {
+            self.drop_state_import(id);
+            1
+        })
+    }
+}

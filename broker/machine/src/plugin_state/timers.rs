@@ -1,0 +1,136 @@
+//! The timers of subscriptions. Each has a space of its own, like a state, whose index of expiries
+//! gives the order of firing.
+
+use millrace_model::log::command::{Advance, Replanned};
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::state::{Size, Write};
+use millrace_model::messaging::timer::{
+    OVERDUE_COUNT_MAX, OVERDUE_MS, TimerId, TimerPage, TimerSelection,
+};
+use millrace_model::{Fault, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::values;
+use crate::Machine;
+use crate::storage::keys;
+use crate::storage::records::{Record, Records};
+
+/// The subscriptions that have set timers.
+pub(crate) type Timers = Records<TimerSet>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimerSet {
+    pub(crate) size: Size,
+    /// The latest due time of a timer that has fired. No event may be accepted before it.
+    pub(crate) fired_at: Timestamp,
+}
+
+impl Record for TimerSet {
+    type Id = SubscriptionId;
+    const TAG: u8 = keys::TIMERS;
+    const NAME: &str = "the timers of a subscription";
+
+    fn violation(&self) -> Option<&'static str> {
+        (self.size.space == 0).then_some("they have no space")
+    }
+}
+
+/// The most by which a topic's timers advance the time of its new group. A larger difference comes
+/// from a wrong clock, and would expire the messages of that group.
+const CLOCK_SKEW_MS_MAX: u64 = 60_000;
+
+impl Machine<dyn Tables> {
+    pub(crate) fn timers_size(&self, id: SubscriptionId) -> Size {
+        self.timers.get(id).map(|it| it.size).unwrap_or_default()
+    }
+
+    /// Sets and cancels timers.
+    pub(crate) fn write_timers(
+        &mut self,
+        id: SubscriptionId,
+        writes: &[Write],
+    ) -> Result<(), Fault> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let size = &mut self.timers.touch(id).size;
+        if size.space == 0 {
+            self.state.space += 1;
+            size.space = self.state.space;
+        }
+        values::write(&mut self.tables, &mut self.state_gaps, size, writes)
+    }
+
+    /// Cancels all timers of a subscription. Later ticks delete their rows in the background.
+    pub(crate) fn drop_timers(&mut self, id: SubscriptionId) {
+        if self.timers.get(id).is_some() {
+            self.forget_all(self.timers_size(id));
+            self.timers.remove(&mut self.tables, id);
+        }
+    }
+
+    /// Follows the plan of a timer and removes the timer, if the plan fits.
+    pub(crate) fn fire(
+        &mut self,
+        (advance, intake): (&Advance, Intake),
+        (plan, timer): (&Replanned, &TimerId),
+        state: &mut Size,
+        places: &[PayloadRef],
+    ) -> Result<Result<(), Refusal>, Fault> {
+        let both = (&plan.deliveries[..], &plan.parked[..]);
+        let force = (advance.revision, &advance.elsewhere);
+        if let Err(refusal) = self.replan(both, force, places, (None, intake))? {
+            return Ok(Err(refusal));
+        }
+        let (id, key) = (advance.subscription, timer.key.clone());
+        self.write_timers(id, &[Write { key, value: None }])?;
+        self.write_timers(id, plan.timer_writes())?;
+        let set = self.timers.touch(id);
+        set.fired_at = set.fired_at.max(timer.due);
+        self.remember(state, &plan.writes, timer.due)?;
+        Ok(Ok(()))
+    }
+
+    /// Gives the timers of an arriving topic a space, which fills as they arrive. The clock of this
+    /// group may be behind, so its time advances past the timers that have fired.
+    pub(crate) fn take_timers(&mut self, id: SubscriptionId, set: TimerSet) {
+        self.state.space += 1;
+        let size = Size {
+            space: self.state.space,
+            ..Size::default()
+        };
+        *self.timers.touch(id) = TimerSet { size, ..set };
+        let latest = self.state.at.plus_ms(CLOCK_SKEW_MS_MAX);
+        self.state.at = self.state.at.max(set.fired_at.min(latest));
+    }
+
+    pub(crate) fn timer_page(
+        &self,
+        id: SubscriptionId,
+        wanted: &TimerSelection,
+    ) -> Result<TimerPage, Fault> {
+        let (size, tables, gaps) = (self.timers_size(id), &self.tables, &self.state_gaps);
+        let mut page = TimerPage {
+            size,
+            ..TimerPage::default()
+        };
+        match *wanted {
+            _ if size.keys == 0 => {}
+            TimerSelection::ByKey(ref keys) => {
+                page.entries = values::find(tables, gaps, size.space, keys)?;
+            }
+            TimerSelection::Due { until, limit } => {
+                (page.entries, page.is_cut) =
+                    values::earliest(tables, gaps, (size.space, until), limit)?;
+            }
+            TimerSelection::Summary(now) => {
+                let all = (size.space, Timestamp::MAX);
+                (page.entries, _) = values::earliest(tables, gaps, all, 1)?;
+                let overdue = (size.space, Timestamp(now.0.saturating_sub(OVERDUE_MS)));
+                page.overdue =
+                    values::expiring(tables, gaps, overdue, OVERDUE_COUNT_MAX)?.len() as u64;
+            }
+        }
+        Ok(page)
+    }
+}

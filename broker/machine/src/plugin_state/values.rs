@@ -1,0 +1,304 @@
+//! What the plugins of subscriptions remember: values by key, in a space of its own for each state.
+//!
+//! A state that begins anew gets another space, and the rows of the old one are swept by ticks.
+
+use std::collections::BTreeMap;
+
+use millrace_model::base::row;
+use millrace_model::messaging::state::{Entry, Size, StateSelection, Value, Write};
+use millrace_model::{Fault, Tables, Timestamp, limit};
+
+use crate::storage::gaps::Gaps;
+use crate::storage::keys;
+use crate::storage::scan::{self, damaged, each_tagged};
+
+/// Most expired values that one change removes, plus two for each key that it writes.
+const EXPIRED_MAX: usize = 64;
+
+/// Values that are read at once.
+const STEP: usize = 64;
+
+/// Bytes of values after which a list ends.
+const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Where the states of a group have no rows. All writes of these rows are in this file.
+#[derive(Debug, Default)]
+pub(crate) struct StateGaps {
+    values: Gaps,
+    /// Apart from `values`, so that the scans of one plugin do not evict the expiry gap of another.
+    expiries: Gaps,
+}
+
+fn decode(row: &[u8]) -> Result<Value, Fault> {
+    row::decode("a value of a plugin", row)
+}
+
+/// Writes or removes keys of a space, and updates `size`.
+pub(crate) fn write(
+    tables: &mut dyn Tables,
+    gaps: &mut StateGaps,
+    size: &mut Size,
+    writes: &[Write],
+) -> Result<(), Fault> {
+    for Write { key, value } in writes {
+        forget(tables, size, key)?;
+        let place = keys::value(size.space, key);
+        let Some(value) = value else {
+            gaps.values.removed(&place);
+            continue;
+        };
+        size.keys += 1;
+        size.bytes += (key.len() + value.bytes.len()) as u64;
+        tables.put(&place, row::encode(value));
+        gaps.values.written(&place);
+        if let Some(at) = value.expires_at {
+            let expiry = keys::value_expires(size.space, at, key);
+            tables.put(&expiry, Vec::new());
+            gaps.expiries.written(&expiry);
+        }
+    }
+    Ok(())
+}
+
+/// Removes a key, if it is there.
+fn forget(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fault> {
+    let place = keys::value(size.space, key);
+    let Some(row) = tables.get(&place)? else {
+        return Ok(());
+    };
+    let value = decode(&row)?;
+    tables.remove(&place);
+    if let Some(at) = value.expires_at {
+        tables.remove(&keys::value_expires(size.space, at, key));
+    }
+    let bytes = (key.len() + value.bytes.len()) as u64;
+    assert!(
+        size.keys > 0 && size.bytes >= bytes,
+        "a state sums its keys"
+    );
+    size.keys -= 1;
+    size.bytes -= bytes;
+    Ok(())
+}
+
+/// Removes some of the values that have expired by `at`, the time at which an event was accepted.
+/// The more keys were `changed`, the more values may go.
+pub(crate) fn expire(
+    tables: &mut dyn Tables,
+    gaps: &mut StateGaps,
+    size: &mut Size,
+    (at, changed): (Timestamp, usize),
+) -> Result<(), Fault> {
+    for key in expiring(tables, gaps, (size.space, at), EXPIRED_MAX + 2 * changed)? {
+        forget(tables, size, &key)?;
+        gaps.values.removed(&keys::value(size.space, &key));
+    }
+    Ok(())
+}
+
+/// The first keys of a space that expire by `at`, in the order of time and key.
+pub(crate) fn expiring(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    (space, at): (u32, Timestamp),
+    most: usize,
+) -> Result<Vec<String>, Fault> {
+    let from = keys::value_expires(space, Timestamp(0), "");
+    let until = keys::value_expires(space, at.plus_ms(1), "");
+    let rows = gaps.expiries.scan(tables, (&from, &until), most)?;
+    let keys = rows.iter().map(|(row, _)| keys::expiring_key(row));
+    let keys: Option<_> = keys.map(|key| key.map(str::to_owned)).collect();
+    keys.ok_or_else(|| damaged("a value that expires"))
+}
+
+/// As [`expiring`], with the values. Also returns whether there may be more.
+pub(crate) fn earliest(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    (space, at): (u32, Timestamp),
+    limit: u32,
+) -> Result<(Vec<Entry>, bool), Fault> {
+    let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for key in expiring(tables, gaps, (space, at), most)? {
+        if bytes >= LIST_BYTES_MAX {
+            return Ok((found, true));
+        }
+        let row = tables.get(&keys::value(space, &key))?;
+        let row = row.ok_or_else(|| damaged("a value that expires"))?;
+        bytes += row.len();
+        found.push((key, decode(&row)?));
+    }
+    let is_cut = found.len() == most;
+    Ok((found, is_cut))
+}
+
+/// Whether a key or prefix is short enough to be in a state. Plugins may ask for a text of any
+/// length, and the tables take no long keys.
+fn fits(key: &str) -> bool {
+    key.len() <= limit::STATE_KEY_BYTES_MAX
+}
+
+/// The beginning of `after` that decides which keys follow: no key is longer.
+fn cut(after: &str) -> &str {
+    &after[..after.ceil_char_boundary(limit::STATE_KEY_BYTES_MAX)]
+}
+
+/// Keys of a space with their values.
+pub(crate) fn find(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    space: u32,
+    wanted: &StateSelection,
+) -> Result<Vec<Entry>, Fault> {
+    match wanted {
+        StateSelection::Keys(names) => {
+            let mut found = Vec::new();
+            let names = names.iter().take(limit::STATE_GET_KEYS_MAX);
+            for name in names.filter(|name| fits(name)) {
+                if let Some(row) = tables.get(&keys::value(space, name))? {
+                    found.push((name.clone(), decode(&row)?));
+                }
+            }
+            Ok(found)
+        }
+        StateSelection::Prefix { prefix, .. } if !fits(prefix) => Ok(Vec::new()),
+        StateSelection::Prefix {
+            prefix,
+            after,
+            limit,
+        } => list(
+            tables,
+            gaps,
+            space,
+            (prefix, after.as_deref().map(cut)),
+            *limit,
+        ),
+    }
+}
+
+/// Keys that begin with a prefix, behind `after`.
+fn list(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    space: u32,
+    (prefix, after): (&str, Option<&str>),
+    limit: u32,
+) -> Result<Vec<Entry>, Fault> {
+    let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+    let behind = |key: &str| scan::after(&keys::value(space, key));
+    let after = after.filter(|after| *after >= prefix);
+    let mut from = after.map_or_else(|| keys::value(space, prefix), behind);
+    // No text has this byte, so the range ends behind the last key with the prefix.
+    let until = [&keys::value(space, prefix)[..], &[u8::MAX]].concat();
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    loop {
+        let step = STEP.min(most - found.len());
+        let rows = gaps.values.scan(tables, (&from, &until), step)?;
+        for (key, row) in &rows {
+            let key = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
+            if bytes >= LIST_BYTES_MAX {
+                return Ok(found);
+            }
+            bytes += row.len();
+            found.push((key.to_owned(), decode(row)?));
+        }
+        match found.last() {
+            Some((last, _)) if rows.len() == step && found.len() < most => from = behind(last),
+            _ => return Ok(found),
+        }
+    }
+}
+
+/// Removes up to `budget` values of an abandoned space, and returns how many.
+pub(crate) fn sweep(
+    tables: &mut dyn Tables,
+    gaps: &StateGaps,
+    space: u32,
+    budget: usize,
+) -> Result<usize, Fault> {
+    let (from, until) = (keys::value(space, ""), keys::value(space + 1, ""));
+    let rows = gaps.values.scan(tables, (&from, &until), budget)?;
+    for (key, row) in &rows {
+        let name = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
+        if let Some(at) = decode(row)?.expires_at {
+            tables.remove(&keys::value_expires(space, at, name));
+        }
+        tables.remove(key);
+    }
+    Ok(rows.len())
+}
+
+/// How much each space has, and how many of its values expire.
+pub(crate) fn sizes(tables: &dyn Tables) -> Result<BTreeMap<u32, (Size, u64)>, Fault> {
+    let mut sizes = BTreeMap::<u32, (Size, u64)>::new();
+    each_tagged(tables, keys::VALUE, |key, row| {
+        let place = keys::number(key).zip(keys::value_key(key));
+        let (space, name) = place.ok_or_else(|| damaged("a value of a plugin"))?;
+        let value = decode(row)?;
+        let (size, expiring) = sizes.entry(space).or_default();
+        size.space = space;
+        size.keys += 1;
+        size.bytes += (name.len() + value.bytes.len()) as u64;
+        *expiring += u64::from(value.expires_at.is_some());
+        Ok(())
+    })?;
+    Ok(sizes)
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::tables::KEY_BYTES_MAX;
+
+    use super::*;
+    use crate::MemoryTables;
+
+    /// The longest key that a state may have.
+    fn longest() -> String {
+        "b".repeat(limit::STATE_KEY_BYTES_MAX)
+    }
+
+    /// The keys that are found in a state with the keys `a`, the longest one, and `c`.
+    fn found(wanted: &StateSelection) -> Vec<String> {
+        let writes = ["a".to_owned(), longest(), "c".to_owned()].map(|key| {
+            let value = Some(Value {
+                bytes: "1".into(),
+                expires_at: None,
+            });
+            Write { key, value }
+        });
+        let (mut tables, mut size) = (MemoryTables::default(), Size::default());
+        let mut gaps = StateGaps::default();
+        write(&mut tables, &mut gaps, &mut size, &writes).expect("rows");
+        let entries = find(&tables, &gaps, size.space, wanted).expect("rows");
+        entries.into_iter().map(|(key, _)| key).collect()
+    }
+
+    fn listed(prefix: &str, after: Option<String>) -> Vec<String> {
+        found(&StateSelection::Prefix {
+            prefix: prefix.to_owned(),
+            after,
+            limit: 10,
+        })
+    }
+
+    #[test]
+    fn a_key_that_is_too_long_has_no_value() {
+        let keys = vec!["b".repeat(KEY_BYTES_MAX), longest()];
+        assert_eq!(found(&StateSelection::Keys(keys)), [longest()]);
+    }
+
+    #[test]
+    fn no_key_begins_with_a_prefix_that_is_too_long() {
+        assert_eq!(listed(&"b".repeat(KEY_BYTES_MAX), None), [""; 0]);
+        assert_eq!(listed(&longest(), None), [longest()]);
+    }
+
+    #[test]
+    fn a_list_goes_on_behind_a_text_of_any_length() {
+        assert_eq!(listed("", Some("b".repeat(KEY_BYTES_MAX))), ["c"]);
+        // The limit of keys falls into the middle of a character.
+        let after = format!("a{}", "ä".repeat(KEY_BYTES_MAX));
+        assert_eq!(listed("", Some(after)), [longest(), "c".to_owned()]);
+    }
+}

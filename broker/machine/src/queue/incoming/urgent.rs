@@ -1,0 +1,124 @@
+//! The first of two passes of a move, which brings the *urgent* entries. The second pass brings the
+//! rest in order.
+//!
+//! In a standard queue all entries but the delayed ones are urgent, so that nothing waits for
+//! those. In a queue with lanes the held entries are: once it knows them, it can deliver whatever
+//! the second pass has brought.
+
+use millrace_model::{Fault, Tables, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Chunk;
+use crate::queue::{Entry, Queue};
+use crate::storage::keys;
+use crate::storage::scan::damaged;
+
+/// The later fields of [`super::Coming`]. Only the last field of a row may be left out, so they
+/// share one, whose first two variants are encoded as the `Option` that it was at format 2.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Encoded", into = "Encoded")]
+pub(in crate::queue) struct Positions {
+    /// Acked entries from this sequence on are to come.
+    pub(in crate::queue) acked_from: Option<u64>,
+    /// All urgent entries below have come; `None` in a move with a single pass.
+    pub(super) urgent: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Encoded {
+    Unset,
+    Acked(u64),
+    Both(Option<u64>, u64),
+}
+
+impl Positions {
+    pub(super) fn is_unset(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl From<Positions> for Encoded {
+    fn from(positions: Positions) -> Self {
+        match (positions.acked_from, positions.urgent) {
+            (None, None) => Self::Unset,
+            (Some(acked), None) => Self::Acked(acked),
+            (acked, Some(urgent)) => Self::Both(acked, urgent),
+        }
+    }
+}
+
+impl From<Encoded> for Positions {
+    fn from(encoded: Encoded) -> Self {
+        let (acked_from, urgent) = match encoded {
+            Encoded::Unset => (None, None),
+            Encoded::Acked(acked) => (Some(acked), None),
+            Encoded::Both(acked, urgent) => (acked, Some(urgent)),
+        };
+        Self { acked_from, urgent }
+    }
+}
+
+impl Queue {
+    /// Whether an entry of a frozen queue belongs to the first pass.
+    pub(crate) fn is_urgent(&self, sequence: u64, entry: &Entry) -> bool {
+        let is_delayed = self.delays.contains(sequence);
+        if !self.rules.kind.has_lanes() {
+            return !is_delayed;
+        }
+        entry.lease.is_some() || (self.rules.is_fifo() && is_delayed && entry.receive_count > 0)
+    }
+
+    /// The first sequence from `from` on that may have an entry of one pass.
+    pub(crate) fn next_of_pass(
+        &self,
+        tables: &dyn Tables,
+        from: u64,
+        is_urgent: bool,
+    ) -> Result<u64, Fault> {
+        let next = match (self.rules.kind.has_lanes(), is_urgent) {
+            (false, true) => Some(self.delays.past(from)),
+            (false, false) => self.delays.sequences(from).next(),
+            (true, false) => Some(from),
+            (true, true) => {
+                let key = |sequence| keys::sequenced(keys::HELD, self.id.0, sequence);
+                let first = tables.scan(&key(from), &key(u64::MAX), 1)?.pop();
+                let first = first.map(|(key, _)| keys::sequence(&key));
+                let first = first.map(|it| it.ok_or_else(|| damaged("a held entry")));
+                first.transpose()?
+            }
+        };
+        Ok(next.map_or(self.row.tail, |it| it.min(self.row.tail)))
+    }
+
+    /// Where the first pass continues, unless it has ended.
+    pub(in crate::queue) fn urgent_from(&self) -> Option<u64> {
+        let gap = self.gap()?;
+        gap.positions.urgent.filter(|next| *next < gap.until)
+    }
+
+    /// Whether the first pass has ended, and the second has not.
+    pub(in crate::queue) fn has_urgent(&self) -> bool {
+        let gap = self.gap();
+        gap.is_some_and(|it| it.positions.urgent == Some(it.until))
+    }
+
+    /// Takes in a chunk of the first pass, if it is the next one.
+    pub(crate) fn take_urgent(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        chunk: &Chunk<'_>,
+    ) -> Result<(), Fault> {
+        if self.urgent_from() != Some(chunk.from) {
+            return Ok(());
+        }
+        for (moved, payload) in chunk.entries.iter().zip(chunk.places) {
+            self.take_one(tables, at, moved, *payload)?;
+        }
+        if let Some(coming) = &mut self.coming {
+            coming.positions.urgent = Some(chunk.until.min(coming.until));
+        }
+        self.review_gap();
+        Ok(())
+    }
+}

@@ -1,0 +1,36 @@
+//! The ready entries of a queue with lanes that are likely to have waited longest.
+
+use millrace_model::{Fault, Lane, Tables};
+
+use super::Queue;
+use super::receive::Ahead;
+use crate::storage::keys;
+use crate::storage::scan::damaged;
+
+impl Queue {
+    /// The first of the lane whose turn it is, and the first of `oldest`, which may be blocked.
+    pub(in crate::queue) fn longest_waiting(
+        &self,
+        tables: &dyn Tables,
+        oldest: Lane,
+    ) -> Result<Vec<u64>, Fault> {
+        let locked = self.lanes.locks.get(&oldest).map(|it| it.waiting_from);
+        let leased = self.lanes.leased.get(&oldest).map(|it| it.waiting_from);
+        let open = self.opened(tables, oldest)?.map(|it| it.from);
+        // In a FIFO lane, the second waits through all retries of the first.
+        let count = if self.rules.is_fifo() { 2 } else { 1 };
+        let own = open.or(locked).or(leased).map(|from| (oldest, from, count));
+        let next = self.next_lane(tables, &mut Ahead::default())?;
+        let next = next.filter(|(lane, _)| *lane != oldest);
+        let next = next.map(|(lane, open)| (lane, open.from, 1));
+        let mut sequences = Vec::new();
+        for (lane, from, count) in own.into_iter().chain(next) {
+            let range = [from.max(self.row.head), u64::MAX];
+            let [from, until] = range.map(|it| keys::waiting(self.id, lane, it));
+            for (key, _) in tables.scan(&from, &until, count)? {
+                sequences.push(keys::sequence(&key).ok_or_else(|| damaged("a waiting entry"))?);
+            }
+        }
+        Ok(sequences)
+    }
+}

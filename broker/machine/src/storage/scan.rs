@@ -1,0 +1,93 @@
+//! Walks over rows in steps, so that no answer of the tables is without bound.
+
+use std::sync::Arc;
+
+use millrace_model::base::row;
+use millrace_model::catalog::SharedMap;
+use millrace_model::{Fault, Tables};
+use serde::de::DeserializeOwned;
+
+use super::keys;
+
+/// Rows of one step.
+const STEP: usize = 1_024;
+
+/// Rows of one step where each may have [`millrace_model::limit::COMPONENT_CHUNK_BYTES`].
+const LARGE_STEP: usize = 16;
+
+/// Calls `each` with every row of `from <= key < until`, in order.
+pub(crate) fn each_row(
+    tables: &dyn Tables,
+    from: &[u8],
+    until: &[u8],
+    each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    walk(tables, (from, until), STEP, each)
+}
+
+/// Calls `each` with every row whose key begins with `tag`, in order.
+pub(crate) fn each_tagged(
+    tables: &dyn Tables,
+    tag: u8,
+    each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let (from, until) = keys::all(tag);
+    each_row(tables, &from, &until, each)
+}
+
+/// Decodes the JSON rows with `tag` into a map. `what` names a row in errors.
+pub(crate) fn json_rows<K: Ord + Clone, V: DeserializeOwned>(
+    tables: &dyn Tables,
+    tag: u8,
+    what: &str,
+    key_of: impl Fn(&V) -> K,
+) -> Result<SharedMap<K, Arc<V>>, Fault> {
+    let mut all = SharedMap::new();
+    each_tagged(tables, tag, |_, value| {
+        let value = row::decode_json(what, value)?;
+        all.insert(key_of(&value), Arc::new(value));
+        Ok(())
+    })?;
+    Ok(all)
+}
+
+/// As [`each_row`], for large rows.
+pub(crate) fn each_large_row(
+    tables: &dyn Tables,
+    from: &[u8],
+    until: &[u8],
+    each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    walk(tables, (from, until), LARGE_STEP, each)
+}
+
+fn walk(
+    tables: &dyn Tables,
+    (from, until): (&[u8], &[u8]),
+    step: usize,
+    mut each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut from = from.to_vec();
+    loop {
+        let rows = tables.scan(&from, until, step)?;
+        rows.iter().try_for_each(|(key, value)| each(key, value))?;
+        // A short step was the last: another one would walk over what was removed behind it.
+        if rows.len() < step {
+            return Ok(());
+        }
+        from = after(&rows[step - 1].0);
+    }
+}
+
+/// The first key behind `key`.
+pub(crate) fn after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+/// The fault of a row whose key or value is not as it was written.
+pub(crate) fn damaged(what: &str) -> Fault {
+    Fault::new(
+        &format!("read the row of {what}"),
+        "it is damaged or missing",
+    )
+}

@@ -1,0 +1,82 @@
+//! The audit of topics and of the events that they keep.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::{Fault, SubscriptionId, Tables, TopicId};
+
+use super::{Kept, Topic, Topics};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
+
+impl Topics {
+    pub(crate) fn audit(
+        &self,
+        tables: &dyn Tables,
+        violations: &mut Vec<String>,
+    ) -> Result<(), Fault> {
+        self.topics.audit(tables, violations)?;
+        let topics = self.topics.iter();
+        let due = topics.filter_map(|(id, topic)| Some((topic.due(self.needed(id))?, id)));
+        if due.collect::<BTreeSet<_>>() != self.due || !self.fresh.is_empty() {
+            violations.push("the index of what topics give up is not what they say".to_owned());
+        }
+        let bytes = self.topics.iter().map(|(_, topic)| topic.bytes);
+        if bytes.sum::<u64>() != self.bytes {
+            violations.push(format!("topics do not keep {} bytes", self.bytes));
+        }
+        for (id, topic) in self.topics.iter() {
+            let found = topic.violation_of_rows(tables, id)?;
+            violations.extend(found.map(|found| format!("topic {id}: {found}")));
+        }
+        Ok(())
+    }
+
+    /// The first event that each subscription needs of its topic.
+    pub(crate) fn needs(&self) -> BTreeMap<(TopicId, SubscriptionId), u64> {
+        let topics = self.needed.iter();
+        let all = topics.flat_map(|(topic, all)| {
+            let all = all.iter();
+            all.map(|(id, first)| ((*topic, *id), *first))
+        });
+        all.collect()
+    }
+
+    /// Whether a topic keeps the event of this sequence.
+    pub(crate) fn keeps(&self, id: TopicId, sequence: u64) -> bool {
+        let topic = self.topics.get(id);
+        topic.is_some_and(|topic| (topic.first..=topic.last).contains(&sequence))
+    }
+}
+
+impl Topic {
+    /// The rows hold each kept event once, in order.
+    fn violation_of_rows(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+    ) -> Result<Option<&'static str>, Fault> {
+        let (mut next, mut bytes, mut at) = (self.first, 0, self.oldest);
+        let mut found = None;
+        let (from, until) = (keys::kept(id, self.first), keys::kept(id, u64::MAX));
+        each_row(tables, &from, &until, |key, value| {
+            let row = Kept::decode(value)?;
+            let last = keys::sequence(key).ok_or_else(|| damaged("events of a topic"))?;
+            if next + row.len() != last + 1 {
+                found = Some("its rows have a gap");
+            }
+            if row.at < at {
+                found = Some("a row is older than the one before it");
+            }
+            found = found.or(row.violation());
+            (next, bytes, at) = (last + 1, bytes + row.bytes(), row.at);
+            Ok(())
+        })?;
+        if next != self.last + 1 {
+            found = Some("its rows end too early or too late");
+        }
+        if bytes != self.bytes {
+            found = Some("its rows have other sizes than it sums");
+        }
+        Ok(found)
+    }
+}
