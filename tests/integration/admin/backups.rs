@@ -43,8 +43,7 @@ fn set_up(client: &Client) {
     let groups = ["far", "near"].map(|name| {
         queue(client, name);
         subscribe(client, "t", name, &json!({"to": {"queue": name}}));
-        let shown = client.get(&format!("/v1/queues/{name}"));
-        shown.with(200).json()["group"].clone()
+        client.read(&format!("/v1/queues/{name}"))["group"].clone()
     });
     assert_ne!(groups[0], groups[1], "deliveries are carried");
 }
@@ -109,7 +108,7 @@ impl Drop for Until<'_> {
 /// Waits until no delivery is on its way between groups.
 fn await_deliveries(client: &Client) {
     eventually("empty outboxes", Duration::from_secs(60), || {
-        let metrics = client.get("/metrics").with(200).text();
+        let metrics = client.metrics();
         let mut outboxes = metrics
             .lines()
             .filter(|it| it.starts_with("millrace_outbox_deliveries{"));

@@ -40,14 +40,8 @@ fn publish(client: &Client) {
     let id = fastrand::u64(..).to_string();
     let event = json!({"specversion": "1.0", "id": id, "source": "/", "type": "t",
         "partitionkey": "k"});
-    let headers = [("content-type", "application/cloudevents+json")];
     client
-        .send(
-            "POST",
-            "/v1/topics/orders/messages",
-            &headers,
-            event.to_string().as_bytes(),
-        )
+        .post_event("/v1/topics/orders/messages", &event)
         .expect(200);
 }
 
@@ -125,7 +119,7 @@ fn impossible_changes_are_refused_with_their_reasons() {
         .post(BALANCING, &json!({}))
         .refused(409, "upgrade_first");
     let client = broker.client();
-    client.put("/v1/topics/t", &json!({})).expect(201);
+    client.create("/v1/topics/t", &json!({}));
     client
         .put("/v1/queues/q", &json!({"partitions": 2}))
         .refused(409, "upgrade_first");
@@ -154,7 +148,7 @@ fn impossible_changes_are_refused_with_their_reasons() {
         "no replica of group 1",
     );
     conflict("/v1/cluster/members/1/drain", json!({}), "balancing is off");
-    assert!(client.get("/v1/cluster/plan").with(200).json()["balancing"].is_null());
+    assert!(client.read("/v1/cluster/plan")["balancing"].is_null());
     client.post(BALANCING, &json!({"groups": 2})).expect(200);
     conflict("/v1/cluster/members/1/drain", json!({}), "add a node first");
     client
@@ -193,18 +187,14 @@ fn scattered() -> Cluster {
         });
     }
     let client = cluster.client(1);
-    client.put("/v1/topics/orders", &json!({})).expect(201);
+    client.create("/v1/topics/orders", &json!({}));
     for (queue, group) in QUEUES.into_iter().zip(["1", "2", "3"]) {
-        client
-            .put(&format!("/v1/queues/{queue}"), &json!({"kind": "fifo"}))
-            .expect(201);
+        client.create(&format!("/v1/queues/{queue}"), &json!({"kind": "fifo"}));
         run(&cluster, 2, &["move", queue, group]);
-        client
-            .put(
-                &format!("/v1/topics/orders/subscriptions/{queue}"),
-                &json!({"to": {"queue": queue}}),
-            )
-            .expect(201);
+        client.create(
+            &format!("/v1/topics/orders/subscriptions/{queue}"),
+            &json!({"to": {"queue": queue}}),
+        );
     }
     for node in 1..=3 {
         let client = cluster.client(node);
@@ -222,10 +212,7 @@ fn every_node_serves_statistics_backtests_and_backups_without_the_data() {
         cluster.wait("the statistics of all queues", |_| {
             let has = |queue| {
                 let object = format!("queue:{queue}");
-                let history = client
-                    .get(&format!("/v1/history?object={object}&series=ready"))
-                    .with(200)
-                    .json();
+                let history = client.read(&format!("/v1/history?object={object}&series=ready"));
                 history["objects"][object]["ready"]
                     .as_array()
                     .unwrap()
@@ -236,8 +223,7 @@ fn every_node_serves_statistics_backtests_and_backups_without_the_data() {
         let path = "/v1/topics/orders/subscriptions/red/backtests";
         let id = client.post(path, &json!({"plugins": []})).json()["id"].take();
         let done = |_: &Cluster| {
-            Some(client.get(&format!("{path}/{id}")).with(200).json())
-                .filter(|it| it["state"] == "done")
+            Some(client.read(&format!("{path}/{id}"))).filter(|it| it["state"] == "done")
         };
         assert_eq!(cluster.wait("the backtest", done)["processed"], 3);
     }

@@ -7,13 +7,15 @@ mod routes;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Cli, Client, Endpoint, cli, eventually};
+use millrace_tests::{
+    Broker, Cli, Client, Endpoint, assert_contains, assert_contains_all, cli, eventually,
+};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::scene::{
-    BATCH, assert_in_key_order, consume, counter, drain, numbered, numbers, post_all, publish,
-    queue, queue_with, receive, receive_with, send, settle, subscribe, topic,
+    assert_in_key_order, await_counter, await_move, consume, counter, drain, numbered, numbers,
+    post_all, publish, queue, queue_with, receive, receive_with, send, settle, subscribe, topic,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -68,8 +70,7 @@ fn send_numbers(client: &Client, queue: &str, numbers: std::ops::Range<u64>, mor
     };
     let path = format!("/v1/queues/{queue}/messages");
     for batch in numbers.map(event).collect::<Vec<_>>().chunks(1_000) {
-        let body = json!(batch).to_string();
-        let sent = client.send("POST", &path, &[("content-type", BATCH)], body.as_bytes());
+        let sent = client.post_batch(&path, &json!(batch));
         sent.expect(200);
     }
 }
@@ -77,9 +78,7 @@ fn send_numbers(client: &Client, queue: &str, numbers: std::ops::Range<u64>, mor
 fn move_queue(client: &Client, queue: &str) {
     let group = client.get(&format!("/v1/queues/{queue}")).json()["group"].as_u64();
     let body = json!({"queue": queue, "group": 3 - group.unwrap()});
-    eventually("the move ends", PATIENCE, || {
-        client.post("/v1/cluster/move", &body).json()["is_moving"] == false
-    });
+    await_move(client, &body, PATIENCE);
 }
 
 #[test]
@@ -123,13 +122,13 @@ fn an_interrupted_import_continues_after_a_restart_a_move_and_a_purge() {
 fn a_partitioned_queue_is_copied_once_and_in_the_order_of_its_keys() {
     let (old, new) = (Broker::start(), Broker::start());
     let mut config = json!({"kind": "fifo", "partitions": 4, "deduplication_by_key": true});
-    old.client().put("/v1/queues/q", &config).expect(201);
+    old.client().create("/v1/queues/q", &config);
     post_all(&old.client(), "queues/q", None, (0..100).map(numbered));
     config["max_entries"] = 20.into();
-    new.client().put("/v1/queues/q", &config).expect(201);
+    new.client().create("/v1/queues/q", &config);
     import(&old, &new, 1);
     config["max_entries"] = Value::Null;
-    new.client().put("/v1/queues/q", &config).expect(200);
+    new.client().update("/v1/queues/q", &config);
     import(&old, &new, 0);
     post_all(&old.client(), "queues/q", None, (100..200).map(numbered));
     for _ in 0..2 {
@@ -143,11 +142,11 @@ fn a_partitioned_queue_is_copied_once_and_in_the_order_of_its_keys() {
 fn the_backlog_of_a_link_fails_the_import_and_its_parked_events_are_copied() {
     let (old, new) = (Broker::start(), Broker::start());
     let client = old.client();
-    client.put("/v1/topics/t", &json!({})).expect(201);
+    client.create("/v1/topics/t", &json!({}));
     let link = json!({"direction": "outbound", "local": {"topic": "t"}, "on_failure": "park",
         "plugins": [{"name": "jq", "version": "1.0.0", "config": {"expression": ". + 1"}}],
         "remote": {"urls": [new.url()], "topic": "absent"}});
-    client.put("/v1/links/l", &link).expect(201);
+    client.create("/v1/links/l", &link);
     for data in [json!("text"), json!(1)] {
         client.post("/v1/topics/t/messages", &data).expect(200);
     }
@@ -166,13 +165,11 @@ fn dead_letters_of_a_link_do_not_pass_to_another_link_of_its_name() {
         "dead_at": "2026-01-01T00:00:00Z"});
     let item = json!({"sequence": 1, "event": numbered(1), "dead_letter": letter});
     for (client, topic) in [(old.client(), "a"), (new.client(), "b")] {
-        client
-            .put(&format!("/v1/topics/{topic}"), &json!({}))
-            .expect(201);
-        client.put("/v1/queues/dead", &json!({})).expect(201);
+        client.create(&format!("/v1/topics/{topic}"), &json!({}));
+        client.create("/v1/queues/dead", &json!({}));
         let link = json!({"direction": "outbound", "local": {"topic": topic}, "paused": true,
             "dead_letter": "dead", "remote": {"urls": [new.url()], "topic": "absent"}});
-        client.put("/v1/links/l", &link).expect(201);
+        client.create("/v1/links/l", &link);
     }
     let batch = json!({"origin": "o", "items": [item]});
     old.client()
@@ -202,10 +199,7 @@ fn a_full_queue_stops_its_copy_and_drops_nothing() {
         &json!({"overflow": "drop_oldest", "max_entries": 3}),
     );
     let report = import(&source, &target, 1);
-    assert!(
-        report.contains("queue a: it is full in the target"),
-        "{report}"
-    );
+    assert_contains(&report, "queue a: it is full in the target");
     assert_eq!(drain(&to, "a"), [0, 1, 2]);
     assert_eq!(counter(&to, "b", "ready"), 5);
     import(&source, &target, 0);
@@ -222,10 +216,7 @@ fn a_conflict_stops_the_first_import_before_any_change() {
     send(&from, "q", &json!(1));
     queue_with(&to, "q", &json!({"visibility_seconds": 5, "kind": "fair"}));
     let errors = command(source.url(), &target).run().exits(1).stderr;
-    assert!(
-        errors.contains("queue q: kind, visibility_seconds"),
-        "{errors}"
-    );
+    assert_contains(&errors, "queue q: kind, visibility_seconds");
     to.get("/v1/queues/new").expect(404);
     assert_eq!(counter(&to, "q", "ready"), 0);
 
@@ -282,7 +273,7 @@ fn a_message_whose_last_lease_ends_in_the_source_is_not_copied_again() {
             counter(&to, "q", "ready") + counter(&to, "dead", "ready"),
             1
         );
-        eventually("it dies", PATIENCE, || counter(&from, "dead", "ready") == 1);
+        await_counter(&from, "dead", "ready", 1, PATIENCE);
     }
 }
 
@@ -332,15 +323,16 @@ fn what_stays_in_the_source_is_named() {
     from.put("/v1/users/ann", &json!({})).expect(201);
     from.post("/v1/users/ann/keys", &json!({})).expect(201);
     let report = import(&source, &target, 1);
-    for line in [
-        "subscription t/s: 1 pending timer",
-        "queue tx: 1 open transaction",
-        "topic t: 2 retained events",
-        "subscription t/s: 2 events not yet processed",
-        "user ann: 1 key",
-    ] {
-        assert!(report.contains(line), "{line}: {report}");
-    }
+    assert_contains_all(
+        &report,
+        &[
+            "subscription t/s: 1 pending timer",
+            "queue tx: 1 open transaction",
+            "topic t: 2 retained events",
+            "subscription t/s: 2 events not yet processed",
+            "user ann: 1 key",
+        ],
+    );
     assert!(messages(&target.client(), "tx").is_empty());
     target.client().get("/v1/users/ann").expect(200);
 }
@@ -382,18 +374,16 @@ fn the_defaults_of_format_2_that_the_target_lacks_are_named() {
         let (source, target) = (Broker::start_with_flags(&flags), Broker::start());
         let client = source.client();
         let latest = json!({"max_entries": 3, "overflow": "drop_oldest"});
-        client.put("/v1/queues/q", &latest).expect(201);
-        client.put("/v1/topics/t", &json!({})).expect(201);
+        client.create("/v1/queues/q", &latest);
+        client.create("/v1/topics/t", &json!({}));
         let filter = json!({"scope": "message", "match": {"test": [{"exists": false}]}});
         let config = json!({"to": {"queue": "q"}, "filter": filter});
-        client
-            .put("/v1/topics/t/subscriptions/s", &config)
-            .expect(201);
+        client.create("/v1/topics/t/subscriptions/s", &config);
         let link = json!({
             "direction": "inbound", "local": {"queue": "q"}, "paused": true,
             "remote": {"urls": [target.url()], "queue": "feed"},
         });
-        client.put("/v1/links/l", &link).expect(201);
+        client.create("/v1/links/l", &link);
         let report = import(&source, &target, 0);
         for option in ["--absence lenient", "--drop-oldest"] {
             assert_eq!(report.contains(option), is_named, "{report}");

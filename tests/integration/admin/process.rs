@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Cli, Client, cli, closed_address, eventually, raw};
 use serde_json::json;
 
-use crate::scene::{await_waiting_receives, counter, queue, receive, receive_with};
+use crate::scene::{await_waiting_receives, counter, queue, receive, receive_with, words};
 
 /// Sends SIGTERM. The broker must end in good order, and not because it gave up on a connection.
 #[track_caller]
@@ -138,16 +138,7 @@ fn the_command_line_does_what_the_http_interface_does() {
     };
     millrace(&["topic", "create", "t"]);
     millrace(&["queue", "create", "q", "--visibility-seconds", "60"]);
-    millrace(&[
-        "subscription",
-        "create",
-        "t",
-        "s",
-        "--to",
-        "q",
-        "--tags",
-        "a",
-    ]);
+    millrace(&words("subscription create t s --to q --tags a"));
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), "{\"n\": 1}").expect("written");
     let file = file.path().to_str().expect("a path");

@@ -105,11 +105,10 @@ fn documented_configuration() -> String {
 }
 
 fn broker_with_public_url(tokens: &Path) -> Broker {
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("MILLRACE_OPERATOR_TOKENS", tokens.to_str().unwrap());
-    broker.set("MILLRACE_PUBLIC_URL", PUBLIC_URL);
-    broker.restart();
-    broker
+    Broker::start_with_env(&[
+        ("MILLRACE_OPERATOR_TOKENS", tokens.to_str().unwrap()),
+        ("MILLRACE_PUBLIC_URL", PUBLIC_URL),
+    ])
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, eventually};
+use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, assert_contains, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -117,7 +117,7 @@ fn a_hold_suspends_expiry_pushes_and_schedules_until_it_is_ended() {
     queue_with(&client, "hook", &json!({"push": {"url": endpoint.url()}}));
     queue(&client, "ticks");
     let schedule = json!({"every_seconds": 1, "to": {"queue": "ticks"}, "event": {"type": "t"}});
-    client.put("/v1/schedules/each", &schedule).expect(201);
+    client.create("/v1/schedules/each", &schedule);
     send(&client, "brief", &json!(1));
     send(&client, "hook", &json!(1));
     std::thread::sleep(Duration::from_millis(1_500));
@@ -126,10 +126,7 @@ fn a_hold_suspends_expiry_pushes_and_schedules_until_it_is_ended() {
     second.back_up(&broker);
     broker.kill();
     let report = second.restore();
-    assert!(
-        report.contains("1 messages in queues: brief (1)"),
-        "{report}"
-    );
+    assert_contains(&report, "1 messages in queues: brief (1)");
     let mut broker = second.start(&[]);
     let client = broker.client();
     std::thread::sleep(Duration::from_millis(1_500));
@@ -146,8 +143,7 @@ fn a_hold_suspends_expiry_pushes_and_schedules_until_it_is_ended() {
 
     second.run(&["cluster", "end-hold", "--server", broker.url()]);
     eventually("all resumes", PATIENCE, || state() == (false, true, 1));
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_eq!(get(&broker.client(), "cluster")["on_hold"], false);
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, cli, eventually};
+use millrace_tests::{Broker, Client, cli, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{BANK, SHOP};
@@ -25,16 +25,10 @@ impl Person<'_> {
         serde_json::from_str(&text).expect("JSON")
     }
 
-    /// Asks in the protocol of SQS.
-    fn sqs(&self, action: &str, body: &Value) -> Answer {
-        let bearer = format!("Bearer {}", self.token.as_deref().unwrap_or_default());
-        let headers = [
-            ("authorization", &*bearer),
-            ("x-amz-target", &format!("AmazonSQS.{action}")),
-            ("content-type", "application/x-amz-json-1.0"),
-        ];
-        let client = self.broker.client();
-        client.send("POST", "/", &headers, body.to_string().as_bytes())
+    /// Returns a client with the token of this person.
+    pub(crate) fn client(&self) -> Client {
+        let token = self.token.as_deref().expect("the person has a token");
+        self.broker.client().with_token(token)
     }
 }
 
@@ -58,7 +52,9 @@ fn each_account_has_its_own_queues_in_all_protocols() {
     let broker = Broker::start();
     let (shop, bank) = (root(&broker, SHOP), root(&broker, BANK));
     shop.run("queue create work");
-    let made = bank.sqs("CreateQueue", &json!({"QueueName": "pay"}));
+    let made = bank
+        .client()
+        .sqs("CreateQueue", &json!({"QueueName": "pay"}));
     let url = made.with(200).json()["QueueUrl"].clone();
     let path = url
         .as_str()
@@ -68,13 +64,17 @@ fn each_account_has_its_own_queues_in_all_protocols() {
         .1;
     assert!(path.ends_with("/222222222222/pay"), "{url}");
     let sent = json!({"QueueUrl": url, "MessageBody": "hello"});
-    bank.sqs("SendMessage", &sent).expect(200);
-    assert_ne!(shop.sqs("SendMessage", &sent).status, 200);
-    let listed = shop.sqs("ListQueues", &json!({})).with(200).json();
+    bank.client().sqs("SendMessage", &sent).expect(200);
+    assert_ne!(shop.client().sqs("SendMessage", &sent).status, 200);
+    let listed = shop.client().sqs("ListQueues", &json!({})).with(200).json();
     let urls = listed["QueueUrls"].as_array().expect("a list");
     assert!(urls.len() == 1 && urls[0].to_string().contains("/123456789012/work"));
     let asked = json!({"QueueUrl": url, "AttributeNames": ["QueueArn"]});
-    let shown = bank.sqs("GetQueueAttributes", &asked).with(200).json();
+    let shown = bank
+        .client()
+        .sqs("GetQueueAttributes", &asked)
+        .with(200)
+        .json();
     let arn = shown["Attributes"]["QueueArn"].to_string();
     assert!(arn.contains(":222222222222:pay"), "{arn}");
     let operator = Person {
@@ -87,12 +87,7 @@ fn each_account_has_its_own_queues_in_all_protocols() {
     let metrics = broker.client().get("/metrics/objects").with(200);
     assert!(metrics.text().contains(r#"queue="222222222222:pay""#));
     let rule = json!({"metric": "queue.ready", "match": "222222222222:*", "threshold": 0});
-    let tried = broker.client().send(
-        "POST",
-        "/v1/alarms/check",
-        &[("content-type", "application/json")],
-        rule.to_string().as_bytes(),
-    );
+    let tried = broker.client().post("/v1/alarms/check", &rule);
     assert_eq!(tried.with(200).json()["objects"], 1);
     let whole = shop.shown("config export");
     assert!(whole["queues"].get("work").is_some(), "{whole}");
@@ -142,7 +137,7 @@ fn nobody_uses_up_the_requests_of_another_account() {
     let (shop, bank) = (root(&broker, SHOP), root(&broker, BANK));
     let limits = json!({"limits": {"requests_per_second": 5}});
     let path = format!("/v1/accounts/{SHOP}");
-    broker.client().put(&path, &limits).expect(200);
+    broker.client().update(&path, &limits);
     let client = broker.client();
     let ask = |person: &Person<'_>| {
         let bearer = format!("Bearer {}", person.token.as_deref().expect("a token"));

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use millrace_tests::{Broker, Cli, Finished, cli};
+use millrace_tests::{Broker, Cli, Finished, assert_contains, assert_contains_all, cli};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -62,10 +62,7 @@ fn one_command_makes_what_the_nodes_need_and_another_one_adds_to_it() {
         "cluster certs --node 2=10.1.2.3 --node 3=::1",
         folder.path(),
     );
-    assert!(
-        more.contains("for node 3") && more.contains("Kept the certificate of node 2"),
-        "{more}"
-    );
+    assert_contains_all(&more, &["for node 3", "Kept the certificate of node 2"]);
     let after = files(&certs);
     assert!(before.iter().all(|file| after.contains(file)) && after.len() == before.len() + 2);
     // Another name for a node: another certificate, and the same key.
@@ -152,11 +149,7 @@ fn nodes_that_others_reach_want_certificates_or_a_flag() {
     let mut broker = Broker::idle(&[&cluster[..], &["--listen", "127.0.0.1:0"]].concat());
     let end = broker.try_restart().expect_err("nothing is encrypted");
     assert_eq!(end.code(), Some(2), "{}", broker.log());
-    assert!(
-        broker.log().contains("millrace cert cluster"),
-        "{}",
-        broker.log()
-    );
+    assert_contains(&broker.log(), "millrace cert cluster");
     broker.set("MILLRACE_ALLOW_PLAINTEXT_PEERS", "true");
     broker.restart();
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Finished, cli, eventually};
+use millrace_tests::{Broker, Finished, assert_contains, cli, eventually};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -23,7 +23,6 @@ fn closed(folder: &Path) -> Broker {
     let revoked = folder.join("revoked.pem");
     std::fs::write(&tokens, TOKEN).expect("written");
     let [tokens, ca, revoked] = [&tokens, &ca, &revoked].map(|file| file.to_str().expect("text"));
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let tls = [
         "--tls-self-signed",
         "--client-ca",
@@ -33,7 +32,7 @@ fn closed(folder: &Path) -> Broker {
         "--operator-tokens",
         tokens,
     ];
-    let mut broker = Broker::idle(&[&local[..], &tls].concat());
+    let mut broker = Broker::with_flags(&tls);
     broker.spawn();
     broker.try_listen().expect("it starts");
     broker
@@ -89,10 +88,7 @@ fn a_certificate_of_another_authority_is_refused_and_none_is_needed() {
     run(&broker, Some(&foreign), Some(TOKEN), "queue list").failed();
     run(&broker, None, Some(TOKEN), "queue list").ok();
     let refused = run(&broker, None, None, "queue list");
-    assert!(
-        refused.text().contains("authentication required"),
-        "{refused:?}"
-    );
+    assert_contains(&refused.text(), "authentication required");
 }
 
 #[test]

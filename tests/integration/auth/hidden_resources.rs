@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::scene::{queue, queue_with, subscribe, topic};
+use crate::scene::{create_token, queue, queue_with, subscribe, topic};
 
 /// Actions of SQS, each of which takes what [`Stranger::sqs`] names.
 const SQS: [&str; 23] = [
@@ -99,18 +99,16 @@ impl Stranger {
             true => json!([]),
             false => {
                 let path = format!("/v1/policies/{name}");
-                client.put(&path, &policy).expect(201);
+                client.create(&path, &policy);
                 json!([name])
             }
         };
         let path = format!("/v1/users/{name}");
         let user = json!({ "policies": policies });
-        client.put(&path, &user).expect(201);
-        let key = client.post(&format!("{path}/keys"), &json!({}));
-        let token = key.with(201).json()["token"].clone();
+        client.create(&path, &user);
         Self {
             client: client.clone(),
-            authorization: format!("Bearer {}", token.as_str().expect("a token")),
+            authorization: format!("Bearer {}", create_token(client, name)),
         }
     }
 

@@ -97,9 +97,10 @@ impl Provider<'_> {
 }
 
 fn ask(broker: &Broker, token: &str, method: &str, path: &str) -> Answer {
-    let bearer = format!("Bearer {token}");
-    let headers = [("authorization", &*bearer)];
-    broker.client().send(method, path, &headers, b"")
+    broker
+        .client()
+        .with_token(token)
+        .send(method, path, &[], b"")
 }
 
 #[test]
@@ -156,16 +157,9 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
     let bob = provider.sign("1", json!({"sub": "bob", "groups": ["others"]}));
     ask(&broker, &bob, "GET", "/v1/queues").refused(403, "forbidden");
     // He is nobody, also for a queue that lets everybody in.
-    let all = br#"{"statements": [{"principals": ["*"], "actions": ["*"]}]}"#;
-    let operator = format!("Bearer {TOKEN}");
-    let json = [
-        ("authorization", &*operator),
-        ("content-type", "application/json"),
-    ];
-    let put = broker
-        .client()
-        .send("PUT", "/v1/queues/q/policy", &json, all);
-    put.expect(201);
+    let all = json!({"statements": [{"principals": ["*"], "actions": ["*"]}]});
+    let operator = broker.client().with_token(TOKEN);
+    operator.create("/v1/queues/q/policy", &all);
     ask(&broker, &bob, "GET", "/v1/queues/q").refused(403, "forbidden");
     let nobody = provider.sign("1", json!({"groups": ["team-a"]}));
     ask(&broker, &nobody, "GET", "/v1/queues").refused(401, "invalid_credentials");
@@ -266,14 +260,14 @@ fn keys_are_fetched_through_a_proxy_with_the_token_of_a_file() {
     write("providers.json", &config.to_string());
     write("tokens", TOKEN);
     write("account", "expired\n");
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("MILLRACE_OPERATOR_TOKENS", &provider.file("tokens"));
-    broker.set(
-        "MILLRACE_IDENTITY_PROVIDERS",
-        &provider.file("providers.json"),
-    );
-    broker.set("MILLRACE_OUTGOING_PROXY", address(&proxy));
-    broker.restart();
+    let broker = Broker::start_with_env(&[
+        ("MILLRACE_OPERATOR_TOKENS", &provider.file("tokens")),
+        (
+            "MILLRACE_IDENTITY_PROVIDERS",
+            &provider.file("providers.json"),
+        ),
+        ("MILLRACE_OUTGOING_PROXY", address(&proxy)),
+    ]);
     let status = |mut claims: Value| {
         claims["sub"] = "ann".into();
         ask(&broker, &provider.sign("1", claims), "GET", "/v1/queues").status

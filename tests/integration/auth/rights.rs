@@ -40,13 +40,9 @@ fn with_key<'a>(maker: &Person<'a>) -> Person<'a> {
 }
 
 fn ask(person: &Person<'_>, method: &str, path: &str, body: &Value) -> Answer {
-    let bearer = format!("Bearer {}", person.token.as_deref().expect("a token"));
-    let headers = [
-        ("authorization", &*bearer),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("content-type", "application/json")];
     let body = (!body.is_null()).then(|| body.to_string());
-    let client = person.broker.client();
+    let client = person.client();
     let answer = client.call(method, path, &headers, body.as_deref().map(str::as_bytes));
     answer.expect("an answer")
 }
@@ -98,7 +94,7 @@ fn only_consumers_get_the_token_that_ends_a_subscription() {
         let shown = client.get(path).with(200).text();
         assert!(shown.contains(link) && !shown.contains("hush"), "{shown}");
     }
-    client.put(ROUTE, &config(link)).expect(200);
+    client.update(ROUTE, &config(link));
     let operator = operator(&broker);
     operator.run("publish orders one");
     let received = operator.shown("receive work").to_string();
@@ -129,20 +125,7 @@ fn a_redo_takes_nothing_out_of_a_queue_of_another_account() {
     shop.run("subscription create orders route --to 222222222222:pay");
     shop.run("publish orders one");
     shop.run("queue create rest");
-    let bearer = format!("Bearer {}", shop.token.as_deref().expect("a token"));
-    let headers = [
-        ("authorization", &*bearer),
-        ("content-type", "application/wasm"),
-    ];
-    let (client, router) = (broker.client(), shipped("content-router"));
-    client
-        .send(
-            "PUT",
-            "/v1/plugins/router/versions/1.0.0",
-            &headers,
-            &router,
-        )
-        .expect(201);
+    upload(&shop.client(), "router", &shipped("content-router")).expect(201);
     let plugin = json!({"name": "router", "version": "1.0.0", "config": rules(&[])});
     let to = json!({"destinations": {"rest": {"queue": "rest"}}});
     ask(&shop, "PUT", ROUTE, &json!({"plugin": plugin, "to": to})).expect(200);
@@ -234,7 +217,7 @@ fn the_diagnosis_of_an_alarm_does_not_name_the_sources_of_dead_letters() {
     send(&client, "dead", &json!(1));
     let rule =
         json!({"metric": "queue.ready", "match": "dead", "threshold": 0, "period_seconds": 10});
-    client.put("/v1/alarms/letters", &rule).expect(201);
+    client.create("/v1/alarms/letters", &rule);
     let log = || client.get("/v1/alarm-log?alarm=letters").with(200).text();
     let log = awaited("the alarm", Duration::from_secs(60), log, |it| {
         it.contains("firing")

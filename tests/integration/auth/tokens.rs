@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Cli, Wait, cli, raw};
+use millrace_tests::{Broker, Cli, Wait, assert_contains, cli, raw};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -170,11 +170,7 @@ fn a_file_without_a_good_token_is_refused_at_the_start() {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--operator-tokens", tokens]);
     broker.spawn();
     assert!(broker.try_listen().is_err());
-    assert!(
-        broker.log().contains("16 characters or more"),
-        "{}",
-        broker.log()
-    );
+    assert_contains(&broker.log(), "16 characters or more");
 }
 
 #[test]

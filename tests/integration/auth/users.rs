@@ -3,9 +3,11 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Broker, Client, Cluster, cli};
+use millrace_tests::{Answer, Broker, Client, Cluster, assert_contains_all, cli};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::scene::create_token;
 
 /// Runs a command on a broker with a token, or without one.
 fn run(broker: &Broker, token: Option<&str>, line: &str) -> (bool, String) {
@@ -104,10 +106,7 @@ fn the_commands_make_a_user_who_may_do_what_the_policies_say() {
     );
     assert!(as_user("user show").1.contains("billing"));
     let trail = done("audit --limit 3");
-    assert!(
-        trail.contains("user:create_key") && trail.contains("127.0.0.1"),
-        "{trail}"
-    );
+    assert_contains_all(&trail, &["user:create_key", "127.0.0.1"]);
     done(&format!("key delete billing {}", key["id"]));
     assert!(as_user("user show").1.contains("the token is invalid"));
     done("user delete billing");
@@ -120,12 +119,8 @@ fn the_commands_make_a_user_who_may_do_what_the_policies_say() {
 }
 
 fn ask(client: &Client, token: &str, method: &str, path: &str, body: &[u8]) -> Answer {
-    let bearer = format!("Bearer {token}");
-    let headers = [
-        ("authorization", &*bearer),
-        ("content-type", "application/json"),
-    ];
-    client.send(method, path, &headers, body)
+    let headers = [("content-type", "application/json")];
+    client.with_token(token).send(method, path, &headers, body)
 }
 
 #[test]
@@ -133,10 +128,9 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     let mut cluster = Cluster::start(3);
     let clients: Vec<_> = (1..=3).map(|node| cluster.client(node)).collect();
     let consumer = json!({"policies": ["consumer"]});
-    clients[0].put("/v1/queues/work", &json!({})).expect(201);
-    clients[0].put("/v1/users/ann", &consumer).expect(201);
-    let key = clients[0].post("/v1/users/ann/keys", &json!({})).with(201);
-    let token = key.json()["token"].as_str().expect("a token").to_owned();
+    clients[0].create("/v1/queues/work", &json!({}));
+    clients[0].create("/v1/users/ann", &consumer);
+    let token = create_token(&clients[0], "ann");
     // A token is good everywhere at once.
     for client in &clients {
         ask(client, &token, "GET", "/v1/me", b"").expect(200);
@@ -147,16 +141,9 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
         move || ask(&client, &token, "POST", "/v1/queues/work/receive", wait)
     });
     std::thread::sleep(Duration::from_millis(300));
-    clients[1].put("/v1/users/ann", &json!({})).expect(200);
+    clients[1].update("/v1/users/ann", &json!({}));
     let event = json!({"specversion": "1.0", "id": "1", "source": "/t", "type": "t"});
-    let headers = [("content-type", "application/cloudevents+json")];
-    let event = event.to_string();
-    let sent = clients[0].send(
-        "POST",
-        "/v1/queues/work/messages",
-        &headers,
-        event.as_bytes(),
-    );
+    let sent = clients[0].post_event("/v1/queues/work/messages", &event);
     sent.expect(200);
     for client in &clients {
         let path = "/v1/queues/work/receive";
@@ -171,9 +158,9 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     );
 
     // A node that is cut off cannot know who was shut out, and lets no user in.
-    clients[1].put("/v1/users/ann", &consumer).expect(200);
+    clients[1].update("/v1/users/ann", &consumer);
     ask(&clients[2], &token, "GET", "/v1/me", b"").expect(200);
-    let api = clients[2].get("/openapi.json").with(200).json();
+    let api = clients[2].read("/openapi.json");
     assert!(api["paths"]["/v1/me"]["get"]["responses"]["503"].is_object());
     cluster.node(1).kill();
     cluster.node(2).kill();
@@ -198,9 +185,9 @@ fn changes_that_can_shut_out_others_than_users_wait_for_all_nodes() {
         let statement = json!({"effect": effect, "actions": ["*"], "resources": ["*"]});
         json!({ "statements": [statement] })
     };
-    client.put("/v1/policies/old", &policy("allow")).expect(201);
+    client.create("/v1/policies/old", &policy("allow"));
     let account = "/v1/accounts/123456789012";
-    client.put(account, &json!({})).expect(201);
+    client.create(account, &json!({}));
     let (guest, denying) = ("/v1/collaborators/123456789012:ann", policy("deny"));
     let disabled = json!({"disabled": true});
     std::thread::scope(|scope| {

@@ -36,12 +36,7 @@ fn many_versions(client: &Client) {
 }
 
 fn compilations(client: &Client) -> u64 {
-    let metrics = client.get("/metrics").with(200).text();
-    let name = "millrace_plugin_compilations_total{result=\"compiled\"} ";
-    let line = metrics.lines().find_map(|line| line.strip_prefix(name));
-    line.expect("the counter is there")
-        .parse()
-        .expect("a number")
+    client.metric(r#"millrace_plugin_compilations_total{result="compiled"}"#)
 }
 
 #[test]
@@ -49,11 +44,9 @@ fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_ag
     let mut broker = Broker::start();
     many_versions(&broker.client());
     assert_eq!(compilations(&broker.client()), u64::from(VERSIONS));
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     let loaded = format!("millrace_plugin_cache_loads_total{{result=\"loaded\"}} {VERSIONS}\n");
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     assert!(
         metrics.contains(&loaded),
         "ready before all are loaded: {metrics}"
@@ -116,8 +109,7 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
     let plugin = json!({"name": "p", "version": "1.0.0", "config": {"rules": [{"to": ["q"]}]}});
     let to = json!({"destinations": {"q": {"queue": "q"}}});
     subscribe(&client, "t", "s", &json!({"plugin": plugin, "to": to}));
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     publish(&broker.client(), "t", &json!(1));
     assert_eq!(drain(&broker.client(), "q").len(), 1);
 }

@@ -108,18 +108,13 @@ fn a_version_never_changes() {
     upload(&client, "p", &shipped("field-redactor")).refused(409, "already_exists");
     upload_version(&client, "p", "2.0.0", &shipped("field-redactor")).expect(201);
     let path = "/v1/plugins/p/versions/1.0.0";
-    assert_eq!(
-        client.get(path).with(200).json()["digest"],
-        created["digest"]
-    );
+    assert_eq!(client.read(path)["digest"], created["digest"]);
     let bytes = client.get(&format!("{path}?format=wasm")).with(200);
     assert_eq!(bytes.header("content-type"), Some("application/wasm"));
     assert!(bytes.body == router, "the bytes as they were uploaded");
     client.get("/v1/plugins/p").expect(200);
     assert_eq!(
-        client.get("/v1/plugins").with(200).json()["items"]
-            .as_array()
-            .map(Vec::len),
+        client.read("/v1/plugins")["items"].as_array().map(Vec::len),
         Some(1)
     );
 }
@@ -207,7 +202,7 @@ fn a_broker_can_take_signed_plugins_alone() {
     std::fs::write(file("wasm"), &component).expect("written");
     let push = broker.cli("plugin push p@1.0.0").arg(file("wasm"));
     push.arg("--sign").arg(file("PRIVATE")).ok();
-    let stored = client.get("/v1/plugins/p/versions/1.0.0").with(200).json();
+    let stored = client.read("/v1/plugins/p/versions/1.0.0");
     assert_eq!(stored["world"], "router", "{stored}");
     let headers = [
         ("content-type", "application/wasm"),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use millrace_tests::{Broker, cli};
+use millrace_tests::{Broker, assert_contains_all, cli};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, queue_with, refused, subscribe, topic};
@@ -87,9 +87,10 @@ fn what_is_refused_keeps_nothing_else_from_being_done() {
     fs::write(&file, whole.to_string()).expect("written");
     let apply = cli("config apply").arg(file).server(broker.url());
     let said = apply.run().exits(1).stderr;
-    for told in ["create people: ", "create backlog: ", "all other changes"] {
-        assert!(said.contains(told), "{said}");
-    }
+    assert_contains_all(
+        &said,
+        &["create people: ", "create backlog: ", "all other changes"],
+    );
     let client = broker.client();
     client.get("/v1/topics/t/subscriptions/q").expect(200);
 }

@@ -1,6 +1,6 @@
 //! The patterns of schemas are ECMA-262.
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, assert_contains_all};
 use serde_json::{Value, json};
 
 fn put(client: &Client, schema: &Value) -> Answer {
@@ -61,24 +61,17 @@ fn constructs_of_ecma_262_match_or_are_named() {
     for bad in [json!({"x\n": 0}), json!({"x\n": 3}), json!({"x": 1})] {
         assert_checks(&client, &schema, &good, &bad);
     }
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     assert_eq!(client.get("/v1/topics/t").json()["schema"], schema);
     client.post("/v1/topics/t/messages", &good).expect(200);
 }
 
 #[test]
 fn format_1_takes_only_patterns_that_the_release_compiles() {
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("MILLRACE_FORMAT_VERSION_MAX", "1");
-    broker.restart();
+    let broker = Broker::start_with_env(&[("MILLRACE_FORMAT_VERSION_MAX", "1")]);
     let client = broker.client();
     let problem = put(&client, &json!({"pattern": "[^]"})).refused(422, "invalid_schema");
     let detail = problem["detail"].as_str().unwrap();
-    assert!(
-        detail.contains("`[^]`") && detail.contains("format 2"),
-        "{detail}"
-    );
+    assert_contains_all(detail, &["`[^]`", "format 2"]);
     put(&client, &json!({"pattern": "[^]]"})).expect(201);
 }

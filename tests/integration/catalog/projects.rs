@@ -16,7 +16,7 @@ use millrace_tests::{Broker, Cli, Client, Finished, cli};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::scene::BATCH;
+use crate::scene::create_token;
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const BY_SIZE: &str = "/v1/topics/orders/subscriptions/by-size";
@@ -91,29 +91,15 @@ impl Checkout {
     }
 }
 
-#[track_caller]
-fn get(client: &Client, path: &str) -> Value {
-    client.get(path).with(200).json()
-}
-
-#[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
-    }
-}
-
 /// Publishes an order with each of these data.
 fn publish_orders(client: &Client, all: impl Iterator<Item = Value>) {
     let event = |data| {
         let id = fastrand::u128(..).to_string();
         json!({"specversion": "1.0", "id": id, "source": "/", "type": "order", "data": data})
     };
-    let batch = Value::from_iter(all.map(event)).to_string();
-    let (path, headers) = ("/v1/topics/orders/messages", [("content-type", BATCH)]);
-    client
-        .send("POST", path, &headers, batch.as_bytes())
-        .expect(200);
+    let batch = Value::from_iter(all.map(event));
+    let path = "/v1/topics/orders/messages";
+    client.post_batch(path, &batch).expect(200);
 }
 
 /// Orders whose totals are these numbers.
@@ -123,32 +109,25 @@ fn totals(numbers: std::ops::Range<u64>) -> impl Iterator<Item = Value> {
 
 /// Changes some fields of a resource, as an operator would.
 fn change_by_hand(client: &Client, path: &str, fields: &Value) {
-    let mut config = get(client, path);
+    let mut config = client.read(path);
     config
         .as_object_mut()
         .unwrap()
         .extend(fields.as_object().unwrap().clone());
-    client.put(path, &config).expect(200);
+    client.update(path, &config);
 }
 
 /// The number of changes that the broker has recorded.
 fn writes(client: &Client) -> u64 {
-    let newest = get(client, "/v1/audit?limit=1");
+    let newest = client.read("/v1/audit?limit=1");
     newest["items"][0]["sequence"].as_u64().unwrap_or(0)
 }
 
 /// The token of a new user with these statements, beside the policy `viewer`.
 fn viewer(client: &Client, name: &str, statements: &Value) -> String {
     let policy = json!({ "statements": statements });
-    client
-        .put(&format!("/v1/policies/{name}"), &policy)
-        .expect(201);
+    client.create(&format!("/v1/policies/{name}"), &policy);
     let user = json!({"policies": ["viewer", name]});
-    client.put(&format!("/v1/users/{name}"), &user).expect(201);
-    let key = client.post(&format!("/v1/users/{name}/keys"), &json!({}));
-    key.with(201).json()["token"].as_str().unwrap().to_owned()
-}
-
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
+    client.create(&format!("/v1/users/{name}"), &user);
+    create_token(client, name)
 }

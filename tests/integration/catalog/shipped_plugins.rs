@@ -33,7 +33,7 @@ fn route(plugin: &Value, queue: &str) -> Value {
 
 /// The names of the stored plugins.
 fn stored(client: &Client) -> Vec<String> {
-    let page = client.get("/v1/plugins").with(200).json();
+    let page = client.read("/v1/plugins");
     let items = page["items"].as_array().unwrap().iter();
     items
         .map(|it| it["name"].as_str().unwrap().into())
@@ -42,7 +42,7 @@ fn stored(client: &Client) -> Vec<String> {
 
 /// The entry of `content-router` among the shipped plugins.
 fn listed(client: &Client) -> Value {
-    client.get("/v1/plugins?prefix=content").with(200).json()["shipped"][0].clone()
+    client.read("/v1/plugins?prefix=content")["shipped"][0].clone()
 }
 
 /// The shipped components: name, version and bytes, sorted by name and with older ones first.
@@ -78,8 +78,7 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
     let client = patient(reader.broker.url());
     let (mut entries, mut checks) = (Vec::new(), Vec::new());
     for (name, version, component) in components() {
-        let wasm = [("content-type", "application/wasm")];
-        let checked = client.send("POST", "/v1/plugins/check", &wasm, &component);
+        let checked = client.post_as("/v1/plugins/check", "application/wasm", &component);
         let mut checked = checked.with(200).json();
         let fields = checked.as_object_mut().unwrap();
         fields.retain(|field, _| !matches!(field.as_str(), "name" | "version"));
@@ -97,8 +96,7 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
     let present: Value = serde_json::from_slice(&fs::read(manifest).unwrap()).unwrap();
     assert_eq!(present, json!(entries), "run UPDATE=1 cargo test manifest");
     for (name, version, checked) in checks {
-        let shown = client.get(&format!("/v1/plugins/{name}/versions/{version}"));
-        let shown = shown.with(200).json();
+        let shown = client.read(&format!("/v1/plugins/{name}/versions/{version}"));
         for (field, value) in checked {
             assert_eq!(shown[&field], value, "{field} of {name}");
         }
@@ -111,7 +109,7 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
 fn shipped_plugins_are_listed_and_downloaded_without_being_compiled_or_stored() {
     let broker = Broker::start_with(Broker::skip_plugin_cache);
     let client = broker.client();
-    let page = client.get("/v1/plugins").with(200).json();
+    let page = client.read("/v1/plugins");
     let all = page["shipped"].as_array().unwrap();
     let names: Vec<_> = all.iter().map(|it| it["name"].as_str().unwrap()).collect();
     assert_eq!(
@@ -120,9 +118,9 @@ fn shipped_plugins_are_listed_and_downloaded_without_being_compiled_or_stored() 
     );
     assert!(all.iter().all(|it| it["is_stored"] == false), "{page}");
     assert_eq!(listed(&client)["world"], "router");
-    let later = client.get("/v1/plugins?after=a").with(200).json();
+    let later = client.read("/v1/plugins?after=a");
     assert_eq!(later, json!({"items": [], "shipped": []}));
-    let plugin = client.get("/v1/plugins/content-router").with(200).json();
+    let plugin = client.read("/v1/plugins/content-router");
     assert_eq!(plugin["versions"][0]["is_stored"], false);
     let download = client.get(&format!("{ROUTER}?format=wasm")).with(200);
     assert!(download.body == shipped("content-router"), "other bytes");
@@ -154,8 +152,7 @@ fn a_version_is_stored_by_its_first_successful_use_only() {
     concurrent_first_uses_succeed(&client);
     an_account_stores_its_own_copy_without_the_right_to_upload(&broker);
     commands::a_bare_name_and_an_export_need_no_upload(&broker);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     let client = patient(broker.url());
     publish(&client, "t", &json!(2));
     assert_eq!(drain(&client, "q"), [2]);
@@ -169,8 +166,7 @@ fn trials_dry_runs_and_refusals_store_nothing(client: &Client) {
     assert_eq!(tried.json()["results"][0]["answer"], json!({"to": ["q"]}));
     let put = |path| json!({"method": "PUT", "path": path, "body": route(&router(), "q")});
     let requests = [put(ROUTE), put("/v1/topics/t/subscriptions/other")];
-    let dry = client.post("/v1/dry-run", &json!({ "requests": requests }));
-    let dry = dry.with(200).json();
+    let dry = client.invoke("/v1/dry-run", &json!({ "requests": requests }));
     for result in dry["results"].as_array().unwrap() {
         assert!(
             result["problem"].is_null() && result["changed"] == true,
@@ -231,7 +227,7 @@ fn an_account_stores_its_own_copy_without_the_right_to_upload(broker: &Broker) {
     );
     ann.run("publish t 7");
     assert_eq!(ann.shown("receive q")["messages"][0]["event"]["data"], 7);
-    let audit = broker.client().get("/v1/audit").with(200).json();
+    let audit = broker.client().read("/v1/audit");
     let mut records = audit["items"]
         .as_array()
         .unwrap()
@@ -257,7 +253,7 @@ fn each_kind_of_rollout_stores_a_deleted_version_again(client: &Client) {
         ("deployments", json!({ "plugin": plugin }), 201),
         ("deployments", canary, 201),
     ] {
-        client.put(ROUTE, &without_plugin).expect(200);
+        client.update(ROUTE, &without_plugin);
         client.delete(ROUTER).expect(204);
         assert_eq!(listed(client)["is_stored"], false);
         let path = format!("{ROUTE}/{path}");
@@ -282,7 +278,7 @@ fn an_upload_before_the_first_use_wins(client: &Client) {
     // The shipped version would refuse the empty configuration.
     let plugin = json!({"name": "content-router", "version": "1.0.0"});
     subscribe(client, "t", "s", &route(&plugin, "q"));
-    let shown = client.get(ROUTER).with(200).json();
+    let shown = client.read(ROUTER);
     assert_eq!(shown["digest"], own.json()["digest"]);
 }
 
@@ -293,8 +289,7 @@ fn a_first_use_through_one_node_admits_events_through_all() {
     let plugin = json!({"name": "attribute-filler", "version": "1.0.0", "config": config});
     let admitted = json!({"admission": {"plugin": plugin}});
     // Compiling can cause an election on a busy machine, which this client waits for.
-    let created = cluster.client(2).put("/v1/topics/t", &admitted);
-    created.expect(201);
+    cluster.client(2).create("/v1/topics/t", &admitted);
     for node in cluster.numbers() {
         assert_eq!(stored(&cluster.client(node)), ["attribute-filler"]);
         // The command waits for a node that is still compiling, but not for an election.

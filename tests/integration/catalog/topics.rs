@@ -11,9 +11,8 @@ fn publish_event(client: &Client, topic: &str, attributes: &Value) -> u64 {
     for (name, value) in attributes.as_object().expect("an object") {
         event[name] = value.clone();
     }
-    let headers = [("content-type", "application/cloudevents+json")];
     let path = format!("/v1/topics/{topic}/messages");
-    let answer = client.send("POST", &path, &headers, event.to_string().as_bytes());
+    let answer = client.post_event(&path, &event);
     let answer = answer.with(200).json();
     answer["messages"][0]["deliveries"]
         .as_u64()

@@ -3,7 +3,7 @@
 use millrace_tests::Broker;
 use serde_json::{Value, json};
 
-use crate::scene::{refused, said};
+use crate::scene::{refused, said, words};
 
 /// Things with settings that are not the defaults, by their paths below `/v1`.
 fn things() -> Vec<(&'static str, Value)> {
@@ -45,13 +45,9 @@ fn scene() -> Broker {
     let broker = Broker::start();
     let client = broker.client();
     for (path, config) in things() {
-        client.put(&format!("/v1/{path}"), &config).expect(201);
+        client.create(&format!("/v1/{path}"), &config);
     }
     broker
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 fn exported(broker: &Broker) -> Value {
@@ -88,7 +84,7 @@ fn an_update_keeps_every_setting_that_the_broker_shows() {
 #[test]
 fn an_update_knows_every_setting_of_the_contract() {
     let broker = scene();
-    let contract = broker.client().get("/openapi.json").with(200).json();
+    let contract = broker.client().read("/openapi.json");
     for (command, schema) in [
         ("queue update q", "QueueConfig"),
         ("topic update t", "TopicConfig"),

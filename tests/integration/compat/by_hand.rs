@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use millrace_tests::{Answer, Broker, Client, closed_address};
+use millrace_tests::{Broker, Client, assert_contains, closed_address};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, topic};
@@ -19,17 +19,6 @@ pub(crate) fn cmq(client: &Client, parameters: &str) -> Value {
     let answer = answer.with(200).json();
     assert_eq!(answer["code"], 0, "{parameters}: {answer}");
     answer
-}
-
-/// Asks SQS in JSON.
-#[track_caller]
-fn sqs(client: &Client, action: &str, body: &Value) -> Answer {
-    let target = format!("AmazonSQS.{action}");
-    let headers = [
-        ("x-amz-target", target.as_str()),
-        ("content-type", "application/x-amz-json-1.0"),
-    ];
-    client.send("POST", "/", &headers, body.to_string().as_bytes())
 }
 
 #[test]
@@ -68,12 +57,12 @@ fn a_standard_queue_keeps_all_entries_with_one_deduplication_id() {
     queue(&client, "q");
     let entry = |id: &str| json!({"Id": id, "MessageBody": id, "MessageDeduplicationId": "same"});
     let batch = json!({"QueueUrl": "q", "Entries": [entry("a"), entry("b")]});
-    sqs(&client, "SendMessageBatch", &batch).expect(200);
+    client.sqs("SendMessageBatch", &batch).expect(200);
     let receive = json!({
         "QueueUrl": "q", "MaxNumberOfMessages": 10,
         "AttributeNames": ["All"], "MessageAttributeNames": ["All"],
     });
-    let received = sqs(&client, "ReceiveMessage", &receive).with(200).json();
+    let received = client.sqs("ReceiveMessage", &receive).with(200).json();
     for (at, body) in ["a", "b"].into_iter().enumerate() {
         let message = &received["Messages"][at];
         assert_eq!(message["Body"], body, "{received}");
@@ -89,11 +78,8 @@ fn a_long_batch_is_refused_before_its_ids_are_compared() {
     queue(&client, "q");
     let entries = vec![json!({"Id": "a", "ReceiptHandle": "x"}); 11];
     let batch = json!({"QueueUrl": "q", "Entries": entries});
-    let refused = sqs(&client, "DeleteMessageBatch", &batch).with(400).text();
-    assert!(
-        refused.contains("TooManyEntriesInBatchRequest"),
-        "{refused}"
-    );
+    let refused = client.sqs("DeleteMessageBatch", &batch).with(400).text();
+    assert_contains(&refused, "TooManyEntriesInBatchRequest");
 }
 
 #[test]
@@ -129,9 +115,9 @@ fn tuned_and_changed(client: &Client, name: &str, format: &str, change: impl FnO
     let path = format!("/v1/queues/{name}");
     let push = json!({"url": *URL, "format": format, "max_in_flight": 1, "paused": true});
     let config = json!({"retention_seconds": 600, "retry_seconds": [7], "push": push});
-    client.put(&path, &config).expect(200);
+    client.update(&path, &config);
     change();
-    let shown = client.get(&path).with(200).json();
+    let shown = client.read(&path);
     assert_eq!(shown["retention_seconds"], 600, "{shown}");
     assert_eq!(shown["push"]["max_in_flight"], 1, "{shown}");
     assert_eq!(shown["push"]["paused"], true, "{shown}");
@@ -154,7 +140,7 @@ fn a_changed_subscription_of_cmq_keeps_the_other_settings_of_its_queue() {
     assert_eq!(shown["push"]["format"], "cmq-simplified");
     assert_eq!(shown["retry_seconds"], json!([7]));
     change(&format!("endpoint={}2", *URL));
-    let shown = client.get("/v1/queues/a.s").with(200).json();
+    let shown = client.read("/v1/queues/a.s");
     assert_eq!(shown["push"]["paused"], false);
 }
 
@@ -210,7 +196,7 @@ fn a_new_queue_of_sqs_has_neither_reserved_nor_too_many_tags() {
     let client = broker.client();
     let create = |tags: Value| {
         let request = json!({"QueueName": "q", "tags": tags});
-        sqs(&client, "CreateQueue", &request)
+        client.sqs("CreateQueue", &request)
     };
     let many = |count: u32| {
         (0..count)

@@ -36,8 +36,8 @@ impl Sns {
                 write!(form, "%{byte:02X}").unwrap();
             }
         }
-        let headers = [("content-type", "application/x-www-form-urlencoded")];
-        self.client().send("POST", "/", &headers, form.as_bytes())
+        self.client()
+            .post_as("/", "application/x-www-form-urlencoded", form.as_bytes())
     }
 
     /// The code and the message of a request that must be refused.
@@ -110,7 +110,7 @@ impl Sns {
 
     /// Confirms the subscription that the first request to `endpoint` asks for.
     fn confirm(&self, topic: &str, endpoint: &Endpoint) {
-        let request = body(&posted(endpoint, 1));
+        let request = posted(endpoint, 1).json();
         let token = request["Token"].as_str().unwrap();
         self.call(
             "ConfirmSubscription",
@@ -153,10 +153,6 @@ fn posted(endpoint: &Endpoint, count: usize) -> Posted {
         endpoint.posted().len() >= count
     });
     endpoint.posted().swap_remove(count - 1)
-}
-
-fn body(request: &Posted) -> Value {
-    serde_json::from_str(&request.body).unwrap()
 }
 
 fn with_password(endpoint: &Endpoint, password: &str) -> String {
@@ -234,7 +230,7 @@ fn an_endpoint_follows_the_signature_version_and_delivery_policy_of_its_topic() 
     let (topic, endpoint) = (sns.topic("t"), Endpoint::answering(204));
     sns.set(&topic, "SignatureVersion", "1").expect(200);
     let own = sns.subscribe(&topic, endpoint.url(), &[]);
-    let confirmation = body(&posted(&endpoint, 1));
+    let confirmation = posted(&endpoint, 1).json();
     assert_eq!(confirmation["SignatureVersion"], "1");
     assert_ne!(confirmation["Signature"], "");
     sns.confirm(&topic, &endpoint);
@@ -251,7 +247,7 @@ fn an_endpoint_follows_the_signature_version_and_delivery_policy_of_its_topic() 
     sns.publish(&topic, &[]).expect(200);
     let notification = notification(&endpoint);
     assert_eq!(notification.headers["content-type"], "application/json");
-    assert_eq!(body(&notification)["SignatureVersion"], "2");
+    assert_eq!(notification.json()["SignatureVersion"], "2");
 
     let stalled = json!({"http": {"defaultThrottlePolicy": {"maxReceivesPerSecond": 0}}});
     sns.set(&topic, "DeliveryPolicy", &stalled.to_string())

@@ -3,7 +3,7 @@
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::json;
 
-use crate::scene::{queue, queue_with, subscribe, topic};
+use crate::scene::{create_token, queue, queue_with, subscribe, topic};
 
 /// A queue `dead` that takes the dead letters of `work` and the events of a topic.
 fn scene() -> (Broker, Client) {
@@ -20,18 +20,11 @@ fn scene() -> (Broker, Client) {
 /// Asks to delete `dead`, as a new user who may take these actions.
 fn delete(client: &Client, actions: &[&str]) -> Answer {
     let policy = json!({"statements": [{"actions": actions, "resources": ["*"]}]});
-    client.put("/v1/policies/own", &policy).expect(201);
+    client.create("/v1/policies/own", &policy);
     let user = json!({"policies": ["own"]});
-    client.put("/v1/users/ann", &user).expect(201);
-    let key = client.post("/v1/users/ann/keys", &json!({}));
-    let key = key.with(201).json();
-    let bearer = format!("Bearer {}", key["token"].as_str().expect("a token"));
-    let headers = [
-        ("authorization", bearer.as_str()),
-        ("x-amz-target", "AmazonSQS.DeleteQueue"),
-        ("content-type", "application/x-amz-json-1.0"),
-    ];
-    client.send("POST", "/", &headers, br#"{"QueueUrl": "dead"}"#)
+    client.create("/v1/users/ann", &user);
+    let ann = client.with_token(&create_token(client, "ann"));
+    ann.sqs("DeleteQueue", &json!({"QueueUrl": "dead"}))
 }
 
 #[track_caller]
@@ -46,7 +39,7 @@ fn assert_unchanged(client: &Client) {
 fn a_deletion_that_a_schedule_prevents_changes_nothing() {
     let (_broker, client) = scene();
     let schedule = json!({"every_seconds": 3600, "to": {"queue": "dead"}, "event": {"type": "t"}});
-    client.put("/v1/schedules/hourly", &schedule).expect(201);
+    client.create("/v1/schedules/hourly", &schedule);
     let told = delete(&client, &["*"]).with(400).text();
     assert!(told.contains("is used by"), "{told}");
     assert_unchanged(&client);

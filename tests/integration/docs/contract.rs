@@ -109,7 +109,7 @@ fn document() -> &'static Value {
     static DOCUMENT: OnceLock<Value> = OnceLock::new();
     DOCUMENT.get_or_init(|| {
         let broker = Broker::start();
-        broker.client().get("/openapi.json").with(200).json()
+        broker.client().read("/openapi.json")
     })
 }
 

@@ -111,9 +111,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new() -> Self {
-        let mut broker = Broker::with_flags(&[]);
-        broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
-        broker.restart();
+        let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.1/32")]);
         let folder = tempfile::tempdir().expect("a folder");
         Self { broker, folder }
     }

@@ -21,10 +21,7 @@ fn from_events(more: &Value) -> Value {
 }
 
 fn cursor(client: &Client) -> Value {
-    client
-        .get(&format!("{SUBSCRIPTION}/cursor"))
-        .with(200)
-        .json()
+    client.read(&format!("{SUBSCRIPTION}/cursor"))
 }
 
 /// Takes so many messages out of the queue as they come; their events.
@@ -53,9 +50,7 @@ fn a_new_subscription_goes_through_the_past_and_on_over_a_crash() {
     (0..50).for_each(|number| drop(publish(&client, "t", &json!(number))));
     subscribe(&client, "t", "s", &from_events(&json!({})));
     (50..80).for_each(|number| drop(publish(&client, "t", &json!(number))));
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     (80..100).for_each(|number| drop(publish(&client, "t", &json!(number))));
     assert_eq!(data(&take(&client, 100)), (0..100).collect::<Vec<_>>());
     let here = cursor(&client);
@@ -142,8 +137,7 @@ fn a_subscription_stops_before_an_event_that_its_plugin_fails_on() {
     let config = from_events(&json!({"plugin": plugin, "on_failure": "stop"}));
     subscribe(&client, "t", "s", &config);
     publish(&client, "t", &json!({"card": 1}));
-    let text = [("content-type", "text/plain")];
-    let answer = client.send("POST", "/v1/topics/t/messages", &text, b"no JSON");
+    let answer = client.post_as("/v1/topics/t/messages", "text/plain", b"no JSON");
     answer.expect(200);
     publish(&client, "t", &json!({"card": 3}));
     eventually("it stops", SOON, || {
@@ -177,9 +171,7 @@ fn an_event_that_its_queue_would_drop_before_its_time_is_parked() {
         "specversion": "1.0", "id": "1", "source": "/s", "type": "t",
         "deliverat": "2099-01-01T00:00:00Z",
     });
-    let headers = [("content-type", "application/cloudevents+json")];
-    let text = late.to_string();
-    let answer = client.send("POST", "/v1/topics/t/messages", &headers, text.as_bytes());
+    let answer = client.post_event("/v1/topics/t/messages", &late);
     answer.expect(200);
     publish(&client, "t", &json!(2));
     assert_eq!(data(&take(&client, 1)), [2]);
@@ -206,7 +198,7 @@ fn an_event_that_its_topic_drops_at_once_keeps_no_subscription_busy() {
     let broker = Broker::start();
     let client = broker.client();
     let little = json!({"retention_bytes": 1_000});
-    client.put("/v1/topics/t", &little).expect(201);
+    client.create("/v1/topics/t", &little);
     queue(&client, "q");
     subscribe(&client, "t", "s", &from_events(&json!({})));
     publish(&client, "t", &json!(1));

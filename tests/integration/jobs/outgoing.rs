@@ -10,7 +10,7 @@ use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, closed_address, ev
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::scene::{counter, queue, queue_with, send};
+use crate::scene::{await_counter, queue, queue_with, send};
 
 /// Only a hang takes this long.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -58,15 +58,6 @@ pub(crate) fn make_certificates(folder: &Path) {
     }
 }
 
-fn started(variables: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::with_flags(&[]);
-    for (name, value) in variables {
-        broker.set(name, value);
-    }
-    broker.restart();
-    broker
-}
-
 fn command(words: &[&str], variables: &[(&str, &str)]) -> Finished {
     Cli::new(words).envs(variables.iter().copied()).run()
 }
@@ -78,7 +69,7 @@ fn failure(client: &Client, name: &str, push: &Value) -> String {
     let config = json!({"push": push, "dead_letter": {"queue": dead, "max_receives": 1}});
     queue_with(client, name, &config);
     send(client, name, &json!(1));
-    eventually("it dies", TIMEOUT, || counter(client, &dead, "ready") == 1);
+    await_counter(client, &dead, "ready", 1, TIMEOUT);
     let received = client.post(&format!("/v1/queues/{dead}/receive"), &json!({}));
     received.with(200).text()
 }
@@ -105,11 +96,11 @@ fn pushes_notifiers_and_traces_go_through_the_proxy() {
         ("OTEL_TRACES_SAMPLER", "always_on"),
         ("OTEL_BSP_SCHEDULE_DELAY", "100"),
     ];
-    let broker = started(&variables);
+    let broker = Broker::start_with_env(&variables);
     let client = broker.client();
     push_one(&client, "proxied", &format!("{behind}/push"), &proxy);
     let notifier = json!({"webhook": {"url": format!("{behind}/alarm")}});
-    client.put("/v1/notifiers/n", &notifier).expect(201);
+    client.create("/v1/notifiers/n", &notifier);
     client.post("/v1/notifiers/n/test", &json!({})).expect(200);
     for path in ["push", "alarm", "v1/traces"] {
         let line = format!("POST {behind}/{path}");
@@ -152,8 +143,9 @@ fn the_proxy_of_the_environment_counts_only_on_request() {
         format!("http://{}", address(&proxy)),
     );
     let environment = [("HTTP_PROXY", &*url), ("NO_PROXY", ""), ("no_proxy", "")];
-    let mut broker =
-        started(&[&environment[..], &[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]].concat());
+    let mut broker = Broker::start_with_env(
+        &[&environment[..], &[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]].concat(),
+    );
     push_one(&broker.client(), "direct", endpoint.url(), &endpoint);
     let list = ["queue", "list", "--server", broker.url()];
     command(&list, &environment).ok();
@@ -173,7 +165,7 @@ fn the_proxy_of_the_environment_counts_only_on_request() {
 #[test]
 fn the_proxy_gets_no_request_for_a_private_address() {
     let (proxy, endpoint) = (Endpoint::answering(200), Endpoint::answering(200));
-    let broker = started(&[("MILLRACE_OUTGOING_PROXY", address(&proxy))]);
+    let broker = Broker::start_with_env(&[("MILLRACE_OUTGOING_PROXY", address(&proxy))]);
     let client = broker.client();
     let by_name = endpoint.url().replace("127.0.0.1", "localhost");
     let with_tls = by_name.replace("http:", "https:");
@@ -225,7 +217,7 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
     let tunnels_of_commands = proxy.posted().len();
     assert!(tunnels_of_commands > 0);
 
-    let broker = started(&[
+    let broker = Broker::start_with_env(&[
         ("MILLRACE_OUTGOING_PROXY", &*setting),
         ("MILLRACE_PUSH_ALLOW", "127.0.0.0/8"),
     ]);
@@ -286,7 +278,7 @@ fn refuses_wrong_authorities(client: &Client, url: &str, folder: &str) {
     client
         .put("/v1/queues/out", &long)
         .refused(422, "out_of_range");
-    let old = started(&[("MILLRACE_FORMAT_VERSION_MAX", "1")]);
+    let old = Broker::start_with_env(&[("MILLRACE_FORMAT_VERSION_MAX", "1")]);
     let config = json!({"push": {"url": url, "ca": ca}});
     let refused = old.client().put("/v1/queues/out", &config);
     refused.refused(409, "upgrade_first");

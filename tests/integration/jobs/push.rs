@@ -12,7 +12,9 @@ use std::time::Duration;
 use millrace_tests::{Broker, Cli, Client, Endpoint, Posted, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, publish, queue, queue_with, receive, send, subscribe, topic};
+use crate::scene::{
+    await_counter, counter, publish, queue, queue_with, receive, send, subscribe, topic,
+};
 
 const SOON: Duration = Duration::from_secs(20);
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -31,7 +33,7 @@ fn pushed(client: &Client, name: &str, endpoint: &Endpoint, mut push: Value, mut
 
 /// Asks once: between two answers, a message that is given back could be counted in neither.
 fn is_empty(client: &Client, name: &str) -> bool {
-    let queue = client.get(&format!("/v1/queues/{name}")).with(200).json();
+    let queue = client.read(&format!("/v1/queues/{name}"));
     ["ready", "leased", "delayed"]
         .iter()
         .all(|state| millrace_tests::counter(&queue, state) == Some(0))
@@ -89,7 +91,7 @@ fn secrets_are_kept_and_never_shown() {
             "{shown}"
         );
     }
-    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    let mut shown = client.read("/v1/queues/hook");
     shown["push"]["format"] = json!("structured");
     let put = client.put("/v1/queues/hook", &shown).with(200).text();
     assert!(!put.contains("whsec_"), "{put}");
@@ -122,9 +124,7 @@ fn what_an_endpoint_refuses_comes_again_and_dies_with_the_reason() {
     let config = json!({"retry_seconds": [0], "dead_letter": {"queue": "dead", "max_receives": 3}});
     pushed(&client, "hook", &endpoint, json!({}), config);
     send(&client, "hook", &json!(1));
-    eventually("the message is dead", SOON, || {
-        counter(&client, "dead", "ready") == 1
-    });
+    await_counter(&client, "dead", "ready", 1, SOON);
     let attempts = endpoint.posted().into_iter();
     let attempts: Vec<_> = attempts
         .map(|it| it.headers["millrace-attempt"].clone())
@@ -147,13 +147,11 @@ fn an_endpoint_that_is_gone_gets_no_more() {
         json!({}),
     );
     send(&client, "hook", &json!(1));
-    let shown = || client.get("/v1/queues/hook").with(200).json();
+    let shown = || client.read("/v1/queues/hook");
     eventually("the queue is paused", SOON, || {
         shown()["push"]["paused"] == true
     });
-    eventually("the message is back", SOON, || {
-        counter(&client, "hook", "ready") == 1
-    });
+    await_counter(&client, "hook", "ready", 1, SOON);
     let posted = endpoint.posted().len();
     send(&client, "hook", &json!(2));
     std::thread::sleep(Duration::from_millis(500));
@@ -173,9 +171,7 @@ fn only_allowed_networks_are_pushed_to() {
     queue_with(&client, "named", &named);
     for name in ["literal", "named"] {
         send(&client, name, &json!(1));
-        eventually("the message is dead", SOON, || {
-            counter(&client, "dead", "ready") == 1
-        });
+        await_counter(&client, "dead", "ready", 1, SOON);
         let letter = &receive(&client, "dead", 1)[0]["dead_letter"];
         let detail = letter["detail"].as_str().expect("a reason");
         assert!(detail.contains("not a public address"), "{letter}");
@@ -241,9 +237,7 @@ fn an_answer_that_comes_byte_by_byte_is_none() {
     let push = json!({"timeout_seconds": 1});
     pushed(&client, "hook", &endpoint, push, config);
     send(&client, "hook", &json!(1));
-    eventually("the message is dead", SOON, || {
-        counter(&client, "dead", "ready") == 1
-    });
+    await_counter(&client, "dead", "ready", 1, SOON);
     let letter = &receive(&client, "dead", 1)[0]["dead_letter"];
     let detail = letter["detail"].as_str().expect("a reason");
     assert!(detail.contains("no response within 1 s"), "{letter}");
@@ -299,9 +293,9 @@ fn a_bad_event_does_not_spoil_its_batch() {
         };
         send(&client, "hook", &data);
     }
-    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    let mut shown = client.read("/v1/queues/hook");
     shown["push"]["paused"] = json!(false);
-    client.put("/v1/queues/hook", &shown).expect(200);
+    client.update("/v1/queues/hook", &shown);
     eventually("all are settled", SOON, || is_empty(&client, "hook"));
     assert_eq!(counter(&client, "dead", "ready"), 1);
 }
@@ -317,16 +311,12 @@ fn messages_with_one_key_are_posted_in_order() {
     let client = broker.client();
     let config = json!({"kind": "fifo", "retry_seconds": [0]});
     pushed(&client, "hook", &endpoint, json!({}), config);
-    let media_type = ("content-type", "application/cloudevents+json");
     for number in 0..60 {
         let key = format!("k{}", number % 3);
         let event = json!({"specversion": "1.0", "id": number.to_string(), "source": "/t",
             "type": "t", "partitionkey": key, "data": number});
-        let event = event.to_string();
         let path = "/v1/queues/hook/messages";
-        client
-            .send("POST", path, &[media_type], event.as_bytes())
-            .expect(200);
+        client.post_event(path, &event).expect(200);
     }
     eventually("all are acked", SOON, || is_empty(&client, "hook"));
     let mut seen: BTreeMap<String, Vec<u32>> = BTreeMap::new();
@@ -363,15 +353,11 @@ fn a_refused_batch_keeps_the_order_of_its_keys() {
         "partitionkey": "k", "data": number})
     };
     let events: Vec<_> = (0..8).map(event).collect();
-    let media_type = ("content-type", "application/cloudevents-batch+json");
-    let events = json!(events).to_string();
     let path = "/v1/queues/hook/messages";
-    client
-        .send("POST", path, &[media_type], events.as_bytes())
-        .expect(200);
-    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    client.post_batch(path, &json!(events)).expect(200);
+    let mut shown = client.read("/v1/queues/hook");
     shown["push"]["paused"] = json!(false);
-    client.put("/v1/queues/hook", &shown).expect(200);
+    client.update("/v1/queues/hook", &shown);
     eventually("all are settled", SOON, || is_empty(&client, "hook"));
     let third = |posted: &Posted| posted.body.contains("\"data\":3");
     let posted = endpoint.posted();
@@ -435,9 +421,7 @@ fn a_crash_loses_no_push() {
     for number in 0..EVENTS {
         send(&client, "hook", &json!({ "number": number }));
         if number % 100 == 50 {
-            broker.kill();
-            broker.restart();
-            client = broker.client();
+            client = broker.kill_and_restart();
         }
     }
     let numbers = || -> BTreeSet<u64> {

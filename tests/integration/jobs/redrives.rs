@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
-use crate::scene::{counter, queue, queue_with, receive, said, send, settle};
+use crate::scene::{counter, queue, queue_with, receive, said, send, settle, words};
 
 /// A queue with so many dead letters in another one.
 fn dead_letters(broker: &Broker, count: u32) {
@@ -51,11 +51,9 @@ fn dead_letters_go_back_at_a_set_pace() {
         counter(&client, "inbox", "ready") > 2
     });
     // It goes on where it was.
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     eventually("all have moved", Duration::from_secs(20), || {
-        client.get(&format!("{redrives}/1")).with(200).json()["state"] == "done"
+        client.read(&format!("{redrives}/1"))["state"] == "done"
     });
     assert!(
         began.elapsed() >= Duration::from_millis(1_900),
@@ -80,15 +78,7 @@ fn a_redrive_can_be_cancelled_and_commands_show_how_it_ends() {
         stopped.ends_with(" of 30 events moved from dead; cancelled\n"),
         "{stopped}"
     );
-    let line = [
-        "queue",
-        "redrive",
-        "dead",
-        "--max",
-        "5",
-        "--per-second",
-        "100",
-    ];
+    let line = words("queue redrive dead --max 5 --per-second 100");
     assert_eq!(said(&broker, &line), "5 of 5 events moved from dead\n");
     let rest = counter(&client, "dead", "ready");
     let all = said(&broker, &["queue", "redrive", "dead"]);

@@ -5,7 +5,9 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, eventually, faketime};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue, queue_with, receive, said, settle, topic};
+use crate::scene::{
+    await_counter, counter, drain, queue, queue_with, receive, said, settle, topic,
+};
 
 /// The times of events, in seconds; each id is that of its time.
 fn times(messages: &[Value]) -> Vec<i64> {
@@ -49,8 +51,7 @@ fn a_schedule_publishes_each_event_once_also_when_the_broker_is_killed() {
         eventually("two more events", Duration::from_secs(20), || {
             counter(&client, "beats", "ready") >= before + 2
         });
-        broker.kill();
-        broker.restart();
+        broker.kill_and_restart();
     }
     let client = broker.client();
     let mut paused = pulse.clone();
@@ -93,7 +94,7 @@ fn a_topic_of_a_schedule_stays_until_the_schedule_goes() {
     assert!(listed.contains("0 9 * * MON-FRI"), "{listed}");
     client.delete("/v1/topics/t").refused(409, "in_use");
     broker.cli("schedule update daily --every-seconds 60").ok();
-    let shown = client.get("/v1/schedules/daily").with(200).json();
+    let shown = client.read("/v1/schedules/daily");
     assert_eq!(
         (&shown["every_seconds"], shown.get("cron")),
         (&json!(60), None)
@@ -167,15 +168,13 @@ fn the_last_event_of_a_schedule_is_made_up_for_and_never_repeated() {
     queue_with(&client, "once", &json!({"retention_seconds": null}));
     queue(&client, "beats");
     let once = json!({"cron": "0 0 1 1 1 * 2090", "to": {"queue": "once"}, "event": {"type": "t"}});
-    client.put("/v1/schedules/once", &once).expect(201);
+    client.create("/v1/schedules/once", &once);
     let client = restart_at(&mut broker, "@2090-01-01 05:00:00");
-    eventually("the missed event", Duration::from_secs(30), || {
-        counter(&client, "once", "ready") == 1
-    });
+    await_counter(&client, "once", "ready", 1, Duration::from_secs(30));
     let client = restart_at(&mut broker, "@2090-12-01 00:00:00");
     // The other schedule has been looked at when this one publishes.
     let pulse = json!({"every_seconds": 1, "to": {"queue": "beats"}, "event": {"type": "t"}});
-    client.put("/v1/schedules/pulse", &pulse).expect(201);
+    client.create("/v1/schedules/pulse", &pulse);
     eventually("a beat", Duration::from_secs(30), || {
         counter(&client, "beats", "ready") >= 1
     });
@@ -190,14 +189,14 @@ fn a_schedule_goes_on_after_a_restart_without_proposing_its_past_again() {
     queue(&client, "beats");
     let pulse = json!({"every_seconds": 1, "missed": "all", "to": {"queue": "beats"},
         "event": {"type": "beat"}});
-    client.put("/v1/schedules/pulse", &pulse).expect(201);
+    client.create("/v1/schedules/pulse", &pulse);
     let await_beats = |client: &Client, least| {
         eventually("beats", Duration::from_secs(60), || {
             counter(client, "beats", "ready") >= least
         });
     };
     let applied = |client: &Client| {
-        let cluster = client.get("/v1/cluster").with(200).json();
+        let cluster = client.read("/v1/cluster");
         cluster["groups"][1]["applied"].as_u64().expect("an index")
     };
     let client = restart_at(&mut broker, "+120");

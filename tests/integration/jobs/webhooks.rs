@@ -14,8 +14,6 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, Endpoint, Posted};
 use serde_json::{Value, json};
 
-use crate::scene::BATCH;
-
 /// Only a hang takes this long.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -54,12 +52,8 @@ fn events(prefix: &str, count: u32) -> Vec<Value> {
 
 #[track_caller]
 fn send_all(client: &Client, queue: &str, events: &[Value]) {
-    let (path, body) = (
-        format!("/v1/queues/{queue}/messages"),
-        json!(events).to_string(),
-    );
-    let response = client.send("POST", &path, &[("content-type", BATCH)], body.as_bytes());
-    response.expect(200);
+    let path = format!("/v1/queues/{queue}/messages");
+    client.post_batch(&path, &json!(events)).expect(200);
 }
 
 /// The ids of the events in a request of the format `binary` or `batch`.
@@ -93,7 +87,7 @@ fn accepted(endpoint: &Endpoint) -> BTreeSet<String> {
 
 /// How many messages a queue holds in any state.
 fn stored(client: &Client, name: &str) -> u64 {
-    let queue = client.get(&format!("/v1/queues/{name}")).with(200).json();
+    let queue = client.read(&format!("/v1/queues/{name}"));
     let count = |state| millrace_tests::counter(&queue, state).expect("a counter");
     ["ready", "leased", "delayed"].into_iter().map(count).sum()
 }

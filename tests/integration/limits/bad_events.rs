@@ -4,8 +4,8 @@
 use millrace_tests::raw;
 use serde_json::json;
 
-use crate::limits::probe::{JSON, Probe, SEND, STRUCTURED};
-use crate::scene::{BATCH, receive, shipped, subscribe, upload};
+use crate::limits::probe::{JSON, Probe, SEND};
+use crate::scene::{BATCH, STRUCTURED, receive, shipped, subscribe, upload};
 
 #[test]
 fn an_invalid_event_of_any_mode_is_not_stored_and_the_next_request_is_served() {
@@ -32,9 +32,7 @@ fn an_invalid_event_of_any_mode_is_not_stored_and_the_next_request_is_served() {
 fn deeply_nested_data_breaks_neither_filter_nor_schema_nor_plugin() {
     let probe = Probe::open();
     let client = &probe.client;
-    client
-        .put("/v1/topics/strict", &json!({"schema": {"type": "array"}}))
-        .expect(201);
+    client.create("/v1/topics/strict", &json!({"schema": {"type": "array"}}));
     let filter = json!({"match": {"a": [1]}, "scope": "data"});
     subscribe(
         client,
@@ -50,7 +48,7 @@ fn deeply_nested_data_breaks_neither_filter_nor_schema_nor_plugin() {
     let deep = ["[".repeat(200_000), "]".repeat(200_000)].concat();
     for topic in ["t", "strict"] {
         let path = format!("/v1/topics/{topic}/messages");
-        let answer = client.send("POST", &path, &[("content-type", JSON)], deep.as_bytes());
+        let answer = client.post_as(&path, JSON, deep.as_bytes());
         answer.refused(400, "invalid_data");
     }
     client.get("/readyz").expect(200);
@@ -91,8 +89,7 @@ fn an_event_just_below_the_limit_is_taken() {
     let probe = Probe::open();
     // The attributes count as well.
     let body = vec![b'x'; 1024 * 1024 - 512];
-    let headers = [("content-type", "text/plain")];
-    probe.client.send("POST", SEND, &headers, &body).expect(200);
+    probe.client.post_as(SEND, "text/plain", &body).expect(200);
     let received = receive(&probe.client, "q", 1);
     assert_eq!(
         received[0]["event"]["data"].as_str().map(str::len),

@@ -35,9 +35,8 @@ fn documents_that_are_nested_too_deeply_are_refused() {
     assert_eq!(problem["pointer"], "/plugin/config");
     // The deepest schema can be read from the disk again.
     put_text(&probe, "/v1/topics/t", &schema(99)).expect(200);
-    probe.broker.kill();
-    probe.broker.restart();
-    let topic = probe.broker.client().get("/v1/topics/t").with(200).json();
+    probe.broker.kill_and_restart();
+    let topic = probe.broker.client().read("/v1/topics/t");
     assert_eq!(topic["schema"]["default"].to_string(), nested(99, ""));
 }
 
@@ -53,7 +52,7 @@ fn the_member_that_the_json_parser_reserves_is_refused() {
         let body = format!(r#"{{"schema":{schema}}}"#);
         put_text(&probe, "/v1/topics/t", &body).refused(400, "invalid_value");
     }
-    probe.client.put("/v1/topics/new", &json!({})).expect(201);
+    probe.client.create("/v1/topics/new", &json!({}));
 }
 
 #[test]

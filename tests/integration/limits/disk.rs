@@ -19,12 +19,7 @@ const EMPTY_BYTES_MAX: u64 = 100 << 20;
 static EVENT: [u8; 64 * 1024] = [b'x'; 64 * 1024];
 
 fn send(client: &Client) -> millrace_tests::Answer {
-    client.send(
-        "POST",
-        "/v1/queues/q/messages",
-        &[("content-type", "text/plain")],
-        &EVENT,
-    )
+    client.post_as("/v1/queues/q/messages", "text/plain", &EVENT)
 }
 
 #[test]
@@ -141,8 +136,7 @@ fn a_move_ends_although_its_disk_fills() {
     });
     let ballast = disk.path().join("ballast");
     fill(&ballast);
-    let headers = [("content-type", "text/plain")];
-    let send = || client.send("POST", "/v1/queues/other/messages", &headers, &EVENT);
+    let send = || client.post_as("/v1/queues/other/messages", "text/plain", &EVENT);
     assert!((0..20_000).any(|_| send().status == 507));
     move_to(&client, ("queue", "q"), 2);
     eventually(
@@ -213,8 +207,8 @@ fn a_timer_waits_for_a_full_disk_and_names_it() {
     client.post(&format!("{path}/state"), &timer).expect(200);
     assert!((0..10_000).any(|_| send(&client).status == 507));
     config["paused"] = json!(false);
-    client.put(path, &config).expect(200);
-    let cursor = || client.get(&format!("{path}/cursor")).with(200).json();
+    client.update(path, &config);
+    let cursor = || client.read(&format!("{path}/cursor"));
     eventually("the obstacle", Duration::from_secs(60), || {
         cursor()["obstacle"]["code"] == "storage_full"
     });

@@ -144,7 +144,7 @@ fn no_authorization_makes_a_bug() {
 fn put_policies(corpus: &str, path: &str, words: &[&str]) {
     let broker = Broker::start();
     let client = broker.client();
-    client.put("/v1/queues/fuzzed", &json!({})).expect(201);
+    client.create("/v1/queues/fuzzed", &json!({}));
     let json = [("content-type", "application/json")];
     fuzz(corpus, &[], words, |input| {
         let answer = client.send("PUT", path, &json, input);
@@ -184,7 +184,7 @@ fn no_policy_of_a_queue_makes_a_bug() {
 fn no_document_of_aws_makes_a_bug() {
     let broker = Broker::start();
     let client = broker.client();
-    client.put("/v1/queues/fuzzed", &json!({})).expect(201);
+    client.create("/v1/queues/fuzzed", &json!({}));
     let headers = [
         ("content-type", "application/x-amz-json-1.0"),
         ("x-amz-target", "AmazonSQS.SetQueueAttributes"),
@@ -271,7 +271,7 @@ fn no_hello_of_a_peer_makes_a_bug() {
             }
         },
     );
-    let members = cluster.node(1).client().get("/v1/cluster").with(200).json();
+    let members = cluster.node(1).client().read("/v1/cluster");
     assert_eq!(
         members["members"].as_array().map_or(1, Vec::len),
         1,

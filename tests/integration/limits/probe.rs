@@ -8,8 +8,6 @@ use crate::scene::{queue, receive, send, topic};
 
 /// Where bad events are sent to.
 pub(crate) const SEND: &str = "/v1/queues/q/messages";
-/// The media type of the structured mode.
-pub(crate) const STRUCTURED: &str = "application/cloudevents+json";
 /// The media type of plain JSON.
 pub(crate) const JSON: &str = "application/json";
 

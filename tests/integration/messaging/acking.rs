@@ -8,7 +8,9 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, queue, queue_with, receive, receive_with, send};
+use crate::scene::{
+    await_counter, await_move, counter, queue, queue_with, receive, receive_with, send,
+};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -17,27 +19,18 @@ fn send_keyed(client: &Client, queue: &str, count: u64) {
         json!({"specversion": "1.0", "id": "i", "source": "/", "type": "t",
             "partitionkey": "k", "data": it})
     };
-    let body = Value::from_iter((0..count).map(event)).to_string();
-    let headers = [("content-type", "application/cloudevents-batch+json")];
+    let body = Value::from_iter((0..count).map(event));
     client
-        .send(
-            "POST",
-            &format!("/v1/queues/{queue}/messages"),
-            &headers,
-            body.as_bytes(),
-        )
+        .post_batch(&format!("/v1/queues/{queue}/messages"), &body)
         .expect(200);
 }
 
 /// Acks `message`, and returns the next one.
 fn exchange(client: &Client, queue: &str, message: &Value) -> Value {
-    let mut response = client
-        .post(
-            &format!("/v1/queues/{queue}/receive"),
-            &json!({"ack": [message["receipt"]]}),
-        )
-        .with(200)
-        .json();
+    let mut response = client.invoke(
+        &format!("/v1/queues/{queue}/receive"),
+        &json!({"ack": [message["receipt"]]}),
+    );
     assert_eq!(
         (&response["acked"], &response["failed"]),
         (&json!(1), &json!([]))
@@ -49,11 +42,7 @@ fn exchange(client: &Client, queue: &str, message: &Value) -> Value {
 }
 
 fn commits(client: &Client) -> u64 {
-    let metrics = client.get("/metrics").text();
-    let count = metrics
-        .lines()
-        .find_map(|it| it.strip_prefix("millrace_group_batches_total{group=\"1\"} "));
-    count.unwrap().parse().unwrap()
+    client.metric(r#"millrace_group_batches_total{group="1"}"#)
 }
 
 #[test]
@@ -104,16 +93,10 @@ fn acks_hold_with_partitions_rate_limits_moves_restarts_and_format_1() {
         queue_with(&client, "q", &config);
         send_keyed(&client, "q", 3);
         let second = exchange(&client, "q", &receive(&client, "q", 1)[0]);
-        eventually("the move", PATIENCE, || {
-            client
-                .post("/v1/cluster/move", &json!({"queue": "q", "group": 2}))
-                .status
-                == 200
-        });
+        await_move(&client, &json!({"queue": "q", "group": 2}), PATIENCE);
         let third = exchange(&client, "q", &second);
         assert_eq!(third["event"]["data"], 2, "{config}");
-        broker.kill();
-        broker.restart();
+        broker.kill_and_restart();
         assert_eq!(exchange(&broker.client(), "q", &third), Value::Null);
         assert_eq!(counter(&broker.client(), "q", "leased"), 0);
     }
@@ -143,7 +126,7 @@ fn acks_commit_before_the_wait_and_each_receipt_is_reported() {
         json!({"ack": [receipt, receipt], "wait_seconds": 30}),
     );
     let poll = thread::spawn(move || other.post(path, &body).with(200).json());
-    eventually("the ack", PATIENCE, || counter(&client, "q", "leased") == 0);
+    await_counter(&client, "q", "leased", 0, PATIENCE);
     send(&client, "q", &json!(2));
     let response = poll.join().unwrap();
     assert_eq!(response["messages"][0]["event"]["data"], 2);
@@ -155,7 +138,7 @@ fn acks_commit_before_the_wait_and_each_receipt_is_reported() {
     send(&client, "q", &json!(3));
     let body = json!({"ack": ["\"", response["messages"][0]["receipt"]], "attempt": "a"});
     for acked in [1, 0] {
-        let response = client.post(path, &body).with(200).json();
+        let response = client.invoke(path, &body);
         assert_eq!(response["acked"], acked);
         assert_eq!(
             response["failed"][0],
@@ -170,9 +153,7 @@ fn a_long_poll_frees_a_full_queue_and_follows_its_move_in_another_account() {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--groups", "2"]);
     broker.restart();
     let (client, name) = (broker.client(), "111111111111:q");
-    client
-        .put("/v1/accounts/111111111111", &json!({}))
-        .expect(201);
+    client.create("/v1/accounts/111111111111", &json!({}));
     queue_with(
         &client,
         name,
@@ -184,13 +165,9 @@ fn a_long_poll_frees_a_full_queue_and_follows_its_move_in_another_account() {
         let (other, path) = (broker.client(), format!("/v1/queues/{name}/receive"));
         let body = json!({"ack": [message["receipt"]], "wait_seconds": 30});
         let poll = thread::spawn(move || other.post(&path, &body).with(200).json());
-        eventually("the move", PATIENCE, || {
-            let body = json!({"queue": name, "group": group});
-            client.post("/v1/cluster/move", &body).status == 200
-        });
-        eventually("the ack", PATIENCE, || {
-            counter(&client, name, "leased") == 0
-        });
+        let body = json!({"queue": name, "group": group});
+        await_move(&client, &body, PATIENCE);
+        await_counter(&client, name, "leased", 0, PATIENCE);
         send(&client, name, &json!(group));
         let mut response = poll.join().unwrap();
         assert_eq!(response["acked"], 1, "{response}");
@@ -220,9 +197,7 @@ fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt()
     for node in [2, 3] {
         cluster.node(node).signal("CONT");
     }
-    eventually("no lease is left", PATIENCE, || {
-        counter(&client, "jobs", "leased") == 0
-    });
+    await_counter(&client, "jobs", "leased", 0, PATIENCE);
     let second = receive_with(&client, "jobs", &json!({"wait_seconds": 30}));
     assert_eq!(
         (&second[0]["event"]["data"], &second[0]["receive_count"]),

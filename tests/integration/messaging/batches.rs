@@ -62,7 +62,7 @@ fn settling_many_receipts_tells_which_failed() {
         .as_str()
         .map(|text| format!("{}x", &text[..text.len() - 1]));
     let body = json!({"receipts": [receipt(0), "nonsense", forged, "", receipt(1)]});
-    let answer = client.post("/v1/queues/q/ack", &body).with(200).json();
+    let answer = client.invoke("/v1/queues/q/ack", &body);
     assert_eq!(answer["acked"], 2, "{answer}");
     let failed = answer["failed"].as_array().expect("failures");
     assert_eq!(failed.len(), 3, "{answer}");
@@ -75,11 +75,11 @@ fn settling_many_receipts_tells_which_failed() {
     }
     // A receipt of one queue is none of another.
     let body = json!({"receipts": [receipt(2)]});
-    let answer = client.post("/v1/queues/other/ack", &body).with(200).json();
+    let answer = client.invoke("/v1/queues/other/ack", &body);
     assert_eq!(answer["failed"][0]["code"], "receipt_invalid", "{answer}");
     // Acked is acked.
     let body = json!({"receipts": [receipt(0)]});
-    let answer = client.post("/v1/queues/q/ack", &body).with(200).json();
+    let answer = client.invoke("/v1/queues/q/ack", &body);
     assert_eq!(
         (&answer["acked"], answer["failed"].as_array().map(Vec::len)),
         (&json!(0), Some(1))

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, eventually};
+use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue, queue_with, send};
+use crate::scene::{await_counter, counter, drain, queue, queue_with, send};
 
 fn broker_at_format(format: &str) -> Broker {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--format-version-max", format]);
@@ -66,12 +66,12 @@ fn a_queue_without_transactions_ends_none() {
         client
             .post("/v1/queues/pending/transactions", &body)
             .expect(201);
-        client.put("/v1/queues/pending", &json!({})).expect(200);
+        client.update("/v1/queues/pending", &json!({}));
         for how in ["rollback", "commit"] {
             end(&client, "pending", 1, how).refused(404, "transaction_not_found");
         }
         let config = json!({"transactions": {}});
-        client.put("/v1/queues/pending", &config).expect(200);
+        client.update("/v1/queues/pending", &config);
         end(&client, "pending", 1, "commit").expect(200);
         assert_eq!(counter(&client, "credits", "ready"), 1);
     }
@@ -82,29 +82,19 @@ fn a_lowered_limit_trims_a_backlog_to_its_newest_messages_across_a_restart() {
     let mut broker = Broker::start();
     let client = broker.client();
     queue(&client, "last");
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     let event = |n| json!({"specversion": "1.0", "id": "1", "source": "/", "type": "t", "data": n});
     for first in (0..20_000).step_by(1_000) {
-        let batch = json!((first..first + 1_000).map(event).collect::<Vec<_>>()).to_string();
+        let batch = json!((first..first + 1_000).map(event).collect::<Vec<_>>());
         client
-            .send(
-                "POST",
-                "/v1/queues/last/messages",
-                &headers,
-                batch.as_bytes(),
-            )
+            .post_batch("/v1/queues/last/messages", &batch)
             .expect(200);
     }
     let config = json!({"max_entries": 3, "overflow": "drop_oldest"});
-    client.put("/v1/queues/last", &config).expect(200);
+    client.update("/v1/queues/last", &config);
     assert_eq!(counter(&client, "last", "ready"), 20_000);
     send(&client, "last", &json!(20_000));
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
-    eventually("the excess is dropped", Duration::from_secs(60), || {
-        counter(&client, "last", "ready") == 3
-    });
+    let client = broker.kill_and_restart();
+    await_counter(&client, "last", "ready", 3, Duration::from_secs(60));
     assert_eq!(drain(&client, "last"), [19_998, 19_999, 20_000]);
 }
 

@@ -40,9 +40,7 @@ fn text_and_bytes_come_out_as_they_went_in() {
     let client = broker.client();
     queue(&client, "q");
     let post = |kind: &str, body: &[u8]| {
-        client
-            .send("POST", MESSAGES, &[("content-type", kind)], body)
-            .expect(200);
+        client.post_as(MESSAGES, kind, body).expect(200);
         one_event(&client)
     };
     let event = post(
@@ -65,12 +63,7 @@ fn numbers_and_order_of_json_data_are_kept_to_the_letter() {
     queue(&client, "q");
     let data = r#"{"z":1.0,"a":12345678901234567890123,"e":1e400,"u":"\u00fc","d":{"b":1,"a":2}}"#;
     client
-        .send(
-            "POST",
-            MESSAGES,
-            &[("content-type", "application/json")],
-            data.as_bytes(),
-        )
+        .post_as(MESSAGES, "application/json", data.as_bytes())
         .expect(200);
     let answer = client.post("/v1/queues/q/receive", &json!({})).with(200);
     assert!(answer.text().contains(data), "{}", answer.text());
@@ -115,12 +108,12 @@ fn structured_mode_keeps_what_it_does_not_know() {
         "specversion": "1.0", "id": "1", "source": "/s", "type": "t", "time": "2026-01-02T03:04:05.123456789+02:00",
         "dataschema": "https://example.com/s", "mine": "x", "flag": true, "number": -7, "data": null,
     });
-    let headers = [(
-        "content-type",
-        "application/cloudevents+json; charset=UTF-8",
-    )];
     client
-        .send("POST", MESSAGES, &headers, sent.to_string().as_bytes())
+        .post_as(
+            MESSAGES,
+            "application/cloudevents+json; charset=UTF-8",
+            sent.to_string().as_bytes(),
+        )
         .expect(200);
     let event = one_event(&client);
     for (name, value) in sent.as_object().expect("an object") {

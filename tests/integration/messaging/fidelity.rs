@@ -14,8 +14,7 @@ use millrace_tests::Client;
 /// Posts JSON as text, which a `Value` could not hold unchanged.
 #[track_caller]
 fn post_text(client: &Client, path: &str, json: &str) {
-    let headers = [("content-type", "application/json")];
     client
-        .send("POST", path, &headers, json.as_bytes())
+        .post_as(path, "application/json", json.as_bytes())
         .expect(200);
 }

@@ -1,6 +1,6 @@
 //! A stored `exists: false` on message attributes keeps its meaning through upgrades.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, assert_contains};
 use serde_json::{Value, json};
 
 use crate::scene::{get, publish, queue, subscribe, topic};
@@ -61,7 +61,7 @@ fn a_filter_from_format_2_keeps_its_meaning_until_it_is_changed() {
     assert_eq!(client.get(PATH).json()["version"], version);
     assert_eq!(client.get(PATH).json()["filter"]["absence"], "lenient");
     assert!(doubted(&client).is_empty());
-    client.put(PATH, &labelled(all_but("test"))).expect(200);
+    client.update(PATH, &labelled(all_but("test")));
     assert!(delivers(&client));
     let client = restart_at(&mut broker, "5");
     assert!(delivers(&client));
@@ -78,10 +78,7 @@ fn a_filter_from_format_2_keeps_its_meaning_until_it_is_changed() {
     std::fs::write(&file, config.to_string()).unwrap();
     let applied = broker.cli("config apply").arg(file.path()).run();
     let applied = applied.exits(0).text();
-    assert!(
-        applied.contains("t/s: the changed filter stops"),
-        "{applied}"
-    );
+    assert_contains(&applied, "t/s: the changed filter stops");
     assert!(!delivers(&client));
 }
 
@@ -107,7 +104,7 @@ fn the_doctor_names_a_filter_that_went_through_format_3() {
     let report = broker.cli("doctor").ok();
     assert!(report.contains("t/s"), "{report}");
 
-    client.put(PATH, &labelled(all_but("test"))).expect(200);
+    client.update(PATH, &labelled(all_but("test")));
     assert_eq!(doubted(&client), ["t/s"]);
 
     let advice = report
@@ -116,6 +113,6 @@ fn the_doctor_names_a_filter_that_went_through_format_3() {
     broker.cli(&format!("subscription{}", advice.unwrap())).ok();
     assert!(doubted(&client).is_empty());
     // The configuration file is applied again.
-    client.put(PATH, &all_but("test")).expect(200);
+    client.update(PATH, &all_but("test"));
     assert!(delivers(&client));
 }

@@ -24,8 +24,7 @@ fn set_up(policy: &Value) -> (Broker, Client) {
 #[track_caller]
 fn publish(client: &Client, content_type: &str, body: &str) -> Value {
     let path = "/v1/topics/t/messages?explain=true";
-    let headers = [("content-type", content_type)];
-    let answer = client.send("POST", path, &headers, body.as_bytes());
+    let answer = client.post_as(path, content_type, body.as_bytes());
     answer.with(200).json()["messages"][0].clone()
 }
 
@@ -88,7 +87,7 @@ fn a_filter_with_dots_takes_nested_data_and_one_with_operators_works_as_it_says(
         r#"{"a":{"b":"v"},"file":"x.png"}"#,
     );
     assert_eq!(result["deliveries"], 0, "{result}");
-    let shown = client.get("/v1/topics/t/subscriptions/s").with(200).json();
+    let shown = client.read("/v1/topics/t/subscriptions/s");
     assert_eq!(
         shown["filter"]["match"], policy,
         "it comes back as it was given"

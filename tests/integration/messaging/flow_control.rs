@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, Endpoint, eventually};
+use millrace_tests::{Answer, Broker, Client, Cluster, Endpoint, assert_contains, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
@@ -189,7 +189,7 @@ fn max_per_key_is_refused_for_other_kinds_before_anything_is_acked() {
         .get("/v1/queues/jobs/stream?max_per_key=1")
         .fails(422, "conflicting_settings");
     assert_eq!(counter(&client, "jobs", "leased"), 1);
-    let api = client.get("/openapi.json").with(200).json();
+    let api = client.read("/openapi.json");
     let stream = &api["paths"]["/v1/queues/{queue}/stream"]["get"];
     assert!(stream["responses"]["422"].is_object());
 }
@@ -204,9 +204,7 @@ fn an_ordered_batch_stops_at_its_first_refused_event() {
         &json!({"max_entries": 2, "max_message_bytes": 500}),
     );
     topic(&client, "t");
-    client
-        .put("/v1/topics/t", &json!({"max_message_bytes": 500}))
-        .expect(200);
+    client.update("/v1/topics/t", &json!({"max_message_bytes": 500}));
     subscribe(&client, "t", "s", &json!({"to": {"queue": "jobs"}}));
     let mut large = event("a2");
     large["data"] = json!("x".repeat(600));
@@ -311,10 +309,7 @@ fn an_ordered_batch_file_stops_and_says_how_to_resume() {
         command.input(json!(events).to_string().as_bytes()).run()
     };
     let stopped = send("").failed();
-    assert!(
-        stopped.contains("leave that event out with `--skip 2`"),
-        "{stopped}"
-    );
+    assert_contains(&stopped, "leave that event out with `--skip 2`");
     assert!(stopped.contains("rejected: 1 event"), "{stopped}");
     assert_eq!(ids(&consume(&client, "jobs")), "a1");
     send(" --skip 2").ok();

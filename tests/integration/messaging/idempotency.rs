@@ -6,8 +6,8 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    counter, drain, keyed, orders, publish, queue, queue_with, receive, rules, send, settle,
-    shipped, subscribe, topic, upload,
+    await_counter, await_move, counter, drain, keyed, orders, publish, queue, queue_with, receive,
+    rules, send, settle, shipped, subscribe, topic, upload,
 };
 
 const HANG: Duration = Duration::from_secs(30);
@@ -15,9 +15,7 @@ const HANG: Duration = Duration::from_secs(30);
 /// Moves a queue, and waits until it has arrived.
 pub(crate) fn move_to(client: &Client, queue: &str, group: u64) {
     let body = json!({"queue": queue, "group": group});
-    eventually("the queue has moved", HANG, || {
-        client.post("/v1/cluster/move", &body).status == 200
-    });
+    await_move(client, &body, HANG);
 }
 
 #[test]
@@ -32,9 +30,7 @@ fn a_repeated_purge_spares_later_messages_across_restarts_and_moves() {
     send(&client, "q", &json!(0));
     assert_eq!(purge(&client, "k"), 1);
     (1..=2).for_each(|number| drop(send(&client, "q", &json!(number))));
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     for group in [2, 1] {
         let body = json!({"queue": "q", "group": group});
         eventually("the queue has moved", HANG, || {
@@ -90,7 +86,7 @@ fn a_repeated_redrive_or_rewind_moves_nothing_more() {
     let problem = rewind().refused(429, "queue_full");
     assert!(problem.to_string().contains("restored 1 "), "{problem}");
     let roomy = json!({"rewind_seconds": 600});
-    client.put("/v1/queues/q", &roomy).expect(200);
+    client.update("/v1/queues/q", &roomy);
     assert_eq!(rewind().with(200).json()["rewound"], 3);
     assert_eq!(drain(&client, "q")[4..], [0, 1, 2]);
     assert_eq!(rewind().with(200).json()["rewound"], 3);
@@ -111,9 +107,7 @@ fn repeated_requests_about_a_subscription_run_once() {
     subscribe(&client, "t", "follower", &follower);
     publish(&client, "t", &json!(1));
     let delivered = |count| {
-        eventually("a delivery", HANG, || {
-            counter(&client, "q", "ready") == count
-        });
+        await_counter(&client, "q", "ready", count, HANG);
     };
     delivered(1);
     let from = json!({"from": {"sequence": 1}});
@@ -130,8 +124,7 @@ fn repeated_requests_about_a_subscription_run_once() {
     let failing = json!({"plugin": plugin, "to": {"queue": "q"}, "on_failure": "park"});
     subscribe(&client, "p", "s", &failing);
     let park = || {
-        let text = [("content-type", "text/plain")];
-        let published = client.send("POST", "/v1/topics/p/messages", &text, b"no JSON");
+        let published = client.post_as("/v1/topics/p/messages", "text/plain", b"no JSON");
         published.expect(200);
     };
     let parked = || client.get("/v1/topics/p/subscriptions/s/parked").json();

@@ -188,17 +188,13 @@ fn the_limits_and_state_of_the_account_apply() {
     let broker = Broker::start();
     let (client, account) = (broker.client(), "/v1/accounts/000000000007");
     let (name, limits) = ("000000000007:t", json!({"requests_per_second": 1}));
-    client
-        .put(account, &json!({ "limits": limits }))
-        .expect(201);
+    client.create(account, &json!({ "limits": limits }));
     let config = json!({"webhook": {"scheme": "github", "secrets": [SECRET]}});
-    client
-        .put(&format!("/v1/topics/{name}"), &config)
-        .expect(201);
+    client.create(&format!("/v1/topics/{name}"), &config);
     let post = || from_github(&client, name, SECRET, "1", "{}");
     post().expect(200);
     assert!((0..100).any(|_| post().code() == "rate_limited"));
-    client.put(account, &json!({"disabled": true})).expect(200);
+    client.update(account, &json!({"disabled": true}));
     post().refused(401, "invalid_signature");
 }
 

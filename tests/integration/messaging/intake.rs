@@ -177,7 +177,7 @@ impl Cell<'_> {
         };
         config["rewind_seconds"] = 600.into();
         let path = format!("/v1/{}", self.queue("target"));
-        self.client.put(&path, &config).expect(200);
+        self.client.update(&path, &config);
     }
 
     /// Posts what a full queue may refuse.
@@ -224,7 +224,7 @@ impl Cell<'_> {
                 let to = json!({"queue": self.name("target")});
                 let config = json!({"every_seconds": 1, "to": to, "event": event});
                 let path = format!("/v1/schedules/{}", self.name("each"));
-                client.put(&path, &config).expect(201);
+                client.create(&path, &config);
             }
             Way::DeadLetter => self.dead_letter("target"),
             Way::Redrive => drop(self.post(&format!("{dead}/redrive"), &to)),
@@ -238,7 +238,7 @@ impl Cell<'_> {
                 let config =
                     json!({"plugin": redactor("pass"), "to": {"queue": self.name("target")}});
                 let path = format!("/v1/{subscription}");
-                client.put(&path, &config).expect(200);
+                client.update(&path, &config);
                 if self.way == Way::ParkedRedrive {
                     self.post(&format!("{subscription}/parked/redrive"), &json!({}));
                     return;

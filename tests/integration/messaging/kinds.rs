@@ -3,20 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, publish, queue, queue_with, receive, settle, subscribe, topic};
+use crate::scene::{
+    await_counter, counter, publish, queue, queue_with, receive, settle, subscribe, topic,
+};
 
 /// Sends an event with a key to a queue.
 fn send(client: &Client, queue: &str, key: &str, data: &Value) {
     let event = event(key, data);
     let path = format!("/v1/queues/{queue}/messages");
-    let media_type = ("content-type", "application/cloudevents+json");
-    let event = event.to_string();
-    client
-        .send("POST", &path, &[media_type], event.as_bytes())
-        .expect(200);
+    client.post_event(&path, &event).expect(200);
 }
 
 fn event(key: &str, data: &Value) -> Value {
@@ -37,7 +35,7 @@ fn a_fifo_queue_wants_a_key() {
     let path = "/v1/queues/q/messages";
     let refused = client.post(path, &json!("x"));
     refused.refused(422, "missing_partition_key");
-    let shown = client.get("/v1/queues/q").with(200).json();
+    let shown = client.read("/v1/queues/q");
     assert_eq!(shown["kind"], "fifo", "{shown}");
 }
 
@@ -122,10 +120,10 @@ fn events_are_known_by_their_data() {
     let client = broker.client();
     let config = json!({"content_deduplication": true});
     queue_with(&client, "q", &config);
-    client.put("/v1/topics/t", &config).expect(201);
+    client.create("/v1/topics/t", &config);
     for path in ["/v1/queues/q/messages", "/v1/topics/t/messages"] {
         let send = |data: &Value| {
-            let answer = client.post(path, data).with(200).json();
+            let answer = client.invoke(path, data);
             answer["messages"][0]["sequence"].clone()
         };
         let first = send(&json!({"order": 1}));
@@ -134,9 +132,7 @@ fn events_are_known_by_their_data() {
         // Events without data have nothing to be known by: both are accepted.
         let bare = |id: &str| {
             let event = json!({"specversion": "1.0", "id": id, "source": "/t", "type": "t"});
-            let media_type = ("content-type", "application/cloudevents+json");
-            let event = event.to_string();
-            let answer = client.send("POST", path, &[media_type], event.as_bytes());
+            let answer = client.post_event(path, &event);
             answer.with(200).json()["messages"][0]["sequence"].clone()
         };
         assert_ne!(bare("1"), bare("2"));
@@ -150,7 +146,7 @@ fn events_are_known_among_those_of_their_key() {
     let client = broker.client();
     let config = json!({"deduplication_by_key": true});
     queue_with(&client, "q", &config);
-    client.put("/v1/topics/t", &config).expect(201);
+    client.create("/v1/topics/t", &config);
     for path in ["/v1/queues/q/messages", "/v1/topics/t/messages"] {
         let send = |key: &str| {
             let headers = [
@@ -200,14 +196,7 @@ fn urgent_messages_come_first() {
     topic(&client, "t");
     let mut event = event("k", &json!("none"));
     event["priority"] = json!(32);
-    let media_type = ("content-type", "application/cloudevents+json");
-    let event = event.to_string();
-    let publish = client.send(
-        "POST",
-        "/v1/topics/t/messages",
-        &[media_type],
-        event.as_bytes(),
-    );
+    let publish = client.post_event("/v1/topics/t/messages", &event);
     publish.refused(422, "out_of_range");
     // One receive in 16 goes by turns, and gives the low one first.
     let got = receive(&client, "q", 10);
@@ -242,19 +231,10 @@ fn what_nobody_wants_any_more_is_not_received() {
     let send = |expires: &str| {
         let mut event = event("k", &json!("weather"));
         event["expirytime"] = json!(expires);
-        let media_type = ("content-type", "application/cloudevents+json");
-        let event = event.to_string();
-        client.send(
-            "POST",
-            "/v1/queues/q/messages",
-            &[media_type],
-            event.as_bytes(),
-        )
+        client.post_event("/v1/queues/q/messages", &event)
     };
     send("2020-01-01T00:00:00Z").expect(200);
     send("2999-01-01T00:00:00Z").expect(200);
     send("soon").refused(400, "invalid_attribute");
-    eventually("one is gone", Duration::from_secs(25), || {
-        counter(&client, "q", "ready") == 1
-    });
+    await_counter(&client, "q", "ready", 1, Duration::from_secs(25));
 }

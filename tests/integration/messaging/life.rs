@@ -39,9 +39,8 @@ fn an_event_goes_through_filter_router_and_transform_and_is_acked_once() {
         "specversion": "1.0", "id": "1", "source": "/shop", "type": "order.placed",
         "tags": "vip,first", "data": {"region": "eu", "card": "4111"},
     });
-    let headers = [("content-type", "application/cloudevents+json")];
     let path = "/v1/topics/orders/messages?explain=true";
-    let answer = client.send("POST", path, &headers, event.to_string().as_bytes());
+    let answer = client.post_event(path, &event);
     let answer = answer.with(200).json();
     let message = &answer["messages"][0];
     assert_eq!(

@@ -7,7 +7,9 @@ use std::time::Duration;
 use millrace_tests::{Answer, Broker, Client, Cluster, Setting, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue_with, receive, settle, subscribe, topic};
+use crate::scene::{
+    await_counter, await_move, drain, queue_with, receive, settle, subscribe, topic,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -23,7 +25,7 @@ fn furnish(client: &Client) {
     topic(client, "orders");
     queue_with(client, "ledger", &json!({"kind": "fifo"}));
     subscribe(client, "orders", "all", &json!({"to": {"queue": "ledger"}}));
-    let group = |path| client.get(path).with(200).json()["group"].as_u64();
+    let group = |path| client.read(path)["group"].as_u64();
     assert_ne!(group("/v1/topics/orders"), group("/v1/queues/ledger"));
 }
 
@@ -35,9 +37,7 @@ fn event(number: u64, padding: usize) -> Value {
 }
 
 fn post(client: &Client, to: &str, events: &[Value]) -> Answer {
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    let (path, body) = (format!("/v1/{to}/messages"), json!(events).to_string());
-    client.send("POST", &path, &headers, body.as_bytes())
+    client.post_batch(&format!("/v1/{to}/messages"), &json!(events))
 }
 
 /// Asserts that `ledger` holds exactly the events numbered from 0 to before `count`, in order.
@@ -53,9 +53,7 @@ fn assert_in_order(client: &Client, count: u64) {
 
 fn move_to(client: &Client, group: u64) {
     let request = json!({"queue": "ledger", "group": group});
-    eventually("the move ends", PATIENCE, || {
-        client.post("/v1/cluster/move", &request).json()["is_moving"] == false
-    });
+    await_move(client, &request, PATIENCE);
 }
 
 /// Alternates between large publishes and direct sends, each through the next client.
@@ -139,20 +137,14 @@ fn a_message_whose_delay_ends_waits_for_the_leased_one_of_its_key() {
     let client = broker.client();
     let config = json!({"kind": "fifo", "visibility_seconds": 600});
     queue_with(&client, "ledger", &config);
-    let headers = [
-        ("content-type", "application/cloudevents+json"),
-        ("millrace-delay-seconds", "5"),
-    ];
-    let (path, delayed) = ("/v1/queues/ledger/messages", event(0, 0).to_string());
-    client
-        .send("POST", path, &headers, delayed.as_bytes())
+    let delaying = client.with_header("millrace-delay-seconds", "5");
+    delaying
+        .post_event("/v1/queues/ledger/messages", &event(0, 0))
         .expect(200);
     post(&client, "queues/ledger", &[event(1, 0)]).expect(200);
     let leased = receive(&client, "ledger", 1);
     assert_eq!(leased[0]["event"]["id"], "1");
-    eventually("the delay ends", PATIENCE, || {
-        counter(&client, "ledger", "delayed") == 0
-    });
+    await_counter(&client, "ledger", "delayed", 0, PATIENCE);
     assert_eq!(receive(&client, "ledger", 10), Vec::<Value>::new());
     settle(&client, "ledger", "ack", &leased, json!({})).expect(200);
     assert_in_order(&client, 1);

@@ -1,6 +1,6 @@
 //! A pause ends only on request, and its end says what stays parked.
 
-use millrace_tests::{Broker, Endpoint};
+use millrace_tests::{Broker, Endpoint, assert_contains};
 use serde_json::json;
 
 use crate::scene::{counter, get, publish, queue_with};
@@ -46,10 +46,7 @@ fn a_resume_says_how_to_deliver_what_was_parked() {
         "subscription update t s --paused false",
     ] {
         let text = broker.cli(resume).run().exits(0).text();
-        assert!(
-            text.contains("2 events still parked; `millrace parked redrive"),
-            "{text}"
-        );
+        assert_contains(&text, "2 events still parked; `millrace parked redrive");
     }
     broker.cli("parked redrive t/s").ok();
     assert_eq!(counter(&client, "q", "ready"), 2);

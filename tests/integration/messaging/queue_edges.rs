@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, queue, queue_with, receive, receive_with, send, settle};
+use crate::scene::{await_move, counter, queue, queue_with, receive, receive_with, send, settle};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -16,9 +16,8 @@ fn send_events(client: &Client, queue: &str, count: usize, attributes: &Value) -
         event[name] = value.clone();
     }
     let path = format!("/v1/queues/{queue}/messages");
-    let body = Value::from(vec![event; count]).to_string();
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    let response = client.send("POST", &path, &headers, body.as_bytes());
+    let body = Value::from(vec![event; count]);
+    let response = client.post_batch(&path, &body);
     response.with(200).json()["messages"][0].clone()
 }
 
@@ -96,7 +95,7 @@ fn a_redrive_gets_past_more_stuck_messages_than_one_step_examines() {
     client
         .post("/v1/queues/dead/redrives", &json!({}))
         .expect(202);
-    let task = || client.get("/v1/queues/dead/redrives/1").with(200).json();
+    let task = || client.read("/v1/queues/dead/redrives/1");
     eventually("the task ends", PATIENCE, || task()["state"] != "running");
     assert_eq!(task()["state"], "failed");
     assert_eq!(counter(&client, "work", "ready"), 10);
@@ -114,12 +113,10 @@ fn a_move_keeps_the_running_redrive_and_the_acked_messages() {
     let paced = json!({"per_second": 1});
     client.post("/v1/queues/dead/redrives", &paced).expect(202);
 
-    let group = client.get("/v1/queues/work").with(200).json()["group"].clone();
+    let group = client.read("/v1/queues/work")["group"].clone();
     let request = json!({"queue": "work", "group": 3 - group.as_u64().unwrap()});
-    eventually("the move ends", PATIENCE, || {
-        client.post("/v1/cluster/move", &request).json()["is_moving"] == false
-    });
-    let task = || client.get("/v1/queues/dead/redrives/1").with(200).json();
+    await_move(&client, &request, PATIENCE);
+    let task = || client.read("/v1/queues/dead/redrives/1");
     let before = task()["processed"].as_u64();
     eventually("the redrive goes on", PATIENCE, || {
         task()["processed"].as_u64() > before

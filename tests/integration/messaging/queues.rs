@@ -8,8 +8,8 @@ use millrace_tests::{Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    await_waiting_receives, counter, drain, outrun, queue, queue_with, receive, receive_with, send,
-    settle, subscribe, topic,
+    await_counter, await_waiting_receives, counter, drain, outrun, queue, queue_with, receive,
+    receive_with, send, settle, subscribe, topic,
 };
 
 /// Shorter than the default lease and the longest poll.
@@ -104,18 +104,8 @@ fn delays_hold_messages_back() {
     send(&client, "slow", &json!("by the queue"));
     assert_delayed(&client, "slow", began);
     let began = Instant::now();
-    let headers = [
-        ("content-type", "application/json"),
-        ("millrace-delay-seconds", "1"),
-    ];
-    client
-        .send(
-            "POST",
-            "/v1/queues/fast/messages",
-            &headers,
-            b"\"by the sender\"",
-        )
-        .expect(200);
+    let delaying = client.with_header("millrace-delay-seconds", "1");
+    send(&delaying, "fast", &json!("by the sender"));
     assert_delayed(&client, "fast", began);
 }
 
@@ -157,9 +147,7 @@ fn a_message_received_too_often_becomes_a_dead_letter_and_can_be_redriven() {
         let leased = receive(&client, "q", 1);
         settle(&client, "q", "nack", &leased, json!({})).expect(200);
     }
-    eventually("it is a dead letter", SOON, || {
-        counter(&client, "dead", "ready") == 1
-    });
+    await_counter(&client, "dead", "ready", 1, SOON);
     assert!(receive(&client, "q", 1).is_empty());
     let dead = receive(&client, "dead", 1);
     let letter = &dead[0]["dead_letter"];
@@ -172,10 +160,7 @@ fn a_message_received_too_often_becomes_a_dead_letter_and_can_be_redriven() {
     assert_eq!(dead[0]["event"]["data"], "poison");
     settle(&client, "dead", "nack", &dead, json!({})).expect(200);
 
-    let moved = client
-        .post("/v1/queues/dead/redrive", &json!({}))
-        .with(200)
-        .json();
+    let moved = client.invoke("/v1/queues/dead/redrive", &json!({}));
     assert_eq!(moved["moved"], 1);
     assert_eq!(counter(&client, "dead", "ready"), 0);
     assert_eq!(drain(&client, "q"), [json!("poison")]);
@@ -190,12 +175,7 @@ fn peek_shows_messages_without_leasing_or_counting() {
         send(&client, "q", &json!(number));
     }
     let leased = receive(&client, "q", 1);
-    let page = |query: &str| {
-        client
-            .get(&format!("/v1/queues/q/messages?{query}"))
-            .with(200)
-            .json()
-    };
+    let page = |query: &str| client.read(&format!("/v1/queues/q/messages?{query}"));
     let data = |page: &Value| -> Vec<Value> {
         let items = page["items"].as_array().expect("items");
         items
@@ -227,10 +207,7 @@ fn purge_empties_a_queue() {
         send(&client, "q", &json!(number));
     }
     let leased = receive(&client, "q", 10);
-    let purged = client
-        .post("/v1/queues/q/purge", &json!({}))
-        .with(200)
-        .json();
+    let purged = client.invoke("/v1/queues/q/purge", &json!({}));
     assert!(purged["purged"].as_u64() >= Some(40), "{purged}");
     assert!(receive(&client, "q", 10).is_empty());
     assert_eq!(counter(&client, "q", "ready"), 0);
@@ -358,16 +335,13 @@ fn lists_are_paged_in_order() {
             .map(|item| item["name"].as_str().expect("a name").to_owned())
             .collect()
     };
-    let page = client.get("/v1/queues?prefix=b&limit=2").with(200).json();
+    let page = client.read("/v1/queues?prefix=b&limit=2");
     assert_eq!(names(&page), ["b1", "b2"]);
     let next = page["next"].as_str().expect("there is more");
-    let page = client
-        .get(&format!("/v1/queues?prefix=b&limit=2&after={next}"))
-        .with(200)
-        .json();
+    let page = client.read(&format!("/v1/queues?prefix=b&limit=2&after={next}"));
     assert_eq!(names(&page), ["b3"]);
     assert!(page["next"].is_null());
-    assert_eq!(names(&client.get("/v1/queues").with(200).json()).len(), 5);
+    assert_eq!(names(&client.read("/v1/queues")).len(), 5);
 }
 
 #[test]
@@ -389,7 +363,7 @@ fn a_rejected_message_is_a_dead_letter_with_its_reason() {
         .json();
     assert_eq!(again["failed"][0]["code"], "receipt_expired", "{again}");
     let path = "/v1/queues/dead/messages";
-    let letter = client.get(path).with(200).json()["items"][0]["dead_letter"].clone();
+    let letter = client.read(path)["items"][0]["dead_letter"].clone();
     assert_eq!(letter["reason"], "rejected", "{letter}");
     assert_eq!(letter["detail"], "the order has no address", "{letter}");
     let long = json!({"reason": "x".repeat(257)});
@@ -424,9 +398,7 @@ fn acked_messages_come_back_for_a_while() {
     }
     assert_eq!(drain(&client, "q").len(), 5);
     assert_eq!(counter(&client, "q", "rewindable"), 5);
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     let rewind = |body: &Value| client.post("/v1/queues/q/rewind", body);
     assert_eq!(
         rewind(&json!({"sequence": 4})).with(200).json()["rewound"],

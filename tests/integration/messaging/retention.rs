@@ -13,8 +13,7 @@ static EVENT: [u8; 900 * 1024] = [b'x'; 900 * 1024];
 
 /// The data of the events that a topic keeps.
 fn kept(client: &Client, query: &str) -> Vec<Value> {
-    let page = client.get(&format!("/v1/topics/t/events{query}"));
-    let page = page.with(200).json();
+    let page = client.read(&format!("/v1/topics/t/events{query}"));
     let items = page["items"].as_array().expect("items").iter();
     items.map(|item| item["event"]["data"].clone()).collect()
 }
@@ -31,9 +30,7 @@ fn a_topic_keeps_events_that_were_received_over_a_restart() {
     }
     assert_eq!(drain(&client, "q").len(), 5);
     assert_eq!(kept(&client, "?limit=2"), [0, 1]);
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     assert_eq!(kept(&client, "?from_sequence=3"), [2, 3, 4]);
     client
         .get("/v1/topics/t/events/6")
@@ -53,8 +50,7 @@ fn topics_give_way_to_new_events_when_the_disk_is_full() {
     let subscription = client.delete("/v1/topics/t/subscriptions/s");
     subscription.expect(204);
     let send = || {
-        let headers = [("content-type", "text/plain")];
-        let answer = client.send("POST", "/v1/topics/t/messages", &headers, &EVENT);
+        let answer = client.post_as("/v1/topics/t/messages", "text/plain", &EVENT);
         answer.status
     };
     // Faster than the topic gives way. Nobody deletes anything.
@@ -62,7 +58,7 @@ fn topics_give_way_to_new_events_when_the_disk_is_full() {
     assert!(is_full, "the disk is full some time");
     let most = Duration::from_secs(60);
     eventually("the disk takes events again", most, || send() == 200);
-    let first = client.get("/v1/topics/t/events?limit=1").with(200).json();
+    let first = client.read("/v1/topics/t/events?limit=1");
     assert!(first["items"][0]["sequence"].as_u64() > Some(1), "{first}");
     assert_eq!(drain(&client, "q").len(), 1, "queues lose nothing");
 }

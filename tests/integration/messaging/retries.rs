@@ -28,15 +28,13 @@ fn a_retry_gets_its_first_result_whatever_limit_has_come_since() {
             subscribe(&client, &name, "s", &json!({"to": {"queue": name}}));
         } else if limit["partitions"].is_u64() {
             let config = json!({"partitions": 2});
-            client.put(&format!("/v1/{to}"), &config).expect(200);
+            client.update(&format!("/v1/{to}"), &config);
         }
         first.push(batch(&client, &to));
-        client.put(&format!("/v1/{to}"), limit).expect(200);
+        client.update(&format!("/v1/{to}"), limit);
     }
     // A node that has not seen the keys looks them up only before it refuses.
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     for (at, (kind, limit)) in limits.iter().enumerate() {
         let to = format!("{kind}/r{at}");
         let path = format!("/v1/{to}/messages");

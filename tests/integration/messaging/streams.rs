@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue, queue_with, receive, send, settle};
+use crate::scene::{await_counter, counter, drain, queue, queue_with, receive, send, settle};
 
 /// A client that reads a stream.
 struct Reader(BufReader<TcpStream>);
@@ -99,15 +99,12 @@ fn messages_come_as_they_are_sent_and_are_acked_if_that_is_asked() {
     for number in 1..=3 {
         // JSON may have line breaks, a line of the stream has none.
         let data = format!("{{\"n\":\n{number}}}");
-        let json = [("content-type", "application/json")];
-        let sent = client.send("POST", "/v1/queues/q/messages", &json, data.as_bytes());
+        let sent = client.post_as("/v1/queues/q/messages", "application/json", data.as_bytes());
         sent.expect(200);
         let (_, message) = stream.next();
         assert_eq!(message["event"]["data"], json!({"n": number}));
     }
-    eventually("all are acked", Duration::from_secs(25), || {
-        counter(&client, "q", "leased") == 0
-    });
+    await_counter(&client, "q", "leased", 0, Duration::from_secs(25));
     client.delete("/v1/queues/q").expect(204);
     let (kind, problem) = stream.next();
     assert_eq!(
@@ -141,14 +138,12 @@ fn a_client_that_never_reads_holds_only_its_share() {
     let large = "x".repeat(100_000);
     (0..ALL).for_each(|_| drop(send(&client, "q", &json!(large))));
     let stream = Reader::open(&broker, "max_in_flight=50");
-    eventually("some are leased", Duration::from_secs(25), || {
-        counter(&client, "q", "leased") == 50
-    });
+    await_counter(&client, "q", "leased", 50, Duration::from_secs(25));
     let others = receive(&client, "q", 10);
     assert_eq!(others.len(), 10, "others are served");
     assert_eq!(counter(&client, "q", "leased"), 60);
     drop(stream);
-    let metrics = || client.get("/metrics").with(200).text();
+    let metrics = || client.metrics();
     eventually(
         "the stream ends with its client",
         Duration::from_secs(25),
@@ -172,9 +167,7 @@ fn a_command_follows_a_queue() {
         );
         assert!(line.ends_with(&format!("{{\"n\":{number}}}")), "{line}");
     }
-    eventually("all are acked", Duration::from_secs(25), || {
-        counter(&client, "q", "leased") == 0
-    });
+    await_counter(&client, "q", "leased", 0, Duration::from_secs(25));
     command.kill().expect("it ran");
     command.wait().expect("it ends");
     assert_eq!(drain(&client, "q"), Vec::<Value>::new());
@@ -184,9 +177,7 @@ fn a_command_follows_a_queue() {
 fn a_stream_counts_its_messages_over_all_partitions() {
     let broker = Broker::start();
     let client = broker.client();
-    client
-        .put("/v1/queues/q", &json!({"partitions": 3, "max_entries": 6}))
-        .expect(201);
+    client.create("/v1/queues/q", &json!({"partitions": 3, "max_entries": 6}));
     for number in 0..6 {
         send(&client, "q", &json!(number));
     }
@@ -210,7 +201,7 @@ fn a_command_keeps_its_leases_while_its_reader_is_blocked() {
     let follow = cli("receive q --follow --output json");
     let mut command = follow.server(broker.url()).spawn();
     let lease_end = || {
-        let page = client.get("/v1/queues/q/messages?limit=1").with(200).json();
+        let page = client.read("/v1/queues/q/messages?limit=1");
         let message = &page["items"][0];
         (message["state"] == "leased").then(|| message["visible_at"].to_string())
     };
@@ -227,9 +218,7 @@ fn a_command_keeps_its_leases_while_its_reader_is_blocked() {
             [sequence, 1]
         );
     }
-    eventually("all are acked", Duration::from_secs(25), || {
-        counter(&client, "q", "leased") == 0
-    });
+    await_counter(&client, "q", "leased", 0, Duration::from_secs(25));
     command.kill().expect("it ran");
     command.wait().expect("it ends");
     assert_eq!(messages.count(), 0);

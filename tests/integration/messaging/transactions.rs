@@ -5,7 +5,7 @@ mod prepare;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Endpoint, awaited, eventually};
+use millrace_tests::{Broker, Client, Endpoint, assert_contains, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::jobs::push;
@@ -74,9 +74,7 @@ fn a_commit_delivers_all_events_and_a_rollback_none() {
         "{committed}"
     );
     end(&client, second, "rollback").expect(204);
-    broker.kill();
-    broker.restart();
-    client = broker.client();
+    client = broker.kill_and_restart();
     assert_eq!(drain(&client, "archive"), [json!({"order": 1})]);
     assert_eq!(drain(&client, "credits"), [json!({"credit": 1})]);
     // Asked again, each answers the same; the other end comes too late.
@@ -148,13 +146,11 @@ fn what_cannot_be_accepted_leaves_the_transaction_open() {
     let (_broker, client) = scene();
     let id = prepare(&client, 1);
     let schema = json!({"schema": {"required": ["customer"]}});
-    client.put("/v1/topics/orders", &schema).expect(200);
+    client.update("/v1/topics/orders", &schema);
     end(&client, id, "commit").refused(422, "schema_violation");
     assert!(drain(&client, "credits").is_empty());
-    client.put("/v1/topics/orders", &json!({})).expect(200);
-    client
-        .put("/v1/queues/credits", &json!({"max_entries": 1}))
-        .expect(200);
+    client.update("/v1/topics/orders", &json!({}));
+    client.update("/v1/queues/credits", &json!({"max_entries": 1}));
     send(&client, "credits", &json!("full"));
     end(&client, id, "commit").refused(429, "queue_full");
     assert!(drain(&client, "archive").is_empty());
@@ -186,10 +182,7 @@ fn wrong_transactions_are_refused() {
         .refused(409, "no_transactions");
     let bad = json!({"messages": [{"to": {"queue": "credits"}, "event": {"id": "1"}}]});
     let refused = client.post(path, &bad).text();
-    assert!(
-        refused.contains("/messages/0/event/specversion"),
-        "{refused}"
-    );
+    assert_contains(&refused, "/messages/0/event/specversion");
     // An ordinary message is no transaction.
     let sequence = send(&client, "tx", &json!(1))["sequence"]
         .as_u64()
@@ -224,9 +217,7 @@ fn a_forged_transaction_can_do_no_more_than_a_real_one() {
         let message = json!({"to": {"queue": to}, "event": event(&json!(1))});
         let mut holder = event(&json!({ "messages": vec![message; count] }));
         (holder["id"], holder["type"]) = (json!("1"), json!("millrace.transaction"));
-        let headers = [("content-type", "application/cloudevents+json")];
-        let text = holder.to_string();
-        let sent = client.send("POST", "/v1/queues/tx/messages", &headers, text.as_bytes());
+        let sent = client.post_event("/v1/queues/tx/messages", &holder);
         let sent = sent.with(200).json()["messages"][0]["sequence"].as_u64();
         sent.expect("a number")
     };
@@ -248,7 +239,7 @@ fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
     subscribe(&client, "late", "brief", &json!({"to": {"queue": "brief"}}));
     let retain = |seconds: Value| {
         let config = json!({ "retention_seconds": seconds });
-        client.put("/v1/queues/brief", &config).expect(200);
+        client.update("/v1/queues/brief", &config);
     };
     let mut late = event(&json!(1));
     late["deliverat"] = json!("2099-01-01T00:00:00Z");

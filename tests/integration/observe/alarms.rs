@@ -18,10 +18,7 @@ const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A broker that may push to 127.0.0.1, and to no other address of this machine.
 fn broker() -> Broker {
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
-    broker.restart();
-    broker
+    Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.1/32")])
 }
 
 fn backlog() -> Value {
@@ -43,8 +40,7 @@ fn objects(client: &Client, state: &str) -> Vec<Value> {
 }
 
 fn log(client: &Client) -> Vec<Value> {
-    let log = client.get("/v1/alarm-log?alarm=backlog&limit=1000");
-    let mut log = log.with(200).json()["items"]
+    let mut log = client.read("/v1/alarm-log?alarm=backlog&limit=1000")["items"]
         .as_array()
         .expect("a list")
         .clone();
@@ -60,14 +56,12 @@ fn an_alarm_is_told_when_it_begins_and_when_it_ends() {
         queue(&client, name);
     }
     let hook = json!({"webhook": {"url": endpoint.url(), "secrets": [SECRET]}});
-    client.put("/v1/notifiers/ops", &hook).expect(201);
-    client
-        .put("/v1/notifiers/log", &json!({"queue": "log"}))
-        .expect(201);
+    client.create("/v1/notifiers/ops", &hook);
+    client.create("/v1/notifiers/log", &json!({"queue": "log"}));
     client.delete("/v1/queues/log").refused(409, "in_use");
     let mut rule = backlog();
     rule["notify"] = json!(["ops", "log"]);
-    client.put("/v1/alarms/backlog", &rule).expect(201);
+    client.create("/v1/alarms/backlog", &rule);
     client.delete("/v1/notifiers/ops").refused(409, "in_use");
     for name in ["orders-eu", "orders-dlq", "other"] {
         (0..3).for_each(|number| drop(send(&client, name, &json!(number))));
@@ -79,7 +73,7 @@ fn an_alarm_is_told_when_it_begins_and_when_it_ends() {
         endpoint.posted().len() == 1
     });
     let posted = &endpoint.posted()[0];
-    let event: Value = serde_json::from_str(&posted.body).expect("JSON");
+    let event = posted.json();
     assert_eq!(event["type"], "millrace.alarm.firing");
     assert_eq!(event["data"]["objects"][0]["name"], "orders-eu");
     assert_eq!(event["data"]["objects"][0]["value"], 3);
@@ -104,10 +98,7 @@ fn an_alarm_is_told_when_it_begins_and_when_it_ends() {
     assert_eq!(told[0]["event"]["severity"], "critical");
     settle(&client, "log", "ack", &told, json!({})).expect(200);
     // What the rule says of the past is what it did.
-    let tried = client
-        .post("/v1/alarms/check?hours=1", &rule)
-        .with(200)
-        .json();
+    let tried = client.invoke("/v1/alarms/check?hours=1", &rule);
     let did = log(&client)[0]["at"].clone();
     assert_eq!(
         (&tried["objects"], &tried["partial"]),
@@ -134,16 +125,12 @@ fn a_silence_keeps_an_alarm_quiet_until_it_ends() {
     topic(&client, "ops");
     queue(&client, "heard");
     let to = json!({"to": {"queue": "heard"}});
-    client
-        .put("/v1/topics/ops/subscriptions/all", &to)
-        .expect(201);
+    client.create("/v1/topics/ops/subscriptions/all", &to);
     queue(&client, "orders-eu");
-    client
-        .put("/v1/notifiers/ops", &json!({"topic": "ops"}))
-        .expect(201);
+    client.create("/v1/notifiers/ops", &json!({"topic": "ops"}));
     let silence = json!({"object": "orders-*", "to": "2099-01-01T00:00:00Z", "reason": "a test"});
-    client.put("/v1/silences/deploy", &silence).expect(201);
-    client.put("/v1/alarms/backlog", &backlog()).expect(201);
+    client.create("/v1/silences/deploy", &silence);
+    client.create("/v1/alarms/backlog", &backlog());
     (0..3).for_each(|number| drop(send(&client, "orders-eu", &json!(number))));
     eventually("silence", PERIODS_MAX, || {
         objects(&client, "silenced") == ["orders-eu"]
@@ -214,12 +201,12 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
     let client = cluster.client(1);
     queue(&client, "orders-eu");
     let hook = json!({"webhook": {"url": endpoint.url()}});
-    client.put("/v1/notifiers/ops", &hook).expect(201);
+    client.create("/v1/notifiers/ops", &hook);
     let people = json!({"email": {"to": ["ann@example.org"]}});
-    client.put("/v1/notifiers/people", &people).expect(201);
+    client.create("/v1/notifiers/people", &people);
     let mut rule = backlog();
     rule["notify"] = json!(["ops", "people"]);
-    client.put("/v1/alarms/backlog", &rule).expect(201);
+    client.create("/v1/alarms/backlog", &rule);
     for round in 0..kills() {
         let seen = endpoint.posted().len();
         let is_up = round % 2 == 0;
@@ -280,14 +267,14 @@ fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
 fn a_notifier_hears_again_and_again_that_alarms_are_watched() {
     let (broker, endpoint) = (broker(), Endpoint::answering(204));
     let hook = json!({"webhook": {"url": endpoint.url()}, "heartbeat_seconds": 10});
-    broker.client().put("/v1/notifiers/ops", &hook).expect(201);
+    broker.client().create("/v1/notifiers/ops", &hook);
     eventually("two heartbeats", PERIODS_MAX, || {
         endpoint.posted().len() >= 2
     });
     let posted = endpoint.posted().into_iter();
     let heard: BTreeSet<_> = posted
         .map(|posted| {
-            let event: Value = serde_json::from_str(&posted.body).expect("JSON");
+            let event = posted.json();
             assert_eq!(event["type"], "millrace.alarm.heartbeat");
             posted.headers["webhook-id"].clone()
         })
@@ -340,10 +327,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         client
             .put("/v1/notifiers/ops", &hook)
             .expect(if reason.is_none() { 201 } else { 200 });
-        let tried = client
-            .post("/v1/notifiers/ops/test", &json!({}))
-            .with(200)
-            .json();
+        let tried = client.invoke("/v1/notifiers/ops/test", &json!({}));
         assert_eq!(tried["told"], reason.is_none(), "{url}: {tried}");
         let said = tried["reason"].as_str().unwrap_or("");
         assert!(said.contains(reason.unwrap_or("")), "{url}: {tried}");
@@ -355,21 +339,18 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
         Err(std::io::ErrorKind::WouldBlock),
         "nothing connects"
     );
-    let event: Value = serde_json::from_str(&well.posted()[0].body).expect("JSON");
+    let event = well.posted()[0].json();
     assert_eq!(event["type"], "millrace.alarm.test");
     assert_eq!(event["data"]["note"], "This is a test notification.");
     // The URL of Slack is a secret.
     let slack = Endpoint::answering(200);
     let config = json!({"slack": {"url": slack.url()}});
-    client.put("/v1/notifiers/chat", &config).expect(201);
-    let mut shown = client.get("/v1/notifiers/chat").with(200).json();
+    client.create("/v1/notifiers/chat", &config);
+    let mut shown = client.read("/v1/notifiers/chat");
     assert_eq!(shown["slack"], json!({}));
     shown["slack"] = json!({});
-    client.put("/v1/notifiers/chat", &shown).expect(200);
-    let tried = client
-        .post("/v1/notifiers/chat/test", &json!({}))
-        .with(200)
-        .json();
+    client.update("/v1/notifiers/chat", &shown);
+    let tried = client.invoke("/v1/notifiers/chat/test", &json!({}));
     assert_eq!(tried["told"], true, "{tried}");
     assert!(slack.posted()[0].body.contains("*chat* test notification"));
 }
@@ -413,20 +394,20 @@ fn what_cannot_work_is_refused() {
 fn every_broker_watches_its_queues() {
     let broker = Broker::start();
     let client = broker.client();
-    let alarms = client.get("/v1/alarms").with(200).json();
+    let alarms = client.read("/v1/alarms");
     let items = alarms["items"].as_array().expect("a list");
     let full = items.iter().find(|alarm| alarm["name"] == "queue-full");
     queue_with(&client, "small", &json!({"max_entries": 4}));
     (0..4).for_each(|number| drop(send(&client, "small", &json!(number))));
     let mut own = full.expect("every broker has it").clone();
     own["period_seconds"] = json!(10);
-    client.put("/v1/alarms/queue-full", &own).expect(200);
+    client.update("/v1/alarms/queue-full", &own);
     eventually("the alarm", PERIODS_MAX, || {
-        let states = client.get("/v1/alarm-states?state=firing").with(200).json();
+        let states = client.read("/v1/alarm-states?state=firing");
         states["items"][0]["object"] == "small"
     });
     client.delete("/v1/alarms/queue-full").expect(204);
-    let back = client.get("/v1/alarms/queue-full").with(200).json();
+    let back = client.read("/v1/alarms/queue-full");
     assert_eq!(
         (&back["version"], &back["period_seconds"]),
         (&json!(0), &json!(60))
@@ -437,9 +418,9 @@ fn every_broker_watches_its_queues() {
     // A queue that an alarm names and that is gone.
     let gone = json!({"metric": "queue.ready", "threshold": 5, "match": "gone", "missing": "fire",
         "period_seconds": 10});
-    client.put("/v1/alarms/gone", &gone).expect(201);
+    client.create("/v1/alarms/gone", &gone);
     eventually("the gap", PERIODS_MAX, || {
-        let states = client.get("/v1/alarm-states?alarm=gone").with(200).json();
+        let states = client.read("/v1/alarm-states?alarm=gone");
         states["items"][0]["object"] == "gone"
     });
 }
@@ -448,7 +429,7 @@ fn every_broker_watches_its_queues() {
 fn a_built_in_note_is_unchanged_in_its_current_and_its_released_wording() {
     let broker = Broker::start();
     let (client, path) = (broker.client(), "/v1/alarms/queue-full");
-    let shown = client.get(path).with(200).json();
+    let shown = client.read(path);
     let current = shown["note"].as_str().expect("a note");
     assert!(current.starts_with("The queue is nearly full."), "{shown}");
     let put = |note: &str| {

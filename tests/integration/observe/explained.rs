@@ -14,7 +14,7 @@ fn unmoved() -> Broker {
 #[track_caller]
 fn explained(client: &Client, sequence: u64) -> Vec<Value> {
     let path = format!("/v1/topics/t/events/{sequence}?explain=true");
-    let event = client.get(&path).with(200).json();
+    let event = client.read(&path);
     event["subscriptions"].as_array().expect("a list").clone()
 }
 
@@ -66,7 +66,7 @@ fn an_event_tells_what_each_subscription_decided_and_where_that_brought_it() {
     assert_eq!(drain(&client, "q").len(), 1);
     client.delete("/v1/topics/t/subscriptions/a").expect(204);
     let to = json!({"to": {"queue": "q"}});
-    client.put("/v1/topics/t/subscriptions/b", &to).expect(200);
+    client.update("/v1/topics/t/subscriptions/b", &to);
     let later = explained(&client, 1);
     assert_eq!(later[0], filtered);
     assert_eq!(later[1]["plugin"], "redactor@1.0.0");
@@ -104,8 +104,7 @@ fn a_redriven_event_tells_what_was_decided_in_the_end() {
     upload(&client, "redactor", &shipped("field-redactor")).expect(201);
     let mut rules = json!({"rules": [{"action": "mask", "paths": ["/card"]}]});
     subscribe(&client, "t", "s", &redacting(&rules));
-    let headers = [("content-type", "text/plain")];
-    let answer = client.send("POST", "/v1/topics/t/messages", &headers, b"no JSON");
+    let answer = client.post_as("/v1/topics/t/messages", "text/plain", b"no JSON");
     answer.expect(200);
     let told = explained(&client, 1);
     assert_eq!((told.len(), &told[0]["outcome"]), (1, &json!("parked")));
@@ -114,9 +113,7 @@ fn a_redriven_event_tells_what_was_decided_in_the_end() {
 
     rules["not_json"] = json!("pass");
     let mended = redacting(&rules);
-    client
-        .put("/v1/topics/t/subscriptions/s", &mended)
-        .expect(200);
+    client.update("/v1/topics/t/subscriptions/s", &mended);
     let redrive = "/v1/topics/t/subscriptions/s/parked/redrive";
     client.post(redrive, &json!({})).expect(200);
     let told = explained(&client, 1);
@@ -137,7 +134,7 @@ fn a_redrive_behind_a_chain_of_topics_names_its_subscription() {
     publish(&client, "t", &json!(1));
     config["paused"] = json!(false);
     let path = "/v1/topics/next/subscriptions/s";
-    client.put(path, &config).expect(200);
+    client.update(path, &config);
     let redrive = format!("{path}/parked/redrive");
     client.post(&redrive, &json!({})).expect(200);
     let told = explained(&client, 1);

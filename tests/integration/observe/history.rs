@@ -5,7 +5,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, cli, eventually};
+use millrace_tests::{
+    Broker, Client, Cluster, assert_contains, assert_contains_all, cli, eventually,
+};
 use serde_json::{Value, json};
 
 use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, subscribe, topic};
@@ -15,17 +17,14 @@ const SAMPLE_MAX: Duration = Duration::from_secs(30);
 
 /// The present figures of an object.
 fn look(client: &Client, object: &str) -> Value {
-    let answer = client
-        .get(&format!("/v1/live?watch={object}"))
-        .with(200)
-        .json();
+    let answer = client.read(&format!("/v1/live?watch={object}"));
     answer["objects"][object].clone()
 }
 
 /// The last value that the past has of a series.
 fn last(client: &Client, object: &str, series: &str) -> Option<u64> {
     let path = format!("/v1/history?object={object}&series={series}");
-    let past = client.get(&path).with(200).json();
+    let past = client.read(&path);
     let points = past["objects"][object][series].as_array().expect("points");
     points.iter().rev().find_map(Value::as_u64)
 }
@@ -59,7 +58,7 @@ fn totals_tell_what_came_and_what_left() {
     assert_eq!(look(&client, "topic:orders")["published"], 1);
     assert_eq!(look(&client, "queues")["in"], 6, "all queues together");
     // What is live is in the catalogue, and the other way round.
-    let series = client.get("/v1/series").with(200).json();
+    let series = client.read("/v1/series");
     let items = series["items"].as_array().expect("a list").iter();
     let items = items.filter(|item| item["object"] == "queue");
     let names: BTreeSet<_> = items.filter_map(|item| item["name"].as_str()).collect();
@@ -159,10 +158,7 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
     let broker = Broker::start();
     let client = broker.client();
     let diagnose = |queue: &str| {
-        let answer = client
-            .get(&format!("/v1/queues/{queue}/diagnosis"))
-            .with(200)
-            .json();
+        let answer = client.read(&format!("/v1/queues/{queue}/diagnosis"));
         answer["findings"].as_array().expect("findings").clone()
     };
     queue_with(&client, "small", &json!({"max_entries": 2}));
@@ -241,8 +237,7 @@ fn what_cannot_be_told_is_refused_with_the_reason() {
         client.get(&format!("/v1/{path}")).refused(status, code);
     }
     let long =
-        client.get("/v1/history?object=queues&from=2026-01-01T00:00:00Z&to=2026-01-14T00:00:00Z");
-    let long = long.with(200).json();
+        client.read("/v1/history?object=queues&from=2026-01-01T00:00:00Z&to=2026-01-14T00:00:00Z");
     assert!(long["step_seconds"].as_u64() >= Some(1_800), "{long}");
 }
 
@@ -259,18 +254,16 @@ fn prometheus_gets_the_series_of_single_objects() {
         .get("/metrics/objects?match=orders-*&limit=1")
         .with(200)
         .text();
-    for line in [
-        "# TYPE millrace_queue_in_total counter",
-        "millrace_queue_in_total{queue=\"orders-eu\",how=\"sent\"} 1",
-        "millrace_queue_entries{queue=\"orders-eu\",state=\"ready\"} 1",
-        "millrace_objects_omitted 1",
-    ] {
-        assert!(text.contains(line), "{line} is missing in {text}");
-    }
+    assert_contains_all(
+        &text,
+        &[
+            "# TYPE millrace_queue_in_total counter",
+            "millrace_queue_in_total{queue=\"orders-eu\",how=\"sent\"} 1",
+            "millrace_queue_entries{queue=\"orders-eu\",state=\"ready\"} 1",
+            "millrace_objects_omitted 1",
+        ],
+    );
     assert!(!text.contains("orders-us") && !text.contains("other"));
     let topics = client.get("/metrics/objects?kind=topic").with(200).text();
-    assert!(
-        topics.contains("millrace_topic_retained_events{topic=\"t\"} 0"),
-        "{topics}"
-    );
+    assert_contains(&topics, "millrace_topic_retained_events{topic=\"t\"} 0");
 }

@@ -27,16 +27,11 @@ fn cli(server: &str, args: &[&str]) -> Result<String, String> {
     }
 }
 
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in {text}");
-}
-
 /// All responses of a scan.
 fn scan(client: &Client, path: &str, mut body: Value) -> Vec<Value> {
     let mut pages = Vec::new();
     loop {
-        let page = client.post(&format!("/v1/{path}"), &body).with(200).json();
+        let page = client.invoke(&format!("/v1/{path}"), &body);
         body["after"] = page["next"].clone();
         pages.push(page);
         if body["after"].is_null() {

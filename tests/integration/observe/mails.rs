@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Cli, Client, MailServer, cli};
+use millrace_tests::{Broker, Cli, Client, MailServer, assert_contains, cli};
 use serde_json::{Value, json};
 
 /// A broker that writes by the mail server of a URL.
@@ -26,7 +26,7 @@ fn tried(client: &Client, to: &[&str]) -> Value {
     let put = client.put("/v1/notifiers/people", &json!({"email": {"to": to}}));
     assert!([200, 201].contains(&put.status), "{put:?}");
     let path = "/v1/notifiers/people/test";
-    client.post(path, &json!({})).with(200).json()
+    client.invoke(path, &json!({}))
 }
 
 #[test]
@@ -172,10 +172,7 @@ fn the_password_goes_to_a_server_that_is_trusted_and_is_shown_nowhere() {
     let show = cli("config show --output json").env("MILLRACE_SMTP_URL", &url);
     let show = show.env("MILLRACE_SMTP_FROM", "millrace@example.org");
     let shown = show.run().stdout;
-    assert!(
-        shown.contains(&format!("smtps://***@localhost:{port}")),
-        "{shown}"
-    );
+    assert_contains(&shown, &format!("smtps://***@localhost:{port}"));
     for text in [shown, broker.log()] {
         assert!(!text.contains("p%40ss") && !text.contains("p@ss"), "{text}");
     }
@@ -208,10 +205,7 @@ fn the_greeting_names_the_senders_domain_or_the_path_of_the_url() {
 fn opportunistic_tls_sends_no_password_in_the_clear() {
     let (sent, result) = commands(|server| format!("smtp://ann:pw@{server}?tls=opportunistic"));
     assert!(!sent.iter().any(|it| it.starts_with("AUTH")), "{sent:?}");
-    assert!(
-        result["reason"].to_string().contains("STARTTLS"),
-        "{result}"
-    );
+    assert_contains(&result["reason"].to_string(), "STARTTLS");
     let (_, result) = commands(|server| format!("smtp://{server}?tls=opportunistic"));
     assert_eq!(result["told"], true, "{result}");
 }

@@ -30,21 +30,19 @@ fn used(client: &Client) {
     let config = json!({"plugin": plugin, "to": {"queue": "q"}});
     subscribe(client, "t", "s", &config);
     publish(client, "t", &json!({"card": 1}));
-    let text = [("content-type", "text/plain")];
     client
-        .send("POST", "/v1/topics/t/messages", &text, b"no JSON")
+        .post_as("/v1/topics/t/messages", "text/plain", b"no JSON")
         .expect(200);
     assert_eq!(receive(client, "q", 1).len(), 1);
     assert_eq!(counter(client, "q", "leased"), 1);
     client.get("/v1/queues/none").expect(404);
     let hook = json!({"webhook": {"scheme": "github"}});
-    client.put("/v1/topics/hook", &hook).expect(201);
+    client.create("/v1/topics/hook", &hook);
     client
         .post("/v1/topics/hook/webhook", &json!({}))
         .expect(401);
-    let batch = [("content-type", BATCH)];
     client
-        .send("POST", "/v1/topics/t/messages", &batch, b"[17]")
+        .post_as("/v1/topics/t/messages", BATCH, b"[17]")
         .expect(400);
 }
 

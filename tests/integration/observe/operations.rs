@@ -6,7 +6,8 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use millrace_tests::{
-    Broker, Cli, Client, Cluster, IDEAL_DISK, LoopDisk, cli, closed_address, eventually,
+    Broker, Cli, Client, Cluster, IDEAL_DISK, LoopDisk, assert_contains, cli, closed_address,
+    eventually,
 };
 use serde_json::{Value, json};
 
@@ -61,12 +62,9 @@ fn a_nearly_full_disk_is_a_finding_unless_the_harness_hides_it() {
     broker.set(IDEAL_DISK, "1");
     broker.restart();
     let client = broker.client();
-    let metrics = client.get("/metrics").with(200).text();
-    assert!(
-        metrics.contains("\nmillrace_disk_free_ratio 1.0\n"),
-        "{metrics}"
-    );
-    let plan = client.get("/v1/cluster/plan").with(200).json();
+    let metrics = client.metrics();
+    assert_contains(&metrics, "\nmillrace_disk_free_ratio 1.0\n");
+    let plan = client.read("/v1/cluster/plan");
     assert_eq!(plan["warnings"], json!([]), "{plan}");
 }
 
@@ -131,10 +129,9 @@ fn look_at(bundle: &str) {
         .and_then(|it| it.split_once("/console/"));
     let client = Client::new(url.expect("an address").0);
     let page = client.get("/console/").with(200).text();
-    let queue = client.get("/v1/queues/q").with(200).json();
-    let past = client.get("/v1/history?object=queue:q").with(200).json();
-    let live = client.get("/v1/live?watch=queue:q");
-    let live = live.with(200).json()["objects"].take();
+    let queue = client.read("/v1/queues/q");
+    let past = client.read("/v1/history?object=queue:q");
+    let live = client.read("/v1/live?watch=queue:q")["objects"].take();
     client.delete("/v1/queues/q").refused(403, "forbidden");
     console.kill().expect("it runs");
     console.wait().expect("it ends");

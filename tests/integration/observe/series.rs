@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, Setting, eventually};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, Setting, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{
-    BATCH, publish, queue, queue_with, receive, send, shipped, subscribe, topic, upload,
-};
+use crate::scene::{publish, queue, queue_with, receive, send, shipped, subscribe, topic, upload};
 
 /// A few samples, a period, and what a busy machine takes more.
 const SAMPLES_MAX: Duration = Duration::from_secs(60);
@@ -36,10 +34,10 @@ fn firing(client: &Client, alarm: &str) -> Vec<String> {
 /// Changes an alarm that every broker has.
 fn change(client: &Client, alarm: &str, changes: &Value) {
     let path = format!("/v1/alarms/{alarm}");
-    let mut config = client.get(&path).with(200).json();
+    let mut config = client.read(&path);
     let config = config.as_object_mut().expect("an object");
     config.extend(changes.as_object().expect("an object").clone());
-    client.put(&path, &json!(config)).expect(200);
+    client.update(&path, &json!(config));
 }
 
 #[test]
@@ -68,9 +66,8 @@ fn a_subscription_and_its_plugin_count_what_became_of_events() {
     for number in 0..3 {
         publish(&client, "t", &json!({"card": number}));
     }
-    let text = [("content-type", "text/plain")];
     client
-        .send("POST", "/v1/topics/t/messages", &text, b"no JSON")
+        .post_as("/v1/topics/t/messages", "text/plain", b"no JSON")
         .expect(200);
     eventually("the subscription", SAMPLES_MAX, || {
         look(&client, "subscription:t/cards")["parked_events"] == 1
@@ -145,12 +142,11 @@ fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
     let some = json!({"filter": {"tags": ["some"]}, "to": {"queue": "q"}});
     subscribe(&client, "t", "some", &some);
     let rule = json!({"metric": "topic.unmatched", "threshold": 1, "period_seconds": 10});
-    client.put("/v1/alarms/unwanted", &rule).expect(201);
+    client.create("/v1/alarms/unwanted", &rule);
     let event = |id: &str| json!({"specversion": "1.0", "id": id, "source": "/s", "type": "t"});
     let send = |topic: &str, events: &Value| {
         let path = format!("/v1/topics/{topic}/messages");
-        let body = events.to_string();
-        client.send("POST", &path, &[("content-type", BATCH)], body.as_bytes())
+        client.post_batch(&path, events)
     };
     send("t", &json!([event("1"), 17, event("2"), event("3")])).expect(200);
     // This topic has never taken an event.
@@ -163,16 +159,17 @@ fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
         counted("t") == [3, 1, 3].map(Some) && counted("closed") == [0, 2, 0].map(Some)
     });
     let text = client.get("/metrics/objects?kind=topic").with(200).text();
-    for sample in [
-        "millrace_topic_refused_total{topic=\"closed\"} 2",
-        "millrace_topic_unmatched_total{topic=\"t\"} 3",
-    ] {
-        assert!(text.contains(sample), "{sample} in {text}");
-    }
+    assert_contains_all(
+        &text,
+        &[
+            "millrace_topic_refused_total{topic=\"closed\"} 2",
+            "millrace_topic_unmatched_total{topic=\"t\"} 3",
+        ],
+    );
     // Both look at the last seconds.
     eventually("the alarm, and the time of a commit", SAMPLES_MAX, || {
         send("t", &json!([event("4")])).expect(200);
-        let log = client.get("/v1/alarm-log?alarm=unwanted").with(200).json();
+        let log = client.read("/v1/alarm-log?alarm=unwanted");
         let commit = look(&client, "group:1")["commit_seconds"].as_f64();
         log["items"][0]["objects"][0]["name"] == "t" && commit > Some(0.0)
     });
@@ -181,9 +178,7 @@ fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
 #[test]
 fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
     let endpoint = Endpoint::answering(503);
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8");
-    broker.restart();
+    let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]);
     let client = broker.client();
     queue_with(&client, "used", &json!({"visibility_seconds": 600}));
     queue(&client, "left");
@@ -233,7 +228,7 @@ fn a_node_that_is_gone_is_told_and_so_is_a_lost_majority() {
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let client = cluster.client(leader);
     let hook = json!({"webhook": {"url": endpoint.url()}, "emergency": true});
-    client.put("/v1/notifiers/ops", &hook).expect(201);
+    client.create("/v1/notifiers/ops", &hook);
     let soon = json!({"notify": ["ops"], "consecutive": 1});
     change(&client, "node-down", &soon);
     eventually("all nodes", SAMPLES_MAX, || {

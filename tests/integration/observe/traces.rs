@@ -53,10 +53,10 @@ fn post(client: &Client, path: &str, [trace, span]: [&str; 2], body: &str) -> u1
 #[test]
 fn a_trace_goes_from_the_producer_through_the_broker_to_the_consumer() {
     let collector = Endpoint::answering(200);
-    let mut broker = Broker::with_flags(&[]);
-    broker.set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", collector.url());
-    broker.set("OTEL_BSP_SCHEDULE_DELAY", "100");
-    broker.restart();
+    let broker = Broker::start_with_env(&[
+        ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", collector.url()),
+        ("OTEL_BSP_SCHEDULE_DELAY", "100"),
+    ]);
     let client = broker.client();
     queue(&client, "q");
     topic(&client, "t");
@@ -113,10 +113,7 @@ fn a_trace_goes_from_the_producer_through_the_broker_to_the_consumer() {
 
 /// How many spans had this end.
 fn counted(client: &Client, outcome: &str) -> u64 {
-    let metrics = client.get("/metrics").with(200).text();
-    let series = format!("millrace_spans_total{{outcome=\"{outcome}\"}} ");
-    let value = metrics.lines().find_map(|line| line.strip_prefix(&*series));
-    value.expect("a counter").parse().expect("a number")
+    client.metric(&format!(r#"millrace_spans_total{{outcome="{outcome}"}}"#))
 }
 
 #[test]

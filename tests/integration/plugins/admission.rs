@@ -113,7 +113,7 @@ fn transactions_and_schedules_go_through_the_plugin_too() {
 
     let pulse = json!({"every_seconds": 1, "to": {"topic": "orders"},
         "event": {"type": "beat", "data": {"customer": 2}}});
-    client.put("/v1/schedules/pulse", &pulse).expect(201);
+    client.create("/v1/schedules/pulse", &pulse);
     eventually("a beat with its key", Duration::from_secs(25), || {
         let received = receive(&client, "all", 1);
         received.iter().any(|it| it["event"]["partitionkey"] == "2")
@@ -138,10 +138,7 @@ fn a_plugin_is_changed_at_one_event_and_no_publisher_notices() {
             publish(&client, "orders", &both);
         }
     });
-    let kept = client
-        .get("/v1/topics/orders/events?limit=1000")
-        .with(200)
-        .json();
+    let kept = client.read("/v1/topics/orders/events?limit=1000");
     let kept = kept["items"].as_array().expect("a list");
     assert_eq!(kept.len(), 4 * 100 + 4);
     let mut subjects: Vec<_> = kept.iter().map(|it| &it["event"]["subject"]).collect();

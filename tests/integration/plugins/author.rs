@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use millrace_tests::{Broker, Cli, Finished, millrace, repository};
+use millrace_tests::{Broker, Cli, Finished, assert_contains_all, millrace, repository};
 use serde_json::json;
 
 use crate::scene::{queue, receive, subscribe, topic};
@@ -94,14 +94,15 @@ fn push_and_run(broker: &Broker, router: &Path) {
         ok(router, &line)
     };
     let told = push("0.1.0");
-    for part in [
-        "my-router@0.1.0 is stored\n",
-        "│ kind            ┆ router ",
-        "│ reads           ┆ as configured ",
-        "memory 64 MiB; per call 100 ms, 1,000,000,000 instructions",
-    ] {
-        assert!(told.contains(part), "{part} is missing in {told}");
-    }
+    assert_contains_all(
+        &told,
+        &[
+            "my-router@0.1.0 is stored\n",
+            "│ kind            ┆ router ",
+            "│ reads           ┆ as configured ",
+            "memory 64 MiB; per call 100 ms, 1,000,000,000 instructions",
+        ],
+    );
 
     let client = broker.client();
     topic(&client, "t");
@@ -118,13 +119,14 @@ fn push_and_run(broker: &Broker, router: &Path) {
     assert_eq!(data, &json!({"a": 1}), "{received:?}");
 
     let told = push("0.1.1");
-    for part in [
-        "│ reads           ┆ type ",
-        "│ replaces        ┆ version 0.1.0 in t/s ",
-        "│ new permissions ┆ – ",
-    ] {
-        assert!(told.contains(part), "{part} is missing in {told}");
-    }
+    assert_contains_all(
+        &told,
+        &[
+            "│ reads           ┆ type ",
+            "│ replaces        ┆ version 0.1.0 in t/s ",
+            "│ new permissions ┆ – ",
+        ],
+    );
 }
 
 #[test]

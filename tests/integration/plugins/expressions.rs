@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, publish, queue, receive, said, topic, wait_for_job};
+use crate::scene::{BATCH, counter, drain, jq, publish, queue, receive, said, topic, wait_for_job};
 
 const BY_TOTAL: &str = r#"{id, total} | to(if .total > 100 then "large" else "small" end)"#;
 
@@ -21,10 +21,6 @@ fn an_expression_reshapes_routes_and_changes_safely() {
     a_backtest_uses_the_time_of_each_event(&client);
 }
 
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
-}
-
 /// A subscription of the topic `name` to the queues `name-small` and `name-large`.
 fn subscription(name: &str, expression: &str) -> Value {
     let [small, large] = ["small", "large"].map(|size| json!({"queue": format!("{name}-{size}")}));
@@ -37,9 +33,7 @@ fn set_up(client: &Client, name: &str, expression: &str) -> String {
     queue(client, &format!("{name}-small"));
     queue(client, &format!("{name}-large"));
     let path = format!("/v1/topics/{name}/subscriptions/jq");
-    client
-        .put(&path, &subscription(name, expression))
-        .expect(201);
+    client.create(&path, &subscription(name, expression));
     path
 }
 
@@ -49,11 +43,8 @@ fn publish_batch(client: &Client, topic: &str, data: &[&str]) {
         format!(r#"{{"specversion":"1.0","id":"{id}","source":"/t","type":"order","data":{data}}}"#)
     });
     let batch = format!("[{}]", events.collect::<Vec<_>>().join(","));
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     let path = format!("/v1/topics/{topic}/messages");
-    client
-        .send("POST", &path, &headers, batch.as_bytes())
-        .expect(200);
+    client.post_as(&path, BATCH, batch.as_bytes()).expect(200);
 }
 
 /// Polls a task or a deployment until it has ended.
@@ -126,10 +117,7 @@ fn bad_events_are_parked_alone(client: &Client) {
         assert_eq!(delivered, [json!({"id": 1}), json!({"id": 2})], "{data}");
     }
     publish_batch(client, "mixed", &["7"; 16]);
-    let parked = client
-        .get(&format!("{path}/parked?limit=100"))
-        .with(200)
-        .json();
+    let parked = client.read(&format!("{path}/parked?limit=100"));
     let parked = parked["items"].as_array().expect("a list");
     assert_eq!(parked.len(), cases.len() + 16);
     for (event, (_, codes)) in parked.iter().zip(cases) {
@@ -171,9 +159,7 @@ fn the_doctor_advises_a_backtest_of_the_corrected_version() {
     let expression = r#"(.user.email | strings) = "***""#;
     let old = json!({"name": "jq", "version": "1.0.0", "config": {"expression": expression}});
     let config = json!({"plugins": [old, jq(".")], "to": {"queue": "q"}});
-    client
-        .put("/v1/topics/t/subscriptions/s", &config)
-        .expect(201);
+    client.create("/v1/topics/t/subscriptions/s", &config);
     publish(&client, "t", &json!({"user": {}}));
     assert_eq!(drain(&client, "q"), [json!({"user": {"email": null}})]);
 
@@ -231,11 +217,11 @@ fn a_change_is_backtested_guarded_and_redone(client: &Client) {
     publish_batch(client, "orders", &[r#"{"id":2,"total":1}"#; 30]);
     let broken = finished(client, &broken);
     assert_eq!(broken["state"], "rolled_back", "{broken}");
-    assert_eq!(client.get(&path).with(200).json()["plugin"], jq(BY_TOTAL));
+    assert_eq!(client.read(&path)["plugin"], jq(BY_TOTAL));
     client
         .post(&format!("{}/promote", canary(&lowered)), &json!({}))
         .expect(200);
-    assert_eq!(client.get(&path).with(200).json()["plugin"], lowered);
+    assert_eq!(client.read(&path)["plugin"], lowered);
 
     let redo = format!("{path}/redo");
     let request = json!({"from": {"sequence": 1}, "with": inherited});

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, eventually};
+use millrace_tests::{Answer, Broker, Client, assert_contains, eventually};
 use serde_json::json;
 
 use crate::scene::{
-    drain, french, moody_text, orders, publish, queue, shipped, subscribe, topic, upload,
+    BATCH, drain, french, moody_text, orders, publish, queue, shipped, subscribe, topic, upload,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -34,14 +34,8 @@ pub(crate) fn publish_kinds(client: &Client, kinds: &[&str]) -> Answer {
     let events = kinds.iter().enumerate().map(|(at, kind)| {
         json!({"specversion": "1.0", "id": at.to_string(), "source": "/s", "type": kind, "data": kind})
     });
-    let body = serde_json::Value::from_iter(events).to_string();
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    client.send(
-        "POST",
-        "/v1/topics/stuck/messages",
-        &headers,
-        body.as_bytes(),
-    )
+    let body = serde_json::Value::from_iter(events);
+    client.post_batch("/v1/topics/stuck/messages", &body)
 }
 
 #[test]
@@ -75,10 +69,7 @@ fn each_misbehaviour_parks_its_event_alone_with_the_reason() {
         );
     }
     assert_eq!(drain(&client, "q"), [json!("a"), json!("e"), json!("c")]);
-    let parked = client
-        .get("/v1/topics/stuck/subscriptions/s/parked")
-        .with(200)
-        .json();
+    let parked = client.read("/v1/topics/stuck/subscriptions/s/parked");
     let parked = parked["items"].as_array().expect("items");
     let found: Vec<(&str, Option<&str>)> = parked
         .iter()
@@ -145,29 +136,18 @@ fn a_plugin_that_uses_more_than_it_may_slows_its_own_publishers() {
     orders(&client);
     topic(&client, "calm");
     let path = "/v1/topics/orders/subscriptions/route";
-    let mut config = client.get(path).with(200).json();
+    let mut config = client.read(path);
     config["fuel_per_second"] = json!(1_000);
     client.put(path, &config).refused(422, "out_of_range");
     config["fuel_per_second"] = json!(1_000_000);
-    client.put(path, &config).expect(200);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
+    client.update(path, &config);
     let batch = french(1_000);
-    let send = || {
-        client.send(
-            "POST",
-            "/v1/topics/orders/messages",
-            &headers,
-            batch.as_bytes(),
-        )
-    };
+    let send = || client.post_as("/v1/topics/orders/messages", BATCH, batch.as_bytes());
     // A second's worth is saved, and a publish waits for two more.
     let refused = (0..20).map(|_| send()).find(|answer| answer.status != 200);
     let refused = refused.expect("20,000 events take more than it may use in so short a time");
     let problem = refused.refused(429, "plugin_overloaded");
-    assert!(
-        problem["detail"].to_string().contains("router@1.0.0"),
-        "{problem}"
-    );
+    assert_contains(&problem["detail"].to_string(), "router@1.0.0");
     publish(&client, "calm", &json!("x"));
     std::thread::sleep(Duration::from_secs(4));
     send().expect(200);

@@ -14,7 +14,7 @@ const LOGS: &str = "/v1/plugins/moody/versions/1.0.0/logs";
 /// The log of the plugin `moody`, with its lines.
 #[track_caller]
 fn log(client: &Client, query: &str) -> (Value, Vec<Value>) {
-    let answer = client.get(&format!("{LOGS}?{query}")).with(200).json();
+    let answer = client.read(&format!("{LOGS}?{query}"));
     let items = answer["items"].as_array().expect("a list").clone();
     (answer, items)
 }
@@ -121,7 +121,7 @@ fn flood(kinds: &[&str]) {
     assert_eq!(warnings, 2 * calls - 1);
     let written = lines.len() - warnings;
     assert_eq!(written, 100 * calls, "a call has a hundred lines");
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     let labels = r#"plugin="moody@1.0.0",topic="stuck",subscription="s""#;
     let lost = 1_900 * calls;
     let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} {lost}\n");
@@ -136,7 +136,7 @@ fn an_event_that_is_explained_shows_what_its_plugin_wrote() {
     publish_kinds(&client, &["a", "xylophone"]).expect(200);
     let explained = |sequence: u64| {
         let path = format!("/v1/topics/stuck/events/{sequence}?explain=true");
-        client.get(&path).with(200).json()["subscriptions"][0].clone()
+        client.read(&path)["subscriptions"][0].clone()
     };
     // The call for both failed. The second was called alone then, and once more in a new instance.
     let (good, bad) = (explained(1), explained(2));

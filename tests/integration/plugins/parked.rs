@@ -1,6 +1,6 @@
 //! An event that a plugin fails on is parked, skipped or rejected. Parked events can be redriven.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, assert_contains_all};
 use serde_json::{Value, json};
 
 use crate::scene::{SHOP, counter, drain, publish, queue, said, shipped, subscribe, topic, upload};
@@ -9,13 +9,8 @@ use crate::scene::{SHOP, counter, drain, publish, queue, said, shipped, subscrib
 fn publish_tagged(client: &Client, tags: &[&str]) -> Value {
     let event = |tag: &&str| json!({"specversion": "1.0", "id": tag, "source": "/s", "type": "t", "tags": tag, "data": tag});
     let batch: Vec<Value> = tags.iter().map(event).collect();
-    let media_type = [("content-type", "application/cloudevents-batch+json")];
-    let body = json!(batch).to_string();
     let path = "/v1/topics/t/messages";
-    client
-        .send("POST", path, &media_type, body.as_bytes())
-        .with(200)
-        .json()
+    client.post_batch(path, &json!(batch)).with(200).json()
 }
 
 /// Topics that make 27,000 deliveries of an event with the tag `wide`, and one of any other.
@@ -51,7 +46,7 @@ fn set_up(client: &Client, policy: &str) {
 
 fn publish_text(client: &Client, query: &str) -> millrace_tests::Answer {
     let path = format!("/v1/topics/t/messages{query}");
-    client.send("POST", &path, &[("content-type", "text/plain")], b"no JSON")
+    client.post_as(&path, "text/plain", b"no JSON")
 }
 
 const PARKED: &str = "/v1/topics/t/subscriptions/s/parked";
@@ -72,7 +67,7 @@ fn a_parked_event_waits_and_is_redriven_through_the_mended_subscription() {
         "the others go on"
     );
 
-    let parked = client.get(PARKED).with(200).json();
+    let parked = client.read(PARKED);
     let items = parked["items"].as_array().expect("items");
     assert_eq!(items.len(), 1, "{parked}");
     assert_eq!(items[0]["plugin"], "redactor@1.0.0");
@@ -80,10 +75,7 @@ fn a_parked_event_waits_and_is_redriven_through_the_mended_subscription() {
     assert!(items[0]["code"].is_string(), "{parked}");
 
     // Nothing was mended: it is parked again, and still there once.
-    let answer = client
-        .post(&format!("{PARKED}/redrive"), &json!({}))
-        .with(200)
-        .json();
+    let answer = client.invoke(&format!("{PARKED}/redrive"), &json!({}));
     assert_eq!(
         (&answer["redriven"], &answer["parked"]),
         (&json!(0), &json!(1)),
@@ -91,16 +83,11 @@ fn a_parked_event_waits_and_is_redriven_through_the_mended_subscription() {
     );
     let mut mended = redacting("park");
     mended["plugin"]["config"]["not_json"] = json!("pass");
-    client
-        .put("/v1/topics/t/subscriptions/s", &mended)
-        .expect(200);
-    let answer = client
-        .post(&format!("{PARKED}/redrive"), &json!({}))
-        .with(200)
-        .json();
+    client.update("/v1/topics/t/subscriptions/s", &mended);
+    let answer = client.invoke(&format!("{PARKED}/redrive"), &json!({}));
     assert_eq!(answer["redriven"], 1, "{answer}");
     assert_eq!(drain(&client, "q"), [json!("no JSON")]);
-    assert_eq!(client.get(PARKED).with(200).json()["items"], json!([]));
+    assert_eq!(client.read(PARKED)["items"], json!([]));
 }
 
 #[test]
@@ -113,7 +100,7 @@ fn skip_drops_the_event_and_says_so() {
     assert_eq!(explained["outcome"], "dropped", "{answer}");
     assert!(explained["reason"].is_string(), "{answer}");
     assert_eq!(counter(&client, "q", "ready"), 0);
-    assert_eq!(client.get(PARKED).with(200).json()["items"], json!([]));
+    assert_eq!(client.read(PARKED)["items"], json!([]));
 }
 
 #[test]
@@ -144,13 +131,8 @@ fn a_paused_subscription_parks_and_delivers_later() {
     subscribe(&client, "t", "s", &subscription(true));
     publish(&client, "t", &json!("later"));
     assert_eq!(counter(&client, "q", "ready"), 0);
-    client
-        .put("/v1/topics/t/subscriptions/s", &subscription(false))
-        .expect(200);
-    let answer = client
-        .post(&format!("{PARKED}/redrive"), &json!({}))
-        .with(200)
-        .json();
+    client.update("/v1/topics/t/subscriptions/s", &subscription(false));
+    let answer = client.invoke(&format!("{PARKED}/redrive"), &json!({}));
     assert_eq!(answer["redriven"], 1, "{answer}");
     assert_eq!(drain(&client, "q"), [json!("later")]);
 }
@@ -173,20 +155,20 @@ fn an_event_with_too_many_deliveries_fails_alone_when_it_is_published_and_when_i
     assert_eq!(drain(&client, "q"), [json!("narrow"), json!("small")]);
 
     let path = "/v1/topics/t/subscriptions/s";
-    client.put(path, &subscription(true)).expect(200);
+    client.update(path, &subscription(true));
     publish_tagged(&client, &["wide", "narrow"]);
-    client.put(path, &subscription(false)).expect(200);
+    client.update(path, &subscription(false));
     let redrive = format!("{PARKED}/redrive");
-    let answer = client.post(&redrive, &json!({})).with(200).json();
+    let answer = client.invoke(&redrive, &json!({}));
     assert_eq!(answer, json!({"redriven": 1, "parked": 1}));
     assert_eq!(drain(&client, "q"), [json!("narrow")]);
-    let parked = client.get(PARKED).with(200).json();
+    let parked = client.read(PARKED);
     let item = &parked["items"][0];
     assert_eq!(item["code"], "too_many_deliveries", "{parked}");
     let one = format!("{PARKED}/{}", item["sequence"]);
     client.delete(&one).expect(204);
     client.delete(&one).refused(404, "parked_event_not_found");
-    assert_eq!(client.get(PARKED).with(200).json()["items"], json!([]));
+    assert_eq!(client.read(PARKED)["items"], json!([]));
 }
 
 #[test]
@@ -202,16 +184,9 @@ fn parked_events_are_dropped_for_good_and_stay_so_after_a_restart() {
     assert!(discard(&["2", "3"]).contains("2 parked events discarded"));
     assert!(discard(&["--all"]).contains("2 parked events discarded"));
     publish_tagged(&client, &["e"]);
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
-    client
-        .put("/v1/topics/t/subscriptions/s", &subscription(false))
-        .expect(200);
-    let answer = client
-        .post(&format!("{PARKED}/redrive"), &json!({}))
-        .with(200)
-        .json();
+    let client = broker.kill_and_restart();
+    client.update("/v1/topics/t/subscriptions/s", &subscription(false));
+    let answer = client.invoke(&format!("{PARKED}/redrive"), &json!({}));
     assert_eq!(answer, json!({"redriven": 1, "parked": 0}));
     assert_eq!(drain(&client, "q"), [json!("e")]);
 }
@@ -235,11 +210,9 @@ fn an_escaped_name_beside_a_trace_does_not_block_the_parked_list() {
     client
         .send("POST", path, &headers, event.as_bytes())
         .expect(200);
-    client
-        .put("/v1/topics/t/subscriptions/s", &subscription(false))
-        .expect(200);
+    client.update("/v1/topics/t/subscriptions/s", &subscription(false));
     let redrive = format!("{PARKED}/redrive");
-    let answer = client.post(&redrive, &json!({})).with(200).json();
+    let answer = client.invoke(&redrive, &json!({}));
     assert_eq!(answer["redriven"], 1, "{answer}");
 }
 
@@ -248,7 +221,7 @@ fn an_account_selects_parked_events_by_the_short_name_of_its_plugin() {
     let broker = Broker::start();
     let client = broker.client();
     let account = format!("/v1/accounts/{SHOP}");
-    client.put(&account, &json!({})).expect(201);
+    client.create(&account, &json!({}));
     let call = |method: &str, path: &str, media_type: &str, body: &[u8]| {
         let headers = [("millrace-account", SHOP), ("content-type", media_type)];
         client.send(method, &format!("/v1/{path}"), &headers, body)
@@ -268,7 +241,7 @@ fn an_account_selects_parked_events_by_the_short_name_of_its_plugin() {
     let media_type = "application/cloudevents+json";
     call("POST", "topics/t/messages", media_type, event).expect(200);
     let list = format!("/v1/topics/{SHOP}:t/subscriptions/s/parked");
-    let parked = client.get(&list).with(200).json();
+    let parked = client.read(&list);
     assert_eq!(parked["items"][0]["plugin"], "moody@1");
     let (purge, wanted) = (
         "topics/t/subscriptions/s/parked/purge",
@@ -287,7 +260,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
     crate::plugins::hostile::publish_kinds(&client, &kinds).expect(200);
     let list = "/v1/topics/stuck/subscriptions/s/parked";
     let sequences = |query: &str| -> Vec<u64> {
-        let page = client.get(&format!("{list}?{query}")).with(200).json();
+        let page = client.read(&format!("{list}?{query}"));
         let items = page["items"].as_array().expect("a list").iter();
         items
             .map(|one| one["sequence"].as_u64().expect("a number"))
@@ -301,7 +274,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
     // Nothing has changed, so they fail again, and stay where they are.
     let redrive = |body: Value| {
         let path = format!("{list}/redrive");
-        let done = client.post(&path, &body).with(200).json();
+        let done = client.invoke(&path, &body);
         (done["redriven"].as_u64(), done["parked"].as_u64())
     };
     assert_eq!(redrive(json!({"code": "no_luck"})), (Some(0), Some(3)));
@@ -327,9 +300,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
         "{shown}"
     );
     let one = said(&broker, &["parked", "show", "stuck/s", "3"]);
-    for part in ["plugin_trap", "moody@1.0.0", "fuel"] {
-        assert!(one.contains(part), "{part} is missing in {one}");
-    }
+    assert_contains_all(&one, &["plugin_trap", "moody@1.0.0", "fuel"]);
     broker.cli("parked discard stuck/s --code plugin_trap").ok();
     assert_eq!(sequences(""), [6]);
 }
@@ -340,10 +311,10 @@ fn a_purge_by_reason_gets_past_any_number_of_other_events() {
     let client = broker.client();
     crate::plugins::hostile::set_up(&client);
     let path = "/v1/topics/stuck/subscriptions/s";
-    let mut config = client.get(path).with(200).json();
+    let mut config = client.read(path);
     let mut pause = |paused: bool| {
         config["paused"] = paused.into();
-        client.put(path, &config).expect(200);
+        client.update(path, &config);
     };
     pause(true);
     // One request looks at 20,000 events.
@@ -354,8 +325,7 @@ fn a_purge_by_reason_gets_past_any_number_of_other_events() {
     crate::plugins::hostile::publish_kinds(&client, &["trap"]).expect(200);
     let purge = |after: u64| {
         let body = json!({"code": "plugin_trap", "after": after});
-        let answer = client.post(&format!("{path}/parked/purge"), &body);
-        answer.with(200).json()
+        client.invoke(&format!("{path}/parked/purge"), &body)
     };
     assert_eq!(purge(0), json!({"purged": 0, "next": 20_000}));
     assert_eq!(purge(20_000), json!({"purged": 1}));

@@ -39,7 +39,7 @@ impl<'s> Scene<'s> {
     }
 
     fn get(&self, path: &str) -> Value {
-        self.client.get(&self.at(path)).with(200).json()
+        self.client.read(&self.at(path))
     }
 
     fn post(&self, path: &str, body: &Value) -> Answer {
@@ -59,10 +59,9 @@ impl<'s> Scene<'s> {
             json!({"specversion": "1.0", "id": id, "source": "/s", "type": "t", "tenant": "x",
                 "datacontenttype": "application/json", "data": data})
         });
-        let body = Value::from_iter(events).to_string();
+        let body = Value::from_iter(events);
         let path = format!("/v1/topics/{}/messages?explain=true", self.topic);
-        let headers = [("content-type", "application/cloudevents-batch+json")];
-        let response = self.client.send("POST", &path, &headers, body.as_bytes());
+        let response = self.client.post_batch(&path, &body);
         let response = response.with(200).json();
         let results = response["messages"].as_array().expect("a list").iter();
         results.map(|it| it["subscriptions"][0].clone()).collect()
@@ -147,7 +146,6 @@ fn pipelines_run_and_change_as_one_version() {
     no_plugin::a_first_stateful_pipeline_is_guarded(&client);
     versions::an_account_sees_its_own_names(&broker);
     commands::commands_take_stages_in_order(&broker);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     execution::a_pipeline_survives_a_restart(&broker.client());
 }

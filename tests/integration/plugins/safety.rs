@@ -26,7 +26,7 @@ fn at(path: &str) -> String {
 }
 
 fn get(client: &Client, path: &str) -> Value {
-    client.get(&at(path)).with(200).json()
+    client.read(&at(path))
 }
 
 /// Publishes events of one type to the topic `t` in one request, one for each id.
@@ -40,9 +40,7 @@ fn publish_batch(client: &Client, kind: &str, ids: impl IntoIterator<Item = u64>
 
 /// Publishes a list of CloudEvents to the topic `t`.
 fn publish_events(client: &Client, events: &Value) {
-    let body = events.to_string();
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    let response = client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
+    let response = client.post_batch("/v1/topics/t/messages", events);
     response.expect(200);
 }
 

@@ -47,7 +47,7 @@ fn numbered(client: &Client, count: usize) -> Vec<(String, String)> {
 }
 
 fn state(client: &Client, query: &str) -> Value {
-    client.get(&format!("{STATE}{query}")).with(200).json()
+    client.read(&format!("{STATE}{query}"))
 }
 
 #[test]
@@ -58,9 +58,7 @@ fn each_order_counts_once_over_a_crash() {
     (0..60).for_each(|number| order(&client, ["a", "b", "c"][number % 3]));
     subscribe(&client, "t", "s", &counting());
     order(&client, "a");
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     order(&client, "a");
     let numbered = numbered(&client, 62);
     for (customer, orders) in [("a", 22), ("b", 20), ("c", 20)] {
@@ -86,13 +84,13 @@ fn an_event_that_fails_changes_nothing_and_counts_when_it_is_redriven() {
     let told = |number: &str| ("a".to_owned(), number.to_owned());
     assert_eq!(numbered(&client, 2), [told("1"), told("2")]);
     let parked = "/v1/topics/t/subscriptions/s/parked";
-    let listed = client.get(parked).with(200).json();
+    let listed = client.read(parked);
     assert_eq!(listed["items"][0]["code"], "no_key", "{listed}");
     assert_eq!(state(&client, "")["keys"], 1);
     // By its source there is a key.
     let mut config = counting();
     config["plugin"]["config"]["by"] = json!("source");
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     let redriven = client.post(&format!("{parked}/redrive"), &json!({}));
     assert_eq!(redriven.with(200).json()["redriven"], 1);
     assert_eq!(numbered(&client, 1), [(String::new(), "1".to_owned())]);
@@ -218,16 +216,16 @@ fn counts_are_exact_while_versions_migrate_the_state_or_fail_to() {
     let mut config = counting();
     config["plugin"] = version("2.0.0", json!({}));
     config["paused"] = json!(true);
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     order(&client, "ANN");
     assert_eq!(migrate(&client, &together)["state"], "promoted");
     assert_eq!(state(&client, "")["items"][0]["value"], "30");
     config["plugin"] = together;
     config["paused"] = json!(false);
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     assert_eq!(numbered(&client, 1), [("ANN".to_owned(), "31".to_owned())]);
     assert_eq!(state(&client, "")["keys"], 1);
-    let history = client.get(DEPLOYMENTS).with(200).json();
+    let history = client.read(DEPLOYMENTS);
     let states = history["items"].as_array().expect("a list").iter();
     let states: Vec<_> = states.filter_map(|one| one["old_state"].as_str()).collect();
     assert_eq!(states, ["migrate"; 5], "three began, and two took over");
@@ -290,8 +288,7 @@ fn try_version(client: &Client, mode: &str, attribute: &str, guard: &Value) {
 
 /// The newest deployment.
 fn latest(client: &Client) -> Value {
-    let latest = client.get(&format!("{DEPLOYMENTS}/latest"));
-    latest.with(200).json()
+    client.read(&format!("{DEPLOYMENTS}/latest"))
 }
 
 /// A broker with 40 orders that version 1 has numbered.
@@ -328,9 +325,7 @@ fn each_event_counts_once_in_a_shadow_and_a_canary() {
     // A canary numbers its share, over a crash as well, and each event counts once.
     try_version(&client, "canary", "number", &json!({}));
     forty(&client);
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     forty(&client);
     let numbers = numbered_by(&client, 80);
     assert!(numbers.iter().map(|it| it.0).eq(81..=160), "{numbers:?}");
@@ -359,7 +354,7 @@ fn the_previous_version_counts_on_after_a_rollback() {
     upload(&client, "router", &shipped("content-router")).expect(201);
     let router = json!({"name": "router", "version": "1.0.0", "config": {"rules": []}});
     mixed["canary"] = json!({"plugin": router, "share_percent": 5});
-    client.put(SUBSCRIPTION, &mixed).expect(200);
+    client.update(SUBSCRIPTION, &mixed);
 }
 
 #[test]

@@ -5,10 +5,12 @@ mod versions;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually, faketime};
+use millrace_tests::{Broker, Client, assert_contains, assert_contains_all, eventually, faketime};
 use serde_json::{Value, json};
 
-use crate::scene::{audit, consume, get, post_all, queue, receive, subscribe, topic, wait_for_job};
+use crate::scene::{
+    audit, backtest_report, consume, get, jq, post_all, queue, receive, subscribe, topic,
+};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -22,10 +24,6 @@ fn window(config: &Value) -> Value {
 
 fn debounce(seconds: impl Into<Value>) -> Value {
     window(&json!({"mode": "debounce", "seconds": seconds.into()}))
-}
-
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
 }
 
 fn running(plugins: &[Value]) -> Value {
@@ -76,10 +74,7 @@ fn data(messages: &[Value]) -> Value {
 
 fn backtest(client: &Client, subscription: &str, plugins: &[Value]) -> Value {
     let path = format!("/v1/topics/t/subscriptions/{subscription}/backtests");
-    let task = client.post(&path, &json!({"plugins": plugins})).with(202);
-    let mut task = wait_for_job(client, &format!("{path}/{}", task.json()["id"]), PATIENCE);
-    assert_eq!(task["state"], "done", "{task}");
-    task["report"].take()
+    backtest_report(client, &path, &json!({"plugins": plugins}), PATIENCE)
 }
 
 #[test]
@@ -94,10 +89,7 @@ fn a_debounced_event_keeps_its_attributes() {
     assert_eq!(delivered, last);
     assert_eq!(read(&client, "state")["keys"], 0);
     let explained = get(&client, "topics/t/events/1?explain=true").to_string();
-    assert!(
-        explained.contains("the plugin set a timer for"),
-        "{explained}"
-    );
+    assert_contains(&explained, "the plugin set a timer for");
 }
 
 #[test]
@@ -132,7 +124,7 @@ fn a_choice_that_a_timer_would_lose_parks_its_event() {
 fn timers_wait_for_a_full_queue_and_show_as_overdue() {
     let (mut broker, client) = start(&running(&[debounce(0.1)]));
     let small = json!({"max_entries": 2});
-    client.put("/v1/queues/q", &small).expect(200);
+    client.update("/v1/queues/q", &small);
     publish(&client, &[("a", 1), ("b", 2), ("c", 3), ("d", 4)]);
     eventually("overdue timers", PATIENCE, || {
         let cursor = read(&client, "cursor");
@@ -167,21 +159,17 @@ fn a_timer_that_fails_is_parked_once_and_can_be_redriven() {
     // The key's next window does not overwrite the parked one.
     publish(&client, &[("a", 3)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
-    client
-        .put(
-            SUBSCRIPTION,
-            &json!({"run": "from_events", "to": {"queue": "q"}}),
-        )
-        .expect(200);
+    client.update(
+        SUBSCRIPTION,
+        &json!({"run": "from_events", "to": {"queue": "q"}}),
+    );
     client
         .post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}))
         .expect(200);
     assert_eq!(read(&client, "parked")["items"][0]["code"], "no_timers");
-    client
-        .put(SUBSCRIPTION, &running(&[debounce(0.1)]))
-        .expect(200);
+    client.update(SUBSCRIPTION, &running(&[debounce(0.1)]));
     let fixed = running(&[jq("empty"), debounce(0.1)]);
-    client.put(SUBSCRIPTION, &fixed).expect(200);
+    client.update(SUBSCRIPTION, &fixed);
     let redriven = client.post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}));
     assert_eq!(redriven.with(200).json()["redriven"], 1);
     assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
@@ -218,15 +206,13 @@ fn a_replay_is_whole_and_gives_its_last_timer_a_new_id() {
             .expect(200);
         assert_eq!(id() == first, is_same, "{ids}");
     }
-    client
-        .put(SUBSCRIPTION, &running(&[debounce(LONG_SECONDS)]))
-        .expect(200);
+    client.update(SUBSCRIPTION, &running(&[debounce(LONG_SECONDS)]));
     publish(&client, &[("a", 2)]);
     wait_for_timers(&client, 1);
     let mixed = client.post(&path, &json!({"from": {"sequence": 1}}));
     mixed.refused(422, "conflicting_settings");
     let batch = window(&json!({"mode": "batch", "seconds": 0.05}));
-    client.put(SUBSCRIPTION, &running(&[batch])).expect(200);
+    client.update(SUBSCRIPTION, &running(&[batch]));
     publish(&client, &[("a", 3)]);
     assert_eq!(data(&consume(&client, "q", 2)), json!([2, [3]]), "in order");
 }
@@ -332,10 +318,7 @@ fn an_import_with_a_late_invalid_key_changes_nothing() {
         std::fs::write(&file, lines).expect("written");
         let import = broker.cli("plugin state import t/s --reset");
         let error = import.arg(file.path()).run().failed();
-        assert!(
-            error.contains("key 1002 ") && error.contains(cause),
-            "{error}"
-        );
+        assert_contains_all(&error, &["key 1002 ", cause]);
         assert_eq!(read(&client, "state"), before);
     }
 }
@@ -372,9 +355,7 @@ fn timers_ignore_a_jump_of_the_wall_clock() {
     let report = backtest(&client, "s", &plugins);
     assert_eq!(report["state"]["timers"]["fired"]["from"], 0, "{report}");
     jump("-86400");
-    client
-        .put(SUBSCRIPTION, &running(&[debounce(1)]))
-        .expect(200);
+    client.update(SUBSCRIPTION, &running(&[debounce(1)]));
     publish(&client, &[("b", 2)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
 }
@@ -384,16 +365,14 @@ fn many_timers_that_are_due_at_once_fire_in_order_before_a_later_event() {
     let (_broker, client) = start(&running(&[debounce(0.001)]));
     let mut paused = running(&[debounce(0.001)]);
     paused["paused"] = json!(true);
-    client.put(SUBSCRIPTION, &paused).expect(200);
+    client.update(SUBSCRIPTION, &paused);
     for first in [0, 1_000, 2_000] {
         let events = (first..first + 1_000).map(|it| event(&format!("{it:04}"), it));
         post_all(&client, "topics/t", None, events);
         std::thread::sleep(Duration::from_millis(2));
     }
     publish(&client, &[("2999", 3_000)]);
-    client
-        .put(SUBSCRIPTION, &running(&[debounce(0.001)]))
-        .expect(200);
+    client.update(SUBSCRIPTION, &running(&[debounce(0.001)]));
     assert_eq!(
         data(&consume(&client, "q", 3_001)),
         Value::from_iter(0..=3_000)

@@ -1,6 +1,6 @@
 //! Fields, flags, commands, settings and metrics that the first release had keep their meaning.
 
-use millrace_tests::{Broker, cli, repository};
+use millrace_tests::{Broker, assert_contains, cli, repository};
 use serde_json::{Value, json};
 
 use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, topic};
@@ -49,7 +49,7 @@ fn fifo_is_shown_and_accepted_and_not_stored() {
     queue_with(&client, "ordered", &json!({"kind": "fifo"}));
     let shown = client.get("/v1/queues").json()["items"][0].clone();
     assert_eq!(shown["fifo"], true);
-    client.put("/v1/queues/ordered", &shown).expect(200);
+    client.update("/v1/queues/ordered", &shown);
     let exported: Value = serde_json::from_str(&run(&broker, "config export")).unwrap();
     assert_eq!(exported["queues"]["q"].get("fifo"), None);
     let schemas = &client.get("/openapi.json").json()["components"]["schemas"];
@@ -70,9 +70,7 @@ fn fifo_is_shown_and_accepted_and_not_stored() {
 fn a_topic_with_a_retention_of_zero_keeps_no_events() {
     let broker = Broker::start();
     let client = broker.client();
-    client
-        .put("/v1/topics/t", &json!({"retention_seconds": 0}))
-        .expect(201);
+    client.create("/v1/topics/t", &json!({"retention_seconds": 0}));
     publish(&client, "t", &json!(1));
     assert_eq!(client.get("/v1/topics/t/events").json()["items"], json!([]));
     let both = json!({"retention_seconds": 0, "retention_bytes": 1_000});
@@ -134,10 +132,7 @@ fn a_new_plugin_takes_a_world_and_the_directory_of_an_sdk() {
     new.arg(sdk).dir(&dir).ok();
     let read = |file| std::fs::read_to_string(dir.path().join("p").join(file)).unwrap();
     let manifest = read("Cargo.toml");
-    assert!(
-        manifest.contains(&format!("path = \"{sdk}\"")),
-        "{manifest}"
-    );
+    assert_contains(&manifest, &format!("path = \"{sdk}\""));
     assert!(read("src/lib.rs").contains("impl Filter"));
     cli("plugin new q --sdk .").dir(&dir).run().exits(2);
     assert!(!dir.path().join("q").exists());

@@ -22,11 +22,7 @@ type Facts = BTreeSet<String>;
 
 #[test]
 fn the_http_api_of_each_release_remains() {
-    let document = Broker::start()
-        .client()
-        .get("/openapi.json")
-        .with(200)
-        .json();
+    let document = Broker::start().client().read("/openapi.json");
     for release in releases() {
         let released = serde_json::from_str(&read(&release, "openapi.json")).unwrap();
         assert_kept(
@@ -92,7 +88,7 @@ fn a_removed_metric_or_label_and_another_type_are_found() {
 /// Writes the snapshot of the broker under test, whose sources are in `source`.
 pub(super) fn record(source: &Path, release: &Path) {
     let broker = Broker::start_with_one_group();
-    let document = broker.client().get("/openapi.json").with(200).json();
+    let document = broker.client().read("/openapi.json");
     fs::write(release.join("openapi.json"), format!("{document}\n")).unwrap();
     fs::copy(
         source.join("sdk-wit/wit/plugin.wit"),
@@ -167,10 +163,7 @@ fn object_metrics(client: &Client) -> Facts {
     subscribe(client, "t", "s", &json!({"to": {"queue": "q"}}));
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let (mut facts, mut kinds) = (Facts::new(), BTreeSet::new());
-    for series in client.get("/v1/series").with(200).json()["items"]
-        .as_array()
-        .unwrap()
-    {
+    for series in client.read("/v1/series")["items"].as_array().unwrap() {
         let [object, name, kind, unit] =
             ["object", "name", "kind", "unit"].map(|it| text(&series[it]));
         facts.insert(format!("series {object}.{name}: {kind}, {unit}"));

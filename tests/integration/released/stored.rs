@@ -115,8 +115,6 @@ fn verify(release: &Path, fixture: &Fixture, format: Format, is_restored: bool) 
 }
 
 pub(super) fn cluster_status(broker: &Broker) -> Value {
-    let authorization = format!("Bearer {}", Session::OPERATOR_TOKEN);
-    let headers = [("authorization", authorization.as_str())];
-    let response = broker.client().call("GET", "/v1/cluster", &headers, None);
-    response.unwrap().with(200).json()
+    let operator = broker.client().with_token(Session::OPERATOR_TOKEN);
+    operator.read("/v1/cluster")
 }

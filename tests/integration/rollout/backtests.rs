@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::rollout::guards::Follower;
 use crate::scene::{
-    counter, french, orders, publish, queue, rules, run, said, shipped, subscribe, topic, upload,
-    wait_for_job,
+    BATCH, counter, french, orders, publish, queue, rules, run, said, shipped, subscribe, topic,
+    upload, wait_for_job, words,
 };
 
 const BACKTESTS: &str = "/v1/topics/orders/subscriptions/route/backtests";
@@ -136,7 +136,7 @@ fn events_that_only_one_version_fails_on_are_told_with_the_reason() {
         "{report}"
     );
     assert_eq!(counter(&client, "good", "ready"), 5);
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     assert!(
         !metrics.contains("moody@1.0.0"),
         "no alarm for events that nobody lost"
@@ -175,7 +175,7 @@ fn what_cannot_be_compared_is_refused() {
     publish(&client, "orders", &json!({}));
     client.post(BACKTESTS, &good).expect(202);
     let little = json!({"retention_bytes": 1_000});
-    client.put("/v1/topics/orders", &little).expect(200);
+    client.update("/v1/topics/orders", &little);
     for _ in 0..20 {
         publish(&client, "orders", &json!({}));
     }
@@ -183,7 +183,7 @@ fn what_cannot_be_compared_is_refused() {
     (past["from_sequence"], past["to_sequence"]) = (json!(1), json!(2));
     let gone = client.post(BACKTESTS, &past);
     gone.refused(404, "event_not_kept");
-    client.put("/v1/topics/orders", &json!({})).expect(200);
+    client.update("/v1/topics/orders", &json!({}));
     for (name, value, status, code) in [
         ("from_sequence", json!(22), 404, "event_not_kept"),
         ("to_sequence", json!(0), 404, "event_not_kept"),
@@ -204,27 +204,19 @@ fn the_command_judges_what_would_change() {
     let client = broker.client();
     orders(&client);
     let rules = rules(&["fr"]).to_string();
-    let line = [
-        "plugin",
-        "backtest",
-        "router@1.1.0",
-        "--on",
-        "orders/route",
-        "--config",
-        &rules,
-    ];
+    let line = format!("plugin backtest router@1.1.0 --on orders/route --config {rules}");
+    let line = words(&line);
     let told = said(&broker, &line);
-    for part in [
-        "2 same, 2 changed, 1 filtered out",
-        "from eu to rest",
-        "4, 5",
-    ] {
-        assert!(told.contains(part), "{part} is missing in {told}");
-    }
+    assert_contains_all(
+        &told,
+        &[
+            "2 same, 2 changed, 1 filtered out",
+            "from eu to rest",
+            "4, 5",
+        ],
+    );
     let listed = said(&broker, &["plugin", "backtests", "orders/route"]);
-    for part in ["router@1.1.0", "done", " 5 "] {
-        assert!(listed.contains(part), "{part} is missing in {listed}");
-    }
+    assert_contains_all(&listed, &["router@1.1.0", "done", " 5 "]);
     let held = [
         &line[..],
         &["--fail-if", "newly_failing>0", "--fail-if", "changed>50%"],
@@ -240,12 +232,9 @@ fn the_command_judges_what_would_change() {
 fn many_orders(client: &Client) {
     orders(client);
     let batch = french(1_000);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     for _ in 0..40 {
         let path = "/v1/topics/orders/messages";
-        client
-            .send("POST", path, &headers, batch.as_bytes())
-            .expect(200);
+        client.post_as(path, BATCH, batch.as_bytes()).expect(200);
     }
 }
 
@@ -259,7 +248,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
     let begin = || client.post(BACKTESTS, &all);
     let tasks: Vec<Value> = (0..4).map(|_| begin().with(202).json()).collect();
     begin().refused(429, "overloaded");
-    let listed = client.get(BACKTESTS).with(200).json();
+    let listed = client.read(BACKTESTS);
     let listed = listed["items"].as_array().expect("a list").iter();
     assert!(
         listed
@@ -276,7 +265,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
             cancelled["processed"].as_u64() < Some(40_000),
             "{cancelled}"
         );
-        assert_eq!(client.get(&place(task)).with(200).json(), cancelled);
+        assert_eq!(client.read(&place(task)), cancelled);
     }
     let events = follower.finish();
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");

@@ -9,7 +9,7 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    drain, gate_text, publish, queue, queue_with, refused, said, send, subscribe, topic,
+    drain, gate_text, jq, publish, queue, queue_with, refused, said, send, subscribe, topic,
     upload_version,
 };
 
@@ -46,15 +46,15 @@ fn commands_use_the_version_in_force() {
             check_redo(&client, &name, is_sole.then_some(in_force));
             let update = ["subscription", "update", &name, "s"];
             said(&broker, &[&update[..], &["--on-failure", "skip"]].concat());
-            assert_eq!(get(&client, &path)["canary"].is_null(), mode == "none");
+            assert_eq!(client.read(&path)["canary"].is_null(), mode == "none");
             let update = [&update[..], &["--jq", "{v: 3}"]].concat();
             if mode == "none" {
                 said(&broker, &update);
-                assert_eq!(get(&client, &path)["plugin"], version(3));
+                assert_eq!(client.read(&path)["plugin"], version(3));
             } else {
                 assert!(refused(&broker, &update).contains("deployment_open"));
                 let mut config = json!({"plugin": version(3), "to": {"queue": name}, "run": run});
-                config["canary"] = get(&client, &path)["canary"].take();
+                config["canary"] = client.read(&path)["canary"].take();
                 client.put(&path, &config).refused(409, "deployment_open");
             }
         }
@@ -88,7 +88,7 @@ fn commands_use_the_admission_in_force() {
     for (mode, in_force, _) in &STATES[1..] {
         let path = format!("/v1/topics/{mode}");
         let config = json!({"admission": {"plugin": gate(1)}});
-        client.put(&path, &config).expect(201);
+        client.create(&path, &config);
         publish(&client, mode, &json!({}));
         let admission = format!("{path}/admission");
         deploy(&client, &admission, &trial(&gate(2), mode));
@@ -99,7 +99,7 @@ fn commands_use_the_admission_in_force() {
         let exported = export(&broker)["topics"][mode].take();
         assert_eq!(exported["admission"]["plugin"], gate(*in_force), "{mode}");
         assert_eq!(exported["admission_canary"].is_object(), is_exported(mode));
-        let removal = json!({"admission_canary": get(&client, &path)["admission_canary"]});
+        let removal = json!({"admission_canary": client.read(&path)["admission_canary"]});
         client.put(&path, &removal).refused(409, "deployment_open");
     }
 }
@@ -117,21 +117,17 @@ fn a_file_with_a_migration_converts_the_state_once() {
     config["to"] = json!({"queue": "t"});
     config["canary"] = json!({"plugin": counter(true), "share_percent": 0, "migrates": true});
     for _ in 0..2 {
-        client.put(&path, &config).expect(200);
+        client.update(&path, &config);
         eventually("the migration", PATIENCE, || {
-            get(&client, &path)["canary"].is_null()
+            client.read(&path)["canary"].is_null()
         });
-        assert_eq!(get(&client, &path)["plugin"], counter(true));
-        assert_eq!(get(&client, &format!("{path}/deployments/latest"))["id"], 3);
+        assert_eq!(client.read(&path)["plugin"], counter(true));
+        assert_eq!(client.read(&format!("{path}/deployments/latest"))["id"], 3);
     }
 }
 
 fn is_exported(mode: &str) -> bool {
     ["shadow", "canary"].contains(&mode)
-}
-
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
 }
 
 fn version(number: u64) -> Value {
@@ -154,10 +150,6 @@ fn set_up(client: &Client, name: &str, expression: &str, more: &Value) -> String
     format!("/v1/topics/{name}/subscriptions/s")
 }
 
-fn get(client: &Client, path: &str) -> Value {
-    client.get(path).with(200).json()
-}
-
 fn deploy(client: &Client, path: &str, request: &Value) {
     let path = format!("{path}/deployments");
     client.post(&path, request).expect(201);
@@ -168,8 +160,8 @@ fn export(broker: &Broker) -> Value {
 }
 
 fn finished(client: &Client, path: &str) -> Value {
-    eventually(path, PATIENCE, || get(client, path)["state"] != "running");
-    get(client, path)
+    eventually(path, PATIENCE, || client.read(path)["state"] != "running");
+    client.read(path)
 }
 
 fn delivered(client: &Client, queue: &str, count: usize) -> Vec<Value> {
@@ -210,14 +202,14 @@ fn a_rollback_ends_the_redo_of_its_version(client: &Client) {
     // The correction finds the queue full, so the redo cannot finish.
     assert_eq!(drain(client, "undone").len(), 1);
     let limit = json!({"max_entries": 1});
-    client.put("/v1/queues/undone", &limit).expect(200);
+    client.update("/v1/queues/undone", &limit);
     send(client, "undone", &json!(0));
     deploy(client, &path, &trial(&version(2), "switch"));
     let redo = format!("{path}/redo");
     let request = json!({"from": {"sequence": 1}});
     client.post(&redo, &request).expect(202);
     eventually("the wait", PATIENCE, || {
-        get(client, &redo)["obstacle"].is_object()
+        client.read(&redo)["obstacle"].is_object()
     });
     let rollback = format!("{path}/deployments/latest/rollback");
     client.post(&rollback, &json!({})).expect(200);
@@ -229,21 +221,21 @@ fn a_rollback_ends_the_redo_of_its_version(client: &Client) {
 fn a_continued_trial_keeps_what_is_not_named(client: &Client) {
     let path = set_up(client, "continued", "{v: 1}", &json!({}));
     deploy(client, &path, &trial(&version(2), "shadow"));
-    let mut expected = get(client, &path)["canary"].take();
+    let mut expected = client.read(&path)["canary"].take();
     let plugin = json!({"name": "jq", "version": "1.1.0"});
     for share in [30, 50] {
         let request = json!({"plugin": plugin, "mode": "canary", "share_percent": share});
         deploy(client, &path, &request);
         expected["share_percent"] = share.into();
-        assert_eq!(get(client, &path)["canary"], expected);
+        assert_eq!(client.read(&path)["canary"], expected);
     }
     let request = json!({"plugin": plugin, "mode": "canary", "guard": {"min_events": 7}});
     deploy(client, &path, &request);
     expected["guard"]["min_events"] = 7.into();
-    assert_eq!(get(client, &path)["canary"], expected);
+    assert_eq!(client.read(&path)["canary"], expected);
     deploy(client, &path, &trial(&version(2), "switch"));
     deploy(client, &path, &json!({"plugin": plugin, "mode": "shadow"}));
-    assert!(get(client, &path)["canary"]["guard"]["seconds"].is_null());
+    assert!(client.read(&path)["canary"]["guard"]["seconds"].is_null());
 }
 
 fn a_guard_counts_each_newly_failing_event(client: &Client) {
@@ -264,19 +256,19 @@ fn a_guard_ends_a_stop(client: &Client) {
     deploy(client, &path, &json!({"plugin": jq("error"), "guard": {}}));
     publish(client, "stopped", &json!(1));
     assert_eq!(delivered(client, "stopped", 1), [json!(1)]);
-    let ended = get(client, &format!("{path}/deployments/2"));
+    let ended = client.read(&format!("{path}/deployments/2"));
     assert_eq!(ended["state"], "rolled_back", "{ended}");
 }
 
 fn a_long_delay_fails_only_its_subscription(client: &Client) {
     let path = set_up(client, "late", "delay(7200)", &json!({}));
     let short = json!({"retention_seconds": 3600});
-    client.put("/v1/queues/late", &short).expect(200);
+    client.update("/v1/queues/late", &short);
     queue_with(client, "audit", &json!({}));
     subscribe(client, "late", "audit", &json!({"to": {"queue": "audit"}}));
     publish(client, "late", &json!(1));
     assert_eq!(drain(client, "audit"), [json!(1)]);
-    let parked = get(client, &format!("{path}/parked"));
+    let parked = client.read(&format!("{path}/parked"));
     assert_eq!(parked["items"][0]["code"], "out_of_range", "{parked}");
 
     // Through a topic, the delay fails the plugin too, unless a filter may exclude the event.
@@ -299,7 +291,7 @@ fn a_long_delay_fails_only_its_subscription(client: &Client) {
         );
         publish(client, &earlier, &json!(2));
         assert_eq!(drain(client, "audit"), [json!(2)]);
-        let parked = get(client, &format!("{}/parked", [first, last][fails]));
+        let parked = client.read(&format!("{}/parked", [first, last][fails]));
         assert_eq!(parked["items"][0]["code"], "out_of_range", "{name}");
     }
     let skips = json!({"run": "from_events", "on_failure": "skip", "to": {"queue": "late"}});
@@ -309,7 +301,7 @@ fn a_long_delay_fails_only_its_subscription(client: &Client) {
     }
     assert_eq!(delivered(client, "late", 1), [json!(0)]);
     assert_eq!(
-        get(client, &format!("{skipping}/parked"))["items"],
+        client.read(&format!("{skipping}/parked"))["items"],
         json!([])
     );
 }
@@ -319,10 +311,10 @@ fn a_trial_run_fails_where_a_subscription_does(client: &Client) {
         let expression = format!(r#"set_attr("{name}"; {attribute})"#);
         let path = set_up(client, name, &expression, &json!({}));
         publish(client, name, &json!(1));
-        let parked = get(client, &format!("{path}/parked"))["items"][0].take();
+        let parked = client.read(&format!("{path}/parked"))["items"][0].take();
         let request = json!({"config": {"expression": expression}, "cases": [{"event": {}}]});
-        let tried = client.post("/v1/plugins/jq/versions/1.1.0/try", &request);
-        let reject = tried.with(200).json()["results"][0]["answer"]["reject"].take();
+        let mut trial = client.invoke("/v1/plugins/jq/versions/1.1.0/try", &request);
+        let reject = trial["results"][0]["answer"]["reject"].take();
         assert_eq!(parked["code"], "plugin_contract");
         assert_eq!(reject["code"], parked["code"]);
     }

@@ -1,12 +1,12 @@
 //! Deployments and rollbacks of the plugin version of a subscription.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, assert_contains, assert_contains_all};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    counter, french, orders, publish, queue, refused, rules, run, said, shipped, subscribe, topic,
-    upload_version,
+    BATCH, counter, french, orders, publish, queue, refused, rules, run, said, shipped, subscribe,
+    topic, upload_version, words,
 };
 
 pub(crate) const SUBSCRIPTION: &str = "/v1/topics/orders/subscriptions/route";
@@ -23,7 +23,7 @@ pub(crate) fn at(thing: &str) -> String {
 }
 
 pub(crate) fn history(client: &Client) -> Vec<Value> {
-    let answer = client.get(&at("deployments")).with(200).json();
+    let answer = client.read(&at("deployments"));
     answer["items"].as_array().expect("a list").clone()
 }
 
@@ -32,7 +32,7 @@ fn a_version_is_deployed_and_rolled_back_and_the_history_tells() {
     let mut broker = Broker::start();
     let client = broker.client();
     orders(&client);
-    let before = client.get(SUBSCRIPTION).with(200).json();
+    let before = client.read(SUBSCRIPTION);
     let next = json!({"name": "router", "version": "1.1.0", "config": rules(&[])});
     let asked = json!({"plugin": next, "reason": "no more eu"});
     let deployed = client.post(&at("deployments"), &asked).with(201).json();
@@ -42,7 +42,7 @@ fn a_version_is_deployed_and_rolled_back_and_the_history_tells() {
         "{deployed}"
     );
     assert_eq!(deployed["permissions"]["world"], "router", "{deployed}");
-    let shown = client.get(SUBSCRIPTION).with(200).json();
+    let shown = client.read(SUBSCRIPTION);
     for same in ["filter", "to", "on_failure"] {
         assert_eq!(shown[same], before[same], "{same} stays");
     }
@@ -57,10 +57,8 @@ fn a_version_is_deployed_and_rolled_back_and_the_history_tells() {
 
     let again = client.post(&at("deployments"), &asked).with(201).json();
     assert_eq!(again, deployed, "the same plugin again is no deployment");
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
-    let back = client.post(&at(ROLLBACK), &json!({})).with(200).json();
+    let client = broker.kill_and_restart();
+    let back = client.invoke(&at(ROLLBACK), &json!({}));
     assert_eq!(back["to"], before["plugin"], "{back}");
     publish(&client, "orders", &json!({"country": "fr"}));
     assert_eq!(counter(&client, "eu", "ready"), 4);
@@ -92,7 +90,7 @@ fn a_canary_that_came_with_its_subscription_is_taken_back() {
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);
-    let mut config = client.get(SUBSCRIPTION).with(200).json();
+    let mut config = client.read(SUBSCRIPTION);
     let settings = ["to", "plugin"].map(|name| (name.to_owned(), config[name].take()));
     let mut settings = serde_json::Map::from_iter(settings);
     let present = settings["plugin"].clone();
@@ -102,7 +100,7 @@ fn a_canary_that_came_with_its_subscription_is_taken_back() {
     client.delete(SUBSCRIPTION).expect(204);
     subscribe(&client, "orders", "route", &settings.into());
     client.post(&at(ROLLBACK), &json!({})).expect(200);
-    let shown = client.get(SUBSCRIPTION).with(200).json();
+    let shown = client.read(SUBSCRIPTION);
     assert_eq!(
         (&shown["plugin"], &shown["canary"]),
         (&present, &Value::Null)
@@ -182,15 +180,8 @@ fn the_command_deploys_only_what_passes() {
     let client = broker.client();
     orders(&client);
     let rules = rules(&["fr"]).to_string();
-    let deploy = [
-        "plugin",
-        "deploy",
-        "router@1.1.0",
-        "--on",
-        "orders/route",
-        "--config",
-        &rules,
-    ];
+    let deploy = format!("plugin deploy router@1.1.0 --on orders/route --config {rules}");
+    let deploy = words(&deploy);
     let careful = |most: &'static str| [&deploy[..], &["--fail-if", most]].concat();
     let complaint = run(&broker, &careful("changed>1%")).exits(3).stderr;
     assert_eq!(complaint.trim(), "millrace: condition changed>1% is met");
@@ -207,9 +198,7 @@ fn the_command_deploys_only_what_passes() {
         "version 1 (router@1.0.0) is deployed (deployment 3)\n"
     );
     let told = said(&broker, &["plugin", "history", "orders/route"]);
-    for part in ["eu is missed", "1.1.0", "router"] {
-        assert!(told.contains(part), "{part} is missing in {told}");
-    }
+    assert_contains_all(&told, &["eu is missed", "1.1.0", "router"]);
     let wrong = refused(&broker, &["plugin", "rollback", "orders"]);
     assert!(wrong.contains("TOPIC/SUBSCRIPTION"), "{wrong}");
 }
@@ -226,8 +215,7 @@ fn begin_canary(client: &Client) {
 /// Publishes 400 orders of France, and tells what the subscription did with each.
 pub(crate) fn publish_many(client: &Client) -> Vec<Value> {
     let path = "/v1/topics/orders/messages?explain=true";
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    let answer = client.send("POST", path, &headers, french(400).as_bytes());
+    let answer = client.post_as(path, BATCH, french(400).as_bytes());
     let answer = answer.with(200).json();
     let all = answer["messages"].as_array().expect("a list").iter();
     all.map(|message| message["subscriptions"][0].clone())
@@ -263,7 +251,7 @@ fn a_canary_handles_its_share_and_the_same_events_again() {
     // Five orders came before the canary.
     for (sequence, told) in (6..).zip(&told).take(10) {
         let path = format!("/v1/topics/orders/events/{sequence}?explain=true");
-        let kept = client.get(&path).with(200).json();
+        let kept = client.read(&path);
         assert_eq!(kept["subscriptions"][0]["plugin"], told["plugin"], "{kept}");
     }
 }
@@ -279,18 +267,18 @@ fn a_canary_is_promoted_and_rolled_back() {
     broker
         .cli("subscription update orders route --on-failure skip")
         .ok();
-    let shown = client.get(SUBSCRIPTION).with(200).json();
+    let shown = client.read(SUBSCRIPTION);
     assert_eq!(
         shown["canary"]["share_percent"], 30,
         "an update of other fields keeps the canary"
     );
-    let promoted = client.post(&at(PROMOTE), &json!({})).with(200).json();
+    let promoted = client.invoke(&at(PROMOTE), &json!({}));
     let told = |one: &Value| (one["share_percent"].clone(), one["to"]["version"].clone());
     assert_eq!(told(&promoted), (json!(100), json!("1.1.0")));
     client
         .post(&at(PROMOTE), &json!({}))
         .refused(409, "deployment_ended");
-    let back = client.post(&at(ROLLBACK), &json!({})).with(200).json();
+    let back = client.invoke(&at(ROLLBACK), &json!({}));
     assert_eq!(told(&back), (json!(100), json!("1.0.0")));
 }
 
@@ -302,15 +290,12 @@ fn a_version_that_may_do_more_needs_consent() {
     let eager =
         json!({"rules": [{"attributes": {"tenant": ["a"]}, "to": ["eu"]}], "default": ["rest"]});
     let plugin = json!({"name": "router", "version": "1.1.0", "config": eager});
-    let sheet = client.post(&at("permissions"), &plugin).with(200).json();
+    let sheet = client.invoke(&at("permissions"), &plugin);
     assert_eq!(sheet["added"], json!(["attribute:tenant"]), "{sheet}");
     let refused = client
         .post(&at("deployments"), &json!({"plugin": plugin}))
         .refused(409, "consent_needed");
-    assert!(
-        refused["detail"].to_string().contains("attribute:tenant"),
-        "{refused}"
-    );
+    assert_contains(&refused["detail"].to_string(), "attribute:tenant");
     let accepted = json!({"plugin": plugin, "accept": ["attribute:tenant"]});
     client.post(&at("deployments"), &accepted).expect(201);
     client.post(&at(ROLLBACK), &json!({})).expect(200);
@@ -388,10 +373,9 @@ fn a_number_that_would_be_rounded_is_refused_in_the_configuration_of_a_candidate
     let broker = Broker::start();
     let body =
         br#"{"plugin":{"name":"p","version":"1.0.0","config":{"id":123456789012345678901}}}"#;
-    let headers = [("content-type", "application/json")];
     for verb in ["deployments", "backtests"] {
         let path = format!("{SUBSCRIPTION}/{verb}");
-        let answer = broker.client().send("POST", &path, &headers, body);
+        let answer = broker.client().post_as(&path, "application/json", body);
         let said = answer.with(400).text();
         assert!(said.contains("/plugin/config/id"), "{verb}: {said}");
     }

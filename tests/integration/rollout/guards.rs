@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, awaited, eventually};
+use millrace_tests::{Broker, Client, assert_contains, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
@@ -29,7 +29,7 @@ fn a_canary_that_fails_ends_by_itself() {
         &json!({"to": to, "plugin": plugin}),
     );
     let moody = json!({"name": "moody", "version": "2.0.0"});
-    let sheet = client.post(&at("permissions"), &moody).with(200).json();
+    let sheet = client.invoke(&at("permissions"), &moody);
     let canary = json!({
         "plugin": moody, "mode": "canary", "share_percent": 50, "accept": sheet["added"],
     });
@@ -48,23 +48,18 @@ fn a_canary_that_fails_ends_by_itself() {
     };
     (0..60).for_each(fail);
     eventually("end of the canary", Duration::from_secs(20), || {
-        client
-            .get(SUBSCRIPTION)
-            .with(200)
-            .json()
-            .get("canary")
-            .is_none()
+        client.read(SUBSCRIPTION).get("canary").is_none()
     });
     let reason = history(&client)[0]["reason"].clone();
     let reason = reason.as_str().expect("a reason");
     assert!(reason.starts_with("it failed on "), "{reason}");
-    let ended = client.get(&at("deployments/2")).with(200).json();
+    let ended = client.read(&at("deployments/2"));
     assert_eq!(ended["state"], "rolled_back", "{ended}");
     assert_eq!(ended["ended"]["by"], "broker", "{ended}");
     let (compared, failed) = (&ended["score"]["events"], &ended["score"]["failed"]);
     assert!(compared.as_u64() >= Some(20), "{ended}");
     assert_eq!((&failed["from"], &failed["to"]), (&json!(0), compared));
-    let shown = client.get(SUBSCRIPTION).with(200).json();
+    let shown = client.read(SUBSCRIPTION);
     assert_eq!(shown["plugin"]["version"], "1.0.0");
     for share in [0, 101] {
         let wrong = json!({"plugin": plugin, "mode": "canary", "share_percent": share});
@@ -77,7 +72,7 @@ fn a_canary_that_fails_ends_by_itself() {
 
 /// How the newest deployment does, as soon as so many events were compared.
 fn compared(client: &Client, events: u64) -> Value {
-    let latest = || client.get(&at("deployments/latest")).with(200).json();
+    let latest = || client.read(&at("deployments/latest"));
     awaited("score", Duration::from_secs(20), latest, |it| {
         it["score"]["events"].as_u64() >= Some(events)
     })
@@ -120,9 +115,9 @@ fn a_shadow_handles_nothing_and_keeps_score() {
     let events = &follower.events;
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");
 
-    let promoted = client.post(&at(PROMOTE), &json!({})).with(200).json();
+    let promoted = client.invoke(&at(PROMOTE), &json!({}));
     assert_eq!(promoted["to"]["version"], "1.1.0", "{promoted}");
-    let ended = client.get(&at("deployments/2")).with(200).json();
+    let ended = client.read(&at("deployments/2"));
     assert_eq!(
         (&ended["state"], &ended["score"]),
         (&json!("promoted"), &score)
@@ -144,7 +139,7 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
             deploy.extend(["--share", "50"]);
         }
         said(&broker, &deploy);
-        let running = client.get(&at("deployments/latest")).with(200).json();
+        let running = client.read(&at("deployments/latest"));
         assert_eq!(running["share_percent"], handled, "{running}");
         let id = running["id"].to_string();
         let path = format!("{url}{}", at(&format!("deployments/{id}")));
@@ -154,15 +149,12 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         let complaint = run(&broker, &progress).exits(3).stderr;
         let code = run(&broker, &progress[..3]).code;
         assert_eq!(code, Some(3), "the rollback is not reported as a promotion");
-        assert!(
-            complaint.contains("events had different results"),
-            "{complaint}"
-        );
+        assert_contains(&complaint, "events had different results");
         let events = follower.finish();
         let last = events.rsplit("event: ").next().expect("an event");
         assert!(last.starts_with("ended\n"), "{events}");
         assert!(last.contains(r#""state":"rolled_back""#), "{last}");
-        let shown = client.get(SUBSCRIPTION).with(200).json();
+        let shown = client.read(SUBSCRIPTION);
         assert_eq!(
             (&shown["plugin"]["version"], shown.get("canary")),
             (&json!("1.0.0"), None)
@@ -221,7 +213,7 @@ fn a_version_that_holds_is_promoted_by_itself() {
     client.post(&at("deployments"), &asked).expect(201);
     publish_many(&client);
     said(&broker, &["plugin", "progress", "orders/route"]);
-    let shown = client.get(SUBSCRIPTION).with(200).json();
+    let shown = client.read(SUBSCRIPTION);
     assert_eq!(
         (&shown["plugin"]["version"], shown.get("canary")),
         (&json!("1.1.0"), None)

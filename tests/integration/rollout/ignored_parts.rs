@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Answer, Broker, eventually, repository};
 use serde_json::{Value, json};
 
-use crate::scene::{publish, queue, refused, subscribe, topic, upload};
+use crate::scene::{publish, queue, refused, subscribe, topic, upload, words};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 
@@ -58,11 +58,11 @@ fn parts_that_cannot_take_effect_are_refused() {
     names(state, invalid, "/items/0/expires_at");
     names(client.get(&at("state?key=k&prefix=p")), invalid, "prefix");
 
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     let mut moved = config.clone();
     moved["start"] = from;
     // Programs may repeat a put with a new `start`, which applies only at creation.
-    client.put(SUBSCRIPTION, &moved).expect(200);
+    client.update(SUBSCRIPTION, &moved);
     config["plugin"] = plugin.clone();
     config["canary"] =
         json!({"plugin": plugin, "share_percent": 0, "migrates": true, "guard": {"seconds": 5}});
@@ -80,7 +80,7 @@ fn parts_that_cannot_take_effect_are_refused() {
             "fuel>150%",
         ),
     ] {
-        let complaint = refused(&broker, &Vec::from_iter(line.split(' ')));
+        let complaint = refused(&broker, &words(line));
         assert!(complaint.contains(part), "{line}: {complaint}");
     }
 

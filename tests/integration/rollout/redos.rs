@@ -6,13 +6,14 @@ mod scripted;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client, assert_contains, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    counter, drain, french, move_to, orders, publish, queue, receive, rules, said, settle, shipped,
-    subscribe, topic, upload, upload_version, wait_for_job,
+    BATCH, await_counter, await_move, counter, drain, french, move_to, orders, publish, queue,
+    receive, rules, said, settle, shipped, subscribe, topic, upload, upload_version, wait_for_job,
+    words,
 };
 
 const REDO: &str = "/v1/topics/orders/subscriptions/route/redo";
@@ -65,8 +66,7 @@ fn wrong_messages_are_taken_back_and_missing_ones_sent_once() {
     }
     assert_eq!((ready("eu"), ready("rest")), (1, 2));
 
-    let event = client.get("/v1/topics/orders/events/2?explain=true");
-    let event = event.with(200).json();
+    let event = client.read("/v1/topics/orders/events/2?explain=true");
     let told = &event["subscriptions"][0];
     assert_eq!(told["plugin"], "router@1.1.0", "{event}");
     assert_eq!(told["to"][0]["queue"], "eu", "{event}");
@@ -90,27 +90,12 @@ fn a_redo_finds_messages_in_partitions_after_its_topic_has_moved() {
     broker.restart();
     let client = broker.client();
     orders(&client);
-    client
-        .put("/v1/queues/eu", &json!({"partitions": 3}))
-        .expect(200);
+    client.update("/v1/queues/eu", &json!({"partitions": 3}));
     for group in [2, 3, 1] {
-        eventually("the move", Duration::from_secs(60), || {
-            client
-                .post(
-                    "/v1/cluster/move",
-                    &json!({"topic": "orders", "group": group}),
-                )
-                .status
-                == 200
-        });
-        let headers = [("content-type", "application/cloudevents-batch+json")];
+        let request = json!({"topic": "orders", "group": group});
+        await_move(&client, &request, Duration::from_secs(60));
         client
-            .send(
-                "POST",
-                "/v1/topics/orders/messages",
-                &headers,
-                french(2).as_bytes(),
-            )
+            .post_as("/v1/topics/orders/messages", BATCH, french(2).as_bytes())
             .expect(200);
     }
     assert_eq!(corrected(&redo(&client, &[], false), "eu"), [9, 0, 0]);
@@ -124,9 +109,8 @@ fn a_redo_takes_no_message_for_consumed_while_its_queue_moves() {
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     let post = |path, count| {
-        let response = client.send("POST", path, &headers, french(count).as_bytes());
+        let response = client.post_as(path, BATCH, french(count).as_bytes());
         response.expect(200);
     };
     // The wrong messages are behind a backlog, and so arrive last.
@@ -148,21 +132,16 @@ fn a_redo_goes_on_after_a_crash_and_does_nothing_twice() {
     let mut broker = Broker::start();
     let client = broker.client();
     orders(&client);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     for _ in 0..EVENTS / 1_000 {
         let batch = french(1_000);
         let path = "/v1/topics/orders/messages";
-        client
-            .send("POST", path, &headers, batch.as_bytes())
-            .expect(200);
+        client.post_as(path, BATCH, batch.as_bytes()).expect(200);
     }
     client.post(REDO, &asked(&[], false)).expect(202);
     eventually("a first step", Duration::from_secs(25), || {
-        client.get(REDO).with(200).json()["processed"] != 0
+        client.read(REDO)["processed"] != 0
     });
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     let task = ended(&client);
     // All orders that the filter took but for the one that was there already.
     assert_eq!(task["changed"], EVENTS + 3, "{task}");
@@ -190,11 +169,8 @@ fn parked_events_and_changed_forms_are_put_right() {
     for kind in ["a", "fail", "drop"] {
         let event = json!({"specversion": "1.0", "id": kind, "source": "/t", "type": kind,
             "data": data});
-        let headers = [("content-type", "application/cloudevents+json")];
         let path = "/v1/topics/orders/messages";
-        client
-            .send("POST", path, &headers, event.to_string().as_bytes())
-            .expect(200);
+        client.post_event(path, &event).expect(200);
     }
     let redact = |version: &str, field: &str| {
         let rule = json!({"action": "mask", "paths": [field], "with": "hidden"});
@@ -241,13 +217,13 @@ fn a_redo_waits_for_room_and_ends_when_somebody_says_so() {
     let client = broker.client();
     orders(&client);
     let full = json!({"max_entries": 1});
-    client.put("/v1/queues/rest", &full).expect(200);
+    client.update("/v1/queues/rest", &full);
     client.get(REDO).refused(404, "redo_not_found");
     client.delete(REDO).refused(404, "redo_not_found");
     let waits = || {
         client.post(REDO, &asked(&[], false)).expect(202);
         eventually("a redo without room", Duration::from_secs(25), || {
-            client.get(REDO).with(200).json()["obstacle"]["code"] == "queue_full"
+            client.read(REDO)["obstacle"]["code"] == "queue_full"
         });
     };
     waits();
@@ -275,15 +251,11 @@ fn messages_in_another_data_group_are_taken_back_as_well() {
     orders(&client);
     for (queue, group) in [("eu", 1), ("rest", 2)] {
         let asked = json!({"queue": queue, "group": group});
-        eventually("the end of the move", Duration::from_secs(20), || {
-            client.post("/v1/cluster/move", &asked).json()["is_moving"] == false
-        });
+        await_move(&client, &asked, Duration::from_secs(20));
     }
     (0..3).for_each(|_| drop(publish(&client, "orders", &json!({"country": "de"}))));
     let ready = |queue: &str, count: u64| {
-        eventually("what is under way", Duration::from_secs(25), || {
-            counter(&client, queue, "ready") == count
-        });
+        await_counter(&client, queue, "ready", count, Duration::from_secs(25));
     };
     ready("eu", 6);
     // There and back: the topic is in the group of one of the queues.
@@ -354,23 +326,11 @@ fn the_command_tells_what_a_redo_has_changed() {
     let client = broker.client();
     orders(&client);
     let rules = rules(&["fr"]).to_string();
-    let line = [
-        "plugin",
-        "redo",
-        "router@1.1.0",
-        "--on",
-        "orders/route",
-        "--config",
-        &rules,
-        "--from",
-        "1",
-    ];
+    let line = format!("plugin redo router@1.1.0 --on orders/route --config {rules} --from 1");
+    let line = words(&line);
     let told = said(&broker, &[&line[..], &["--dry-run"]].concat());
     assert!(told.contains("would change 2 of 5 events"), "{told}");
     let told = said(&broker, &line);
-    assert!(
-        told.contains("router@1.1.0 changed 2 of 5 events"),
-        "{told}"
-    );
+    assert_contains(&told, "router@1.1.0 changed 2 of 5 events");
     assert_eq!(counter(&client, "rest", "ready"), 3);
 }

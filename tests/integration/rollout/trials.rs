@@ -2,18 +2,15 @@
 
 use std::fs;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, assert_contains};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::scene::{publish, queue, refused, said, shipped, subscribe, topic, upload};
+use crate::scene::{
+    publish, queue, refused, rules, said, shipped, subscribe, topic, upload, words,
+};
 
 const TRY: &str = "/v1/plugins/router/versions/1.0.0/try";
-
-/// Rules that send orders of France to `eu`, and all others to `rest`.
-fn rules() -> Value {
-    json!({"rules": [{"data": {"/country": "fr"}, "to": ["eu"]}], "default": ["rest"]})
-}
 
 fn order(country: &str) -> Value {
     json!({"data": {"country": country}})
@@ -154,7 +151,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
     let client = broker.client();
     upload(&client, "router", &shipped("content-router")).expect(201);
     let cases = json!([{"event": order("fr")}, {"event": order("us")}]);
-    let trial = json!({"config": rules(), "destinations": ["eu", "rest"], "cases": cases});
+    let trial = json!({"config": rules(&["fr"]), "destinations": ["eu", "rest"], "cases": cases});
     let file = broker.data().join("orders.json");
     fs::write(&file, trial.to_string()).expect("a file");
     let file = file.to_str().expect("text");
@@ -175,10 +172,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
         .replace(r#""to":["rest"]"#, r#""to":["eu"]"#);
     fs::write(file, other).expect("a file");
     let wrong = refused(&broker, &["plugin", "try", "router@1.0.0", file]);
-    assert!(
-        wrong.contains("1 of 2 results differ from the expected ones"),
-        "{wrong}"
-    );
+    assert_contains(&wrong, "1 of 2 results differ from the expected ones");
 
     topic(&client, "orders");
     queue(&client, "all");
@@ -186,16 +180,9 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
     ["fr", "us"]
         .iter()
         .for_each(|country| drop(publish(&client, "orders", &json!({"country": country}))));
-    let config = rules().to_string();
-    let line = [
-        "plugin",
-        "try",
-        "router@1.0.0",
-        "--topic",
-        "orders",
-        "--config",
-        &config,
-    ];
+    let config = rules(&["fr"]).to_string();
+    let line = format!("plugin try router@1.0.0 --topic orders --config {config}");
+    let line = words(&line);
     let told = said(&broker, &[&line[..], &["--output", "json"]].concat());
     let told: Value = serde_json::from_str(&told).expect("JSON");
     let answers = [&told["results"][0]["answer"], &told["results"][1]["answer"]];

@@ -9,17 +9,13 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    consume, get, numbered, numbers, post_all, queue, ready, subscribe, topic, wait_for_job,
+    consume, get, jq, numbered, numbers, post_all, queue, ready, subscribe, topic, wait_for_job,
 };
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 const DEPLOYMENTS: &str = "/v1/topics/t/subscriptions/s/deployments";
 const ROLLBACK: &str = "/v1/topics/t/subscriptions/s/deployments/latest/rollback";
 const PATIENCE: Duration = Duration::from_secs(120);
-
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
-}
 
 fn start_with(flags: &[&str], mut config: Value) -> (Broker, Client) {
     let broker = Broker::start_with_flags(flags);
@@ -40,10 +36,7 @@ fn publish(client: &Client, all: std::ops::Range<u64>) {
 }
 
 fn read(client: &Client, path: &str) -> Value {
-    client
-        .get(&format!("{SUBSCRIPTION}{path}"))
-        .with(200)
-        .json()
+    client.read(&format!("{SUBSCRIPTION}{path}"))
 }
 
 /// The state of each version, oldest first.
@@ -88,10 +81,7 @@ fn a_filter_is_backtested_shadowed_deployed_and_rolled_back() {
         .expect(200);
     publish(&client, 32..48);
     assert_eq!(numbers(&consume(&client, "q", 3)), [33, 34, 35]);
-    assert_eq!(
-        client.post(ROLLBACK, &json!({})).with(200).json()["version"],
-        1
-    );
+    assert_eq!(client.invoke(ROLLBACK, &json!({}))["version"], 1);
     assert_eq!(read(&client, "")["filter"], keys(&["0", "1"]));
     assert_eq!(states(&client), json!(["in_force", "rolled_back"]));
 }
@@ -125,7 +115,7 @@ fn a_rollback_keeps_a_later_update_of_the_filter_unless_it_names_a_version() {
     client.post(DEPLOYMENTS, &both).expect(201);
     let mut update = read(&client, "");
     update["filter"] = keys(&["2"]);
-    client.put(SUBSCRIPTION, &update).expect(200);
+    client.update(SUBSCRIPTION, &update);
     client.post(ROLLBACK, &json!({})).expect(200);
     let now = read(&client, "");
     assert_eq!([&now["plugin"], &now["filter"]], [&jq("."), &keys(&["2"])]);
@@ -160,12 +150,7 @@ fn a_refusal_at_admission_does_not_fall_back_but_a_failure_does() {
     client
         .post("/v1/topics/t/admission/deployments", &trial)
         .expect(201);
-    let status = |number| {
-        let (headers, body) = ([("content-type", "application/json")], format!("{number}"));
-        client
-            .send("POST", "/v1/topics/t/messages", &headers, body.as_bytes())
-            .status
-    };
+    let status = |number| client.post("/v1/topics/t/messages", &json!(number)).status;
     assert_eq!([0, 1, 2].map(status), [422, 200, 200]);
     assert_eq!(numbers(&consume(&client, "q", 2)), [1, 12]);
     let versions = get(&client, "topics/t/admission/versions");

@@ -1,6 +1,8 @@
 //! A new user's first steps at a terminal: the greeting, the first commands, and common mistakes.
 
-use millrace_tests::{Broker, Cli, Terminal, cli, closed_address, millrace};
+use millrace_tests::{
+    Broker, Cli, Terminal, assert_contains, assert_contains_all, cli, closed_address, millrace,
+};
 
 use crate::scene::{refused, said};
 
@@ -41,10 +43,7 @@ fn a_thing_that_exists_is_not_changed_by_its_creation() {
     assert_eq!(said(&broker, &create[..3]), "queue q already exists\n");
     let other = ["queue", "create", "q", "--visibility-seconds", "5"];
     let refusal = refused(&broker, &other);
-    assert!(
-        refusal.contains("visibility_seconds is 60, not 5"),
-        "{refusal}"
-    );
+    assert_contains(&refusal, "visibility_seconds is 60, not 5");
     let shown = said(&broker, &["queue", "show", "q", "--output", "json"]);
     assert!(shown.contains("\"visibility_seconds\": 60"), "{shown}");
 }
@@ -179,13 +178,14 @@ fn a_person_is_greeted_and_the_log_follows() {
     let mut broker = Terminal::start(&format!("serve --data {} {flags}", data.display()));
     let text = broker.wait_for("listening on http://127.0.0.1:");
     let greeting = format!("  data       {}\n", data.display());
-    for part in [
-        "listening on http://127.0.0.1:",
-        &greeting,
-        " receive hello --ack\n",
-    ] {
-        assert!(text.contains(part), "{part:?} is missing in {text}");
-    }
+    assert_contains_all(
+        &text,
+        &[
+            "listening on http://127.0.0.1:",
+            &greeting,
+            " receive hello --ack\n",
+        ],
+    );
     let server = text
         .split("export MILLRACE_SERVER=")
         .nth(1)

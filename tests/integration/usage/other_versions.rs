@@ -61,7 +61,7 @@ impl Proxy {
     fn last_body(&self, start: &str) -> Value {
         let is_wanted = |it: &Posted| it.line.starts_with(start);
         let last = self.0.posted().into_iter().rfind(is_wanted).unwrap();
-        serde_json::from_str(&last.body).unwrap()
+        last.json()
     }
 }
 

@@ -88,6 +88,16 @@ impl Broker {
         broker
     }
 
+    /// As [`Broker::start`], with these environment variables.
+    #[must_use]
+    pub fn start_with_env(variables: &[(&str, &str)]) -> Self {
+        Self::start_with(|broker| {
+            for (name, value) in variables {
+                broker.set(name, value);
+            }
+        })
+    }
+
     /// As [`Broker::start`], with one data group and no balancing.
     #[must_use]
     pub fn start_with_one_group() -> Self {
@@ -182,6 +192,13 @@ impl Broker {
         if let Err(end) = self.try_restart() {
             panic!("the broker did not start ({end}); it said:\n{}", self.log());
         }
+    }
+
+    /// Kills the process, restarts it on the same data, and returns a client for the new port.
+    pub fn kill_and_restart(&mut self) -> Client {
+        self.kill();
+        self.restart();
+        self.client()
     }
 
     /// As [`Broker::restart`], for a start that may fail.

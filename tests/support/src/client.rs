@@ -7,6 +7,12 @@ use ureq::http::{HeaderMap, Request};
 
 use crate::intercept;
 
+/// The media type of the structured mode of CloudEvents.
+pub const STRUCTURED: &str = "application/cloudevents+json";
+
+/// The media type of the batched mode of CloudEvents.
+pub const BATCH: &str = "application/cloudevents-batch+json";
+
 /// Ends a request that hangs. An upload that compiles a plugin can take minutes on a busy machine.
 const ANSWER_SECONDS_MAX: u64 = 300;
 
@@ -20,6 +26,8 @@ pub struct Client {
     url: String,
     /// How long a request is repeated while the cluster has no leader.
     retries_for: Duration,
+    /// Headers that every request gets.
+    headers: Vec<(&'static str, String)>,
 }
 
 impl Client {
@@ -42,6 +50,7 @@ impl Client {
             agent: config.into(),
             url: url.to_owned(),
             retries_for: Duration::ZERO,
+            headers: Vec::new(),
         }
     }
 
@@ -52,6 +61,20 @@ impl Client {
             retries_for: Duration::from_secs(ANSWER_SECONDS_MAX),
             ..Self::new(url)
         }
+    }
+
+    /// Returns a client that adds this header to every request.
+    #[must_use]
+    pub fn with_header(&self, name: &'static str, value: &str) -> Self {
+        let mut client = self.clone();
+        client.headers.push((name, value.to_owned()));
+        client
+    }
+
+    /// Returns a client that authenticates with this bearer token.
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        self.with_header("authorization", &format!("Bearer {token}"))
     }
 
     /// Sends any request.
@@ -104,6 +127,9 @@ impl Client {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url));
+        for (name, value) in &self.headers {
+            request = request.header(*name, value);
+        }
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -158,6 +184,73 @@ impl Client {
     #[track_caller]
     pub fn post(&self, path: &str, body: &Value) -> Answer {
         self.send("POST", path, &JSON, body.to_string().as_bytes())
+    }
+
+    /// Posts a body of any media type.
+    #[track_caller]
+    pub fn post_as(&self, path: &str, media_type: &str, body: &[u8]) -> Answer {
+        self.send("POST", path, &[("content-type", media_type)], body)
+    }
+
+    /// Posts a CloudEvent in the structured mode.
+    #[track_caller]
+    pub fn post_event(&self, path: &str, event: &Value) -> Answer {
+        self.post_as(path, STRUCTURED, event.to_string().as_bytes())
+    }
+
+    /// Posts an array of CloudEvents in the batched mode.
+    #[track_caller]
+    pub fn post_batch(&self, path: &str, events: &Value) -> Answer {
+        self.post_as(path, BATCH, events.to_string().as_bytes())
+    }
+
+    /// Calls an SQS action in the JSON protocol.
+    #[track_caller]
+    pub fn sqs(&self, action: &str, input: &Value) -> Answer {
+        let headers = [
+            ("x-amz-target", &*format!("AmazonSQS.{action}")),
+            ("content-type", "application/x-amz-json-1.0"),
+        ];
+        self.send("POST", "/", &headers, input.to_string().as_bytes())
+    }
+
+    /// Sends a GET that must get 200, and returns the JSON body.
+    #[track_caller]
+    pub fn read(&self, path: &str) -> Value {
+        self.get(path).with(200).json()
+    }
+
+    /// Sends a PUT that must get 201.
+    #[track_caller]
+    pub fn create(&self, path: &str, body: &Value) {
+        self.put(path, body).expect(201);
+    }
+
+    /// Sends a PUT that must get 200.
+    #[track_caller]
+    pub fn update(&self, path: &str, body: &Value) {
+        self.put(path, body).expect(200);
+    }
+
+    /// Sends a POST that must get 200, and returns the JSON body.
+    #[track_caller]
+    pub fn invoke(&self, path: &str, body: &Value) -> Value {
+        self.post(path, body).with(200).json()
+    }
+
+    /// Returns the text of `/metrics`.
+    #[track_caller]
+    pub fn metrics(&self) -> String {
+        self.get("/metrics").with(200).text()
+    }
+
+    /// Returns the integer value of a series, given as its name and all its labels.
+    #[track_caller]
+    pub fn metric(&self, series: &str) -> u64 {
+        let metrics = self.metrics();
+        let mut lines = metrics.lines();
+        let value = lines.find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
+        value.unwrap_or_else(|| panic!("no {series} in {metrics}"))
     }
 }
 

@@ -22,6 +22,15 @@ pub struct Posted {
     pub at: Instant,
 }
 
+impl Posted {
+    /// Parses the body as JSON.
+    #[track_caller]
+    #[must_use]
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.body).expect("the body is JSON")
+    }
+}
+
 /// An HTTP server on a free port of this machine. It serves until the test ends.
 #[derive(Clone, Debug)]
 pub struct Endpoint {

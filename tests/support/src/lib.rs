@@ -34,6 +34,7 @@ pub mod scene;
 mod script;
 mod shuffle;
 mod terminal;
+mod text;
 mod wait;
 mod watch;
 
@@ -56,5 +57,6 @@ pub use memory::fast_temp_dir;
 pub use mount::{LoopDisk, SlowDisk, TmpDisk};
 pub use script::{Session, differences};
 pub use terminal::Terminal;
+pub use text::{assert_contains, assert_contains_all};
 pub use wait::{Wait, awaited, eventually};
 pub use watch::Watch;

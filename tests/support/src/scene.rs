@@ -10,11 +10,14 @@ use serde_json::{Value, json};
 
 use crate::{Answer, Client, awaited, eventually};
 
-pub use self::batches::{BATCH, assert_in_key_order, consume, numbered, numbers, post_all};
-pub use self::brokers::{TOKEN, audit, file_of_tokens, guarded, refused, run, said, three_groups};
-pub use self::plugins::{
-    french, gate_text, moody_text, orders, padded, rules, shipped, upload, upload_version,
+pub use self::batches::{assert_in_key_order, consume, numbered, numbers, post_all};
+pub use self::brokers::{
+    TOKEN, audit, file_of_tokens, guarded, refused, run, said, three_groups, words,
 };
+pub use self::plugins::{
+    french, gate_text, jq, moody_text, orders, padded, rules, shipped, upload, upload_version,
+};
+pub use crate::client::{BATCH, STRUCTURED};
 
 /// The id of an account.
 pub const SHOP: &str = "123456789012";
@@ -30,38 +33,32 @@ pub fn queue(client: &Client, name: &str) {
 /// Creates a queue.
 #[track_caller]
 pub fn queue_with(client: &Client, name: &str, config: &Value) {
-    client
-        .put(&format!("/v1/queues/{name}"), config)
-        .expect(201);
+    client.create(&format!("/v1/queues/{name}"), config);
 }
 
 /// Creates a topic with the defaults.
 #[track_caller]
 pub fn topic(client: &Client, name: &str) {
-    client
-        .put(&format!("/v1/topics/{name}"), &json!({}))
-        .expect(201);
+    client.create(&format!("/v1/topics/{name}"), &json!({}));
 }
 
 /// Creates a subscription.
 #[track_caller]
 pub fn subscribe(client: &Client, topic: &str, name: &str, config: &Value) {
     let path = format!("/v1/topics/{topic}/subscriptions/{name}");
-    client.put(&path, config).expect(201);
+    client.create(&path, config);
 }
 
 /// Publishes a plain JSON body; the broker makes an event of it.
 #[track_caller]
 pub fn publish(client: &Client, topic: &str, data: &Value) -> Value {
-    let answer = client.post(&format!("/v1/topics/{topic}/messages"), data);
-    answer.with(200).json()["messages"][0].clone()
+    client.invoke(&format!("/v1/topics/{topic}/messages"), data)["messages"][0].clone()
 }
 
 /// Sends a plain JSON body straight to a queue.
 #[track_caller]
 pub fn send(client: &Client, queue: &str, data: &Value) -> Value {
-    let answer = client.post(&format!("/v1/queues/{queue}/messages"), data);
-    answer.with(200).json()["messages"][0].clone()
+    client.invoke(&format!("/v1/queues/{queue}/messages"), data)["messages"][0].clone()
 }
 
 /// Receives what is there, at once.
@@ -73,8 +70,7 @@ pub fn receive(client: &Client, queue: &str, max: u32) -> Vec<Value> {
 /// Receives.
 #[track_caller]
 pub fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec<Value> {
-    let answer = client.post(&format!("/v1/queues/{queue}/receive"), request);
-    let answer = answer.with(200).json();
+    let answer = client.invoke(&format!("/v1/queues/{queue}/receive"), request);
     answer["messages"].as_array().expect("a list").clone()
 }
 
@@ -82,7 +78,7 @@ pub fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec<Value>
 #[track_caller]
 pub fn await_waiting_receives(client: &Client, count: u32) {
     let waiting = || {
-        let metrics = client.get("/metrics").with(200).text();
+        let metrics = client.metrics();
         let mut lines = metrics.lines();
         lines.find_map(|it| it.strip_prefix("millrace_waiting_receives ")?.parse().ok())
     };
@@ -123,11 +119,23 @@ pub fn settle(
 /// A counter of a queue.
 #[track_caller]
 pub fn counter(client: &Client, queue: &str, name: &str) -> u64 {
-    let shown = client.get(&format!("/v1/queues/{queue}")).with(200).json();
+    let shown = client.read(&format!("/v1/queues/{queue}"));
     let value = shown["counters"].get(name).or_else(|| shown.get(name));
     value
         .and_then(Value::as_u64)
         .unwrap_or_else(|| panic!("no {name} in {shown}"))
+}
+
+/// Waits until a counter of a queue has the expected value.
+#[track_caller]
+pub fn await_counter(client: &Client, queue: &str, name: &str, expected: u64, most: Duration) {
+    let what = format!("{expected} {name} in {queue}");
+    awaited(
+        &what,
+        most,
+        || counter(client, queue, name),
+        |it| *it == expected,
+    );
 }
 
 /// Runs `steps` with a number of seconds for a lease or a delay, and returns their result if they
@@ -155,10 +163,19 @@ pub fn move_to(client: &Client, (kind, name): (&str, &str), group: u32) {
     });
 }
 
+/// Repeats a request to `/v1/cluster/move`, whatever errors it gets, until the move is complete.
+#[track_caller]
+pub fn await_move(client: &Client, request: &Value, most: Duration) {
+    let repeat = || client.post("/v1/cluster/move", request).json();
+    awaited("the end of the move", most, repeat, |it| {
+        it["is_moving"] == false
+    });
+}
+
 /// The JSON at `/v1/PATH`.
 #[track_caller]
 pub fn get(client: &Client, path: &str) -> Value {
-    client.get(&format!("/v1/{path}")).with(200).json()
+    client.read(&format!("/v1/{path}"))
 }
 
 /// The number of ready messages in a queue.
@@ -191,12 +208,29 @@ pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
     client.send("POST", path, &headers, body.to_string().as_bytes())
 }
 
+/// Posts a backtest to `path`, and returns its report. See [`wait_for_job`] for `most`.
+#[track_caller]
+pub fn backtest_report(client: &Client, path: &str, request: &Value, most: Duration) -> Value {
+    let task = client.post(path, request).with(202).json();
+    let mut task = wait_for_job(client, &format!("{path}/{}", task["id"]), most);
+    assert_eq!(task["state"], "done", "{task}");
+    task["report"].take()
+}
+
+/// Creates a key for a user, and returns its token.
+#[track_caller]
+pub fn create_token(client: &Client, user: &str) -> String {
+    let response = client.post(&format!("/v1/users/{user}/keys"), &json!({}));
+    let key = response.with(201).json();
+    key["token"].as_str().expect("a key has a token").to_owned()
+}
+
 /// Waits until the job or deployment at `path` no longer runs, and returns it. It has `most` for
 /// each event that it began with, and cannot save any up: one that stalls, starts over or grows
 /// fails the test.
 #[track_caller]
 pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
-    let job = || client.get(path).with(200).json();
+    let job = || client.read(path);
     let mut last = job();
     let total = last["total"].as_u64();
     let progress = |job: &Value| job["processed"].as_u64().min(total);

@@ -76,8 +76,7 @@ fn balance_applies_to_existing_data_once_and_needs_format_2() {
     assert_eq!(groups(&broker), 2);
     let more = json!({"groups": 3});
     broker.client().post(BALANCING, &more).expect(200);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_eq!(groups(&broker), 3, "the operator's later choice stays");
     broker.kill();
     broker.set("MILLRACE_FORMAT_VERSION_MAX", "1");
@@ -119,7 +118,7 @@ fn separated_resources_come_together_when_a_feature_needs_it() {
     topic(&client, "t");
     subscribe(&client, "t", "s", &json!({"to": {"queue": "small"}}));
     let config = json!({"max_entries": 1, "dead_letter": {"queue": "dead", "max_receives": 1}});
-    client.put("/v1/queues/small", &config).expect(200);
+    client.update("/v1/queues/small", &config);
     post_all(&client, "topics/t", None, [numbered(1)]);
     client
         .post("/v1/topics/t/messages", &json!(2))
@@ -166,12 +165,10 @@ fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
         ("free", json!({})),
         ("limited", json!({"max_entries": 9_000})),
     ] {
-        client
-            .put(
-                &format!("/v1/topics/{name}"),
-                &json!({"retention_bytes": 0}),
-            )
-            .expect(201);
+        client.create(
+            &format!("/v1/topics/{name}"),
+            &json!({"retention_bytes": 0}),
+        );
         queue_with(&client, name, &config);
         subscribe(&client, name, "s", &json!({"to": {"queue": name}}));
     }
@@ -215,12 +212,10 @@ fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
         load("queues/hot", "hot");
         get(&client, "queues/hot")["partitioning"].is_object()
     });
-    client
-        .put(
-            "/v1/queues/hot",
-            &json!({"max_partitions": 2, "wait_seconds": 1}),
-        )
-        .expect(200);
+    client.update(
+        "/v1/queues/hot",
+        &json!({"max_partitions": 2, "wait_seconds": 1}),
+    );
 }
 
 #[test]
@@ -232,9 +227,7 @@ fn an_idle_shared_queue_does_not_keep_busy_topics_together() {
     queue(&client, "audit");
     for name in names {
         let config = json!({"retention_bytes": 0});
-        client
-            .put(&format!("/v1/topics/{name}"), &config)
-            .expect(201);
+        client.create(&format!("/v1/topics/{name}"), &config);
         let config = json!({"max_entries": 10, "overflow": "drop_oldest"});
         queue_with(&client, name, &config);
         subscribe(&client, name, "s", &json!({"to": {"queue": name}}));

@@ -1,6 +1,6 @@
 //! Groups that are emptied and removed.
 
-use millrace_tests::{Broker, Cli, Client, eventually};
+use millrace_tests::{Broker, Cli, Client, assert_contains, eventually};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -50,12 +50,7 @@ fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore(
     relocate(&client, &json!({"queue": "q", "group": 2}));
     let first = post_all(&client, "topics/t", Some("key"), (0..50).map(numbered));
     resize(&client, &[1]);
-    assert!(
-        client
-            .get("/v1/cluster/plan")
-            .text()
-            .contains("dissolve_group")
-    );
+    assert_contains(&client.get("/v1/cluster/plan").text(), "dissolve_group");
     resize(&client, &[1, 4]);
     let problem = client
         .post("/v1/cluster/move", &json!({"queue": "q", "group": 2}))

@@ -58,7 +58,7 @@ fn a_group_without_a_leader_leaves_the_nodes_ready() {
         });
         let config = json!({"kind": "fifo", "visibility_seconds": node});
         let path = format!("/v1/queues/{other}");
-        client.put(&path, &config).expect(200);
+        client.update(&path, &config);
     }
     cluster.node(2).kill();
     let client = millrace_tests::Client::new(&cluster.url(1));

@@ -78,18 +78,14 @@ fn a_dead_letter_setting_moves_the_smaller_side_and_a_refused_one_nothing() {
     let config = |dead| json!({"kind": "fifo", "dead_letter": dead_letter(dead)});
     let response = client.put("/v1/queues/full", &config("standard"));
     assert!(response.text().contains("kinds_differ"), "{response:?}");
-    let headers = [
-        ("content-type", "application/json"),
-        ("if-match", "\"999\""),
-    ];
-    let body = config("empty").to_string();
-    let response = client.send("PUT", "/v1/queues/full", &headers, body.as_bytes());
+    let stale = client.with_header("if-match", "\"999\"");
+    let response = stale.put("/v1/queues/full", &config("empty"));
     assert_eq!((response.status, groups()), (412, [2, 1, 1]));
 
-    client.put("/v1/queues/full", &config("empty")).expect(200);
+    client.update("/v1/queues/full", &config("empty"));
     assert_eq!(groups(), [2, 2, 1]);
     queue_with(&client, "idle", &fifo);
-    client.put("/v1/queues/idle", &config("dead")).expect(200);
+    client.update("/v1/queues/idle", &config("dead"));
     assert_eq!(group(&client, "queues/idle"), 3);
 }
 
@@ -108,7 +104,7 @@ fn more_than_64_tied_resources_get_a_dead_letter_queue_and_another_group() {
     });
     queue(&client, "dead");
     let config = json!({"max_entries": 5, "dead_letter": dead_letter("dead")});
-    client.put("/v1/queues/q0", &config).expect(200);
+    client.update("/v1/queues/q0", &config);
     let groups = ["queues/q69", "queues/dead"].map(|it| group(&client, it));
     assert_eq!(groups, [2, 2]);
 }
@@ -212,7 +208,7 @@ fn a_long_poll_sees_the_partitions_of_a_raise() {
     thread::scope(|scope| {
         let poll = scope.spawn(|| receive_with(&broker.client(), "q", &request));
         await_waiting_receives(&client, 1);
-        client.put("/v1/queues/q", &config(32)).expect(200);
+        client.update("/v1/queues/q", &config(32));
         // Otherwise it would find the message only by its last attempt, after its wait.
         await_waiting_receives(&client, 32);
         post_all(&client, "queues/q", None, [numbered(1)]);

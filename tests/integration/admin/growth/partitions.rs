@@ -47,17 +47,13 @@ fn counters_peek_rewind_and_purge_cover_all_partitions() {
         get(&client, "queues/q")["partitioning"],
         json!({"groups": [1, 2, 3]})
     );
-    client
-        .put("/v1/queues/q", &get(&client, "queues/q"))
-        .expect(200);
+    client.update("/v1/queues/q", &get(&client, "queues/q"));
     post_all(&client, "queues/q", None, (0..30).map(numbered));
     client
         .post("/v1/queues/q/messages", &json!(30))
         .refused(429, "queue_full");
     relocate(&client, &json!({"queue": "q", "partition": 2, "group": 1}));
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     assert_eq!(ready(&client, "q"), 30);
     eventually("the metric", PATIENCE, || {
         client.get("/metrics/objects").text().lines().any(|it| {
@@ -181,14 +177,7 @@ fn sqs_sees_one_queue() {
     queue_with(&client, "q.fifo", &fifo(json!({})));
     let sqs = |action: &str, mut body: Value| {
         body["QueueUrl"] = format!("{}/000000000000/q.fifo", broker.url()).into();
-        let headers = [
-            ("x-amz-target", &*format!("AmazonSQS.{action}")),
-            ("content-type", "application/x-amz-json-1.0"),
-        ];
-        client
-            .send("POST", "/", &headers, body.to_string().as_bytes())
-            .with(200)
-            .json()
+        client.sqs(action, &body).with(200).json()
     };
     sqs(
         "SetQueueAttributes",
@@ -224,9 +213,7 @@ fn sqs_sees_one_queue() {
 fn another_account_moves_its_topic_and_partitions_its_queue() {
     let broker = three_groups();
     let client = broker.client();
-    client
-        .put("/v1/accounts/123456789012", &json!({}))
-        .expect(201);
+    client.create("/v1/accounts/123456789012", &json!({}));
     let call = |method, path: &str, body: Value| {
         let headers = [
             ("millrace-account", "123456789012"),

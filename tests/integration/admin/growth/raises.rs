@@ -16,7 +16,7 @@ use crate::scene::{
 fn set_partitions(client: &Client, count: u32) {
     let mut config = get(client, "queues/q");
     config["partitions"] = count.into();
-    client.put("/v1/queues/q", &config).expect(200);
+    client.update("/v1/queues/q", &config);
 }
 
 fn is_raising(client: &Client) -> bool {
@@ -50,9 +50,7 @@ fn a_key_leaves_its_partition_only_when_it_has_no_message_there() {
             receive(&client, "q", 16);
         }
         set_partitions(&client, 3);
-        broker.kill();
-        broker.restart();
-        let client = broker.client();
+        let client = broker.kill_and_restart();
         assert_eq!(counter(&client, "q", state), 16);
         assert_eq!(sent_to(&client, 16..32), [0].into());
         assert!(is_raising(&client));
@@ -151,9 +149,7 @@ fn queues_that_cannot_move_keep_nothing_else_from_transactions() {
             (0..20).map(numbered),
         );
         config["partitions"] = 2.into();
-        client
-            .put(&format!("/v1/queues/{name}"), &config)
-            .expect(200);
+        client.update(&format!("/v1/queues/{name}"), &config);
     }
     topic(&client, "t");
     move_to(&client, ("topic", "t"), 3);

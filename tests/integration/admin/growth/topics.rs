@@ -81,8 +81,7 @@ fn a_topic_takes_everything_along_there_and_back() {
             .client()
             .post("/v1/cluster/move", &json!({"topic": "t", "group": group}));
         if group == 3 {
-            broker.kill();
-            broker.restart();
+            broker.kill_and_restart();
         }
         let client = broker.client();
         move_topic(&client, "t", group);

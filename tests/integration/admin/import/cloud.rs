@@ -2,11 +2,11 @@
 
 mod faults;
 
-use millrace_tests::{Broker, Cli, Endpoint, eventually};
+use millrace_tests::{Broker, Cli, Endpoint, assert_contains, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
 use super::PATIENCE;
-use crate::scene::{TOKEN, counter, file_of_tokens};
+use crate::scene::{TOKEN, await_counter, file_of_tokens};
 
 const FLAGS: [&str; 2] = ["--aws-account=123456789012", "--push-allow=127.0.0.0/8"];
 const QUEUE: &str = "arn:aws:sqs:us-east-1:123456789012";
@@ -76,16 +76,7 @@ fn assert_link_moves_a_message(source: &Broker, target: &Broker) {
         target,
         &["link", "resume", "--all", "--credentials-from-env"],
     );
-    eventually("the message has moved", PATIENCE, || {
-        counter(&target.client(), "orders", "ready") == 1
-    });
-}
-
-#[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "{part:?} is not in:\n{text}");
-    }
+    await_counter(&target.client(), "orders", "ready", 1, PATIENCE);
 }
 
 fn names(resources: &Value) -> Vec<&str> {
@@ -186,7 +177,7 @@ fn sqs_and_sns_resources_equal_those_created_through_their_apis() {
         "the principal s3.amazonaws.com",
         "--aws-account 123456789012",
     ];
-    assert_contains(&findings, &expected);
+    assert_contains_all(&findings, &expected);
     let url = format!("{}/123456789012/orders", source.url());
     let link = json!({
         "direction": "inbound", "local": {"queue": "orders"}, "paused": true,
@@ -210,13 +201,13 @@ fn a_selection_includes_referenced_queues_without_links() {
     let (file, findings) = select("sqs", "ord");
     assert_eq!(names(&file["queues"]), ["dead", "orders"]);
     assert_eq!(names(&file["links"]), ["sqs-orders"]);
-    assert_contains(&findings, &["queue dead: no link"]);
+    assert_contains(&findings, "queue dead: no link");
     let (file, _) = select("sns", "books");
     assert_eq!(names(&file), ["queues", "subscriptions", "topics"]);
     assert_eq!(names(&file["queues"]), ["ledger.fifo"]);
     let (file, findings) = select("aws", "nothing");
     assert_eq!(file, json!({}));
-    assert_contains(&findings, &["check the region"]);
+    assert_contains(&findings, "check the region");
 }
 
 #[test]
@@ -235,7 +226,7 @@ fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
     });
     let (file, findings) = converted(import("sns", source.url()), 0);
     assert_eq!(names(&file), ["topics"]);
-    assert_contains(
+    assert_contains_all(
         &findings,
         &["/hook to sales: the endpoint must", "another region"],
     );
@@ -275,7 +266,7 @@ fn cmq_resources_equal_those_created_through_its_api() {
     assert_eq!(names(&part["queues"]), ["orders", "q1", "q9"]);
     assert_eq!(names(&part["links"]), ["cmq-orders"]);
     let (file, findings) = converted(import("cmq", source.url()), 0);
-    assert_contains(
+    assert_contains_all(
         &findings,
         &["54 links", "queue b, Transaction", "--push-allow"],
     );
@@ -337,7 +328,7 @@ fn a_rewind_period_of_tdmq_raises_the_retention() {
     let command = with_credentials(&["import", "--from", "cmq", "--endpoint", source.url()]);
     let (file, findings) = converted(command.args(["--data-endpoint", "https://cmq.invalid"]), 0);
     assert_eq!(file["queues"]["jobs"]["rewind_seconds"], 86_400);
-    assert_contains(&findings, &["raised to 86400 s"]);
+    assert_contains(&findings, "raised to 86400 s");
 }
 
 #[test]
@@ -370,8 +361,8 @@ fn requests_are_signed_and_need_only_read_access() {
     ] {
         let with_id =
             || import(cloud, source.url()).env(id, key["access_key_id"].as_str().unwrap());
-        assert_contains(&with_id().run().exits(1).stderr, &[code]);
+        assert_contains(&with_id().run().exits(1).stderr, code);
         let signed = with_id().env(secret, key["secret_access_key"].as_str().unwrap());
-        assert_contains(&converted(signed, 0).1, &["1 queue, 1 topic"]);
+        assert_contains(&converted(signed, 0).1, "1 queue, 1 topic");
     }
 }

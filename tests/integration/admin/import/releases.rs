@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use millrace_tests::{Broker, Cli, Client, cli, repository};
+use millrace_tests::{Broker, Cli, Client, assert_contains, cli, repository};
 use serde_json::{Value, json};
 
 use super::{command, events, import, listed, messages, send_numbers};
@@ -91,10 +91,7 @@ pub(super) fn check_import_from(source: &Broker, plugin: &[u8]) {
     let copied = contents(&to);
     let report = import(source, &target, 0);
     assert!(!report.contains("keeps its own"), "{report}");
-    assert!(
-        report.contains("created 0 resources, copied 0 events"),
-        "{report}"
-    );
+    assert_contains(&report, "created 0 resources, copied 0 events");
     assert!(
         contents(&to) == copied,
         "the second import has changed the target"
@@ -161,10 +158,7 @@ fn an_event_that_only_the_first_release_takes_is_named_in_every_run() {
     send_numbers(&from, "q", 0..1, &json!({"priority": "high"}));
     send_numbers(&from, "q", 1..2, &json!({}));
     let report = import(&source, &target, 1);
-    assert!(
-        report.contains("queue q: sequence 1: /priority"),
-        "{report}"
-    );
+    assert_contains(&report, "queue q: sequence 1: /priority");
     let report = import(&source, &target, 1);
     assert!(report.contains("rejected 1 event"), "{report}");
     assert_eq!(drain(&target.client(), "q"), [1]);

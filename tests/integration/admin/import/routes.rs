@@ -3,7 +3,7 @@
 use millrace_tests::Broker;
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue, queue_with};
+use crate::scene::{counter, create_token, drain, queue, queue_with};
 
 const IMPORT: &str = "/v1/queues/q/import";
 
@@ -27,7 +27,7 @@ fn each_origin_has_a_position_and_a_refused_item_is_counted_once() {
     late["deliver_at"] = json!("2999-01-01T00:00:00Z");
     let batch = body("a", &[item(2), unreadable, late, item(7)]);
     for imported in [2, 0] {
-        let done = client.post(IMPORT, &batch).with(200).json();
+        let done = client.invoke(IMPORT, &batch);
         let counts = ["position", "imported", "refused"].map(|field| &done[field]);
         assert_eq!(counts, [7, imported, 2], "{done}");
         assert_eq!(done["refusals"][1]["sequence"], 4);
@@ -72,15 +72,9 @@ fn a_dead_letter_needs_the_right_to_send_to_its_queue() {
     queue(&client, "q");
     queue(&client, "other");
     let own = json!({"statements": [{"actions": ["queue:*"], "resources": ["queue/q"]}]});
-    client.put("/v1/policies/own", &own).expect(201);
-    client
-        .put("/v1/users/ann", &json!({"policies": ["own"]}))
-        .expect(201);
-    let key = client
-        .post("/v1/users/ann/keys", &json!({}))
-        .with(201)
-        .json();
-    let bearer = format!("Bearer {}", key["token"].as_str().unwrap());
+    client.create("/v1/policies/own", &own);
+    client.create("/v1/users/ann", &json!({"policies": ["own"]}));
+    let bearer = format!("Bearer {}", create_token(&client, "ann"));
     let headers = [
         ("authorization", &*bearer),
         ("content-type", "application/json"),

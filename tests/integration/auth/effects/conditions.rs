@@ -1,6 +1,6 @@
 //! The conditions in the policies that AWS recommends for queues and topics are enforced.
 
-use millrace_tests::{Answer, Broker};
+use millrace_tests::{Answer, Broker, assert_contains};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
@@ -67,8 +67,7 @@ fn a_request_without_tls_is_denied_in_every_protocol() {
     set_topic_policy(&operator, arn, &[tls_only("sns:Publish")]).expect(200);
     publish().expect(403);
 
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     let mut again = Caller::operator(&broker);
     let asked = json!({"QueueUrl": "q", "AttributeNames": ["Policy"]});
     let shown = again.sqs("GetQueueAttributes", &asked).json();
@@ -123,10 +122,7 @@ fn a_queue_that_takes_from_one_topic_refuses_users_and_other_topics() {
     ann.create("/v1/topics/good/subscriptions/s", &to_queue);
     assert_eq!((publish("good"), publish("other")), (2, 2));
     let parked = shop.read("/v1/topics/other/subscriptions/s/parked");
-    assert!(
-        parked.to_string().contains("destination_denied"),
-        "{parked}"
-    );
+    assert_contains(&parked.to_string(), "destination_denied");
 
     shop.delete("/v1/queues/q/policy").expect(204);
     assert_eq!(publish("other"), 3);

@@ -1,6 +1,6 @@
 //! A converted policy never allows more than its document.
 
-use millrace_tests::{Answer, Broker};
+use millrace_tests::{Answer, Broker, assert_contains};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
@@ -59,10 +59,9 @@ fn an_action_that_is_a_part_of_a_right_does_not_allow_the_whole() {
     for action in ["sqs:TagQueue", "sns:Untag*", "sqs:RemovePermission"] {
         let problem = convert(&operator, &[statement("Allow", action, "*")]);
         let problem = problem.refused(400, "invalid_value");
-        assert!(
-            problem["detail"]
-                .to_string()
-                .contains("is not supported on its own")
+        assert_contains(
+            &problem["detail"].to_string(),
+            "is not supported on its own",
         );
         convert(&operator, &[statement("Deny", action, "*")]).expect(200);
     }

@@ -41,8 +41,7 @@ fn a_denied_account_cannot_send_through_a_subscription() {
     // The owner can also shut out a subscription that exists. Its events are parked.
     open_except(&shop, &format!("account/{BANK}"));
     eve.post("/v1/topics/t/messages", &json!(2)).expect(200);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     let operator = Caller::operator(&broker);
     let topic = format!("/v1/topics/{BANK}:t");
     let published = operator.post(&format!("{topic}/messages"), &json!(3));

@@ -15,10 +15,6 @@ fn posted(endpoint: &Endpoint, count: usize) -> Posted {
     endpoint.posted().swap_remove(count - 1)
 }
 
-fn body(request: &Posted) -> Value {
-    serde_json::from_str(&request.body).unwrap()
-}
-
 /// Follows a link of the broker without credentials.
 fn follow(broker: &Broker, link: &Value) {
     let (_, query) = link.as_str().unwrap().split_once('?').unwrap();
@@ -36,7 +32,7 @@ fn subscribed(broker: &Broker, is_raw: bool) -> (Caller, Endpoint) {
         endpoint.url()
     );
     shop.sns("Subscribe", &parameters).expect(200);
-    let confirmation = body(&posted(&endpoint, 1));
+    let confirmation = posted(&endpoint, 1).json();
     assert_ne!(confirmation["Signature"], "");
     follow(broker, &confirmation["SubscribeURL"]);
     (shop, endpoint)
@@ -70,7 +66,7 @@ fn the_data_of_a_publisher_is_never_signed_as_a_message_of_sns() {
             let request = posted(&endpoint, count);
             assert_eq!(request.headers["x-amz-sns-message-type"], "Notification");
             assert_eq!(request.headers["x-amz-sns-rawdelivery"], "true");
-            assert_eq!(body(&request), data);
+            assert_eq!(request.json(), data);
         }
     }
 }
@@ -80,13 +76,13 @@ fn genuine_messages_are_signed_and_their_links_are_audited() {
     let broker = push::broker();
     let (shop, endpoint) = subscribed(&broker, false);
     shop.post("/v1/topics/t/messages", &json!(1)).expect(200);
-    let notification = body(&posted(&endpoint, 2));
+    let notification = posted(&endpoint, 2).json();
     assert_ne!(notification["Signature"], "");
     follow(&broker, &notification["UnsubscribeURL"]);
     let request = posted(&endpoint, 3);
     let kind = &request.headers["x-amz-sns-message-type"];
     assert_eq!(kind, "UnsubscribeConfirmation");
-    assert_ne!(body(&request)["Signature"], "");
+    assert_ne!(request.json()["Signature"], "");
 
     shop.create("/v1/queues/q", &json!({}));
     let arn = format!("arn:aws:sns:us-east-1:{SHOP}:t");

@@ -1,6 +1,6 @@
 //! A dry run refuses what `config apply` refuses, accepts the rest, and changes nothing.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains};
 use serde_json::{Value, json};
 
 use super::{apply, export, file, path, run};
@@ -48,7 +48,7 @@ fn a_dry_run_reports_the_same_refusals_as_the_real_run() {
     let client = broker.client();
     queue(&client, "old");
     upload(&client, "redactor", &shipped("field-redactor")).expect(201);
-    let audit = || client.get("/v1/audit").with(200).json();
+    let audit = || client.read("/v1/audit");
     let before = (export(&broker), audit());
     let text = mixed_file().to_string();
     let dry = apply(&broker, &text, &["--dry-run"]);
@@ -84,18 +84,14 @@ fn a_dry_run_follows_deletions_and_the_rights_of_the_caller() {
     client.get("/v1/topics/t/subscriptions/s").expect(200);
 
     let reader = json!({"statements": [{"actions": ["*:list", "*:get"], "resources": ["*"]}]});
-    client.put("/v1/policies/reader", &reader).expect(201);
+    client.create("/v1/policies/reader", &reader);
     let ann = json!({"policies": ["reader"]});
-    client.put("/v1/users/ann", &ann).expect(201);
+    client.create("/v1/users/ann", &ann);
     let key = client.post("/v1/users/ann/keys", &json!({})).json();
     let new = file(r#"{"queues": {"new": {}}}"#);
     let arguments = ["config", "apply", path(&new), "--dry-run"];
     let refused = run(broker.url(), &arguments, key["token"].as_str());
-    assert!(
-        refused.stderr.contains("create new: "),
-        "{}",
-        refused.stderr
-    );
+    assert_contains(&refused.stderr, "create new: ");
     assert!(refused.stderr.contains("forbidden"), "{}", refused.stderr);
 }
 
@@ -115,8 +111,7 @@ fn the_route_runs_only_configuration_requests_and_is_bounded() {
         delete("/v1/queues/q"),
         delete("/v1/queues/q"),
     ];
-    let response = client.post("/v1/dry-run", &json!({ "requests": requests }));
-    let results = response.with(200).json()["results"].take();
+    let results = client.invoke("/v1/dry-run", &json!({ "requests": requests }))["results"].take();
     let results = results.as_array().unwrap().iter();
     let summary = results.map(|it| it["problem"].get("code").unwrap_or(&it["changed"]).clone());
     let expected = json!([

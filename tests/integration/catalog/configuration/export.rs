@@ -59,7 +59,7 @@ fn all_accounts_move_to_another_broker_and_omissions_are_named() {
     // This user may list the accounts, but may not look into them.
     let client = first.client();
     let admin = json!({"policies": ["administrator"]});
-    client.put("/v1/users/admin", &admin).expect(201);
+    client.create("/v1/users/admin", &admin);
     let key = client.post("/v1/users/admin/keys", &json!({})).json();
     let own = run(first.url(), &["config", "export"], key["token"].as_str());
     assert_eq!(own.json().get("account_resources"), None);

@@ -3,7 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Setting, closed_address, eventually};
+use millrace_tests::{
+    Broker, Client, Cluster, Setting, assert_contains_all, closed_address, eventually,
+};
 use serde_json::{Value, json};
 
 use super::{file, path, run, three_accounts};
@@ -16,7 +18,7 @@ fn applying(file: &str) -> Broker {
 }
 
 fn audit(client: &Client) -> Value {
-    client.get("/v1/audit").with(200).json()["items"].take()
+    client.read("/v1/audit")["items"].take()
 }
 
 #[test]
@@ -32,8 +34,7 @@ fn each_start_applies_only_what_differs_and_a_refused_file_changes_nothing() {
     send(&client, "a", &json!(1));
     queue(&client, "other");
     let before = audit(&client);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_eq!(audit(&broker.client()), before);
     assert_eq!(counter(&broker.client(), "a", "ready"), 1);
     broker.kill();
@@ -46,9 +47,7 @@ fn each_start_applies_only_what_differs_and_a_refused_file_changes_nothing() {
     assert_eq!(broker.try_restart().unwrap_err().code(), Some(1));
     let log = broker.log();
     let refusal = format!("queues of account {BANK}: change pay: ");
-    for part in [path(&file), &refusal, "visibility_secs"] {
-        assert!(log.contains(part), "{part}: {log}");
-    }
+    assert_contains_all(&log, &[path(&file), &refusal, "visibility_secs"]);
 
     fs::write(&file, wanted.to_string()).unwrap();
     broker.restart();

@@ -1,8 +1,8 @@
 //! A file as people save it gives the result of a clean one, or an error at its line.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains, assert_contains_all};
 
-use super::{Checkout, assert_has, shop, writes};
+use super::{Checkout, shop, writes};
 
 #[test]
 fn encodings_and_line_endings_do_not_change_the_plan() {
@@ -80,11 +80,11 @@ fn each_mistake_is_located_and_nothing_is_written() {
             "project: p\ntopics: {{t: {{}}}}\nqueues:\n  good: {{}}\n{rest}\n"
         ));
         let refused = project.run("apply").exits(2);
-        assert_has(&refused.stderr, &[&format!("millrace.yaml:{place}"), cause]);
+        assert_contains_all(&refused.stderr, &[&format!("millrace.yaml:{place}"), cause]);
         assert!(!refused.text().contains("hunter2"));
     }
     project.edit(&shop("(("));
-    assert_has(&project.run("apply").failed(), &["millrace.yaml:9:5"]);
+    assert_contains(&project.run("apply").failed(), "millrace.yaml:9:5");
     assert_eq!(writes(&broker.client()), 0);
 }
 
@@ -99,8 +99,8 @@ fn values_come_from_environments_and_files() {
         "order.json",
         "\u{feff}{\r\n\t\"required\": [\"total\"]\r\n}",
     );
-    assert_has(&project.run("plan").exits(2).stderr, &["dev, prod"]);
-    assert_has(&project.run("plan --env qa").exits(2).stderr, &["\"qa\""]);
+    assert_contains(&project.run("plan").exits(2).stderr, "dev, prod");
+    assert_contains(&project.run("plan --env qa").exits(2).stderr, "\"qa\"");
     project.run("apply --env prod").ok();
     let client = broker.client();
     assert_eq!(client.get("/v1/queues/small").json()["max_entries"], 500);
@@ -108,8 +108,5 @@ fn values_come_from_environments_and_files() {
         client.get("/v1/topics/orders").json()["schema"]["required"][0],
         "total"
     );
-    assert_has(
-        &project.run("plan --env dev").ok(),
-        &["max_entries: 500 -> 5"],
-    );
+    assert_contains(&project.run("plan --env dev").ok(), "max_entries: 500 -> 5");
 }

@@ -1,10 +1,10 @@
 //! `config export --project` writes a file that describes its broker.
 
-use millrace_tests::{Broker, closed_address};
+use millrace_tests::{Broker, assert_contains_all, closed_address};
 use serde_json::{Value, json};
 
-use super::{Checkout, SECRET, assert_has, jq};
-use crate::scene::{BANK, SHOP};
+use super::{Checkout, SECRET};
+use crate::scene::{BANK, SHOP, jq};
 
 /// One resource of every kind, with secrets where a kind has them.
 fn everything() -> Value {
@@ -59,7 +59,7 @@ fn an_exported_project_with_every_kind_is_in_sync_here_and_rebuilds_elsewhere() 
         "{before}"
     );
     let file = project.run("config export --project shop").ok();
-    assert_has(&file, &["jq: |-", "retention_seconds: null", "a: work"]);
+    assert_contains_all(&file, &["jq: |-", "retention_seconds: null", "a: work"]);
     assert!(
         !file.contains("hidden") && !file.contains("visibility_seconds"),
         "{file}"
@@ -102,9 +102,7 @@ fn the_schema_accepts_a_project_and_refuses_a_misspelled_field() {
     let broker = Broker::start();
     let schema = millrace_tests::cli("config schema").run().json();
     let client = broker.client();
-    client
-        .put("/v1/topics/files", &json!({ "schema": schema }))
-        .expect(201);
+    client.create("/v1/topics/files", &json!({ "schema": schema }));
     let mut file = everything();
     file["project"] = json!("shop");
     file["rollout"] = json!({"steps": [5, 100], "guard": {"seconds": {"$var": "seconds"}}});

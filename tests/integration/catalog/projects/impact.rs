@@ -1,9 +1,9 @@
 //! What a plan says about recent events.
 
-use millrace_tests::{cli, eventually, scene::shipped};
+use millrace_tests::{assert_contains, assert_contains_all, cli, eventually, scene::shipped};
 use serde_json::json;
 
-use super::{Checkout, assert_has, get, publish_orders, shop, totals, writes};
+use super::{Checkout, publish_orders, shop, totals, writes};
 use crate::scene::counter;
 
 #[test]
@@ -11,9 +11,9 @@ fn the_counts_are_those_of_a_backtest_and_of_the_same_events_after_the_apply() {
     let (broker, project) = Checkout::applied(&shop("1000"));
     let client = broker.client();
     project.edit(&shop("100"));
-    assert_has(
+    assert_contains(
         &project.run("plan").ok(),
-        &["impact not checked: topic orders has no retained events"],
+        "impact not checked: topic orders has no retained events",
     );
     publish_orders(&client, totals(0..150));
     let expression = r#"if .total < 20 then del(.total) end | to(if .total > 100 then "large" else "small" end)"#;
@@ -29,11 +29,11 @@ fn the_counts_are_those_of_a_backtest_and_of_the_same_events_after_the_apply() {
         "20 lose /total",
         "81 stay the same",
     ];
-    assert_has(&project.run("plan").ok(), &lines);
-    assert_has(&project.run("plan --output markdown").ok(), &lines);
-    assert_has(
+    assert_contains_all(&project.run("plan").ok(), &lines);
+    assert_contains_all(&project.run("plan --output markdown").ok(), &lines);
+    assert_contains(
         &project.run("plan --last 10").ok(),
-        &["10 move from small to large"],
+        "10 move from small to large",
     );
     let impact = project.json("plan --check", 5)["changes"][0]["impact"].take();
     assert_eq!(writes(&client), before);
@@ -81,7 +81,7 @@ fn a_new_queue_a_schema_and_an_admission_are_backtested_without_showing_values()
         "27 lose /card",
         "up to 27 lose /by/*",
     ];
-    assert_has(&project.run("plan").ok(), &lines);
+    assert_contains_all(&project.run("plan").ok(), &lines);
     for form in ["text", "json", "markdown"] {
         let plan = project
             .run(&format!("plan --output {form}"))
@@ -90,9 +90,7 @@ fn a_new_queue_a_schema_and_an_admission_are_backtested_without_showing_values()
         assert!(!plan.contains("secret"), "{plan}");
     }
     // The planned schema has not taken the place of the one that the topic gets next.
-    client
-        .put("/v1/topics/orders", &json!({"schema": {"type": "object"}}))
-        .expect(200);
+    client.update("/v1/topics/orders", &json!({"schema": {"type": "object"}}));
     client
         .post("/v1/topics/orders/messages", &order(0))
         .expect(200);
@@ -110,7 +108,7 @@ fn a_version_that_fails_on_recent_events_stops_the_apply() {
     project.edit(&failing);
     let before = writes(&client);
     let stopped = project.run("apply").exits(3).text();
-    assert_has(
+    assert_contains_all(
         &stopped,
         &["10 would fail", "guard_exceeded", "nothing was changed"],
     );
@@ -132,13 +130,13 @@ fn a_component_is_backtested_once_it_is_stored_and_new_permissions_need_consent(
     let own = "    wasm: own.wasm\n    config: {rules: []}";
     project.edit(&file(own));
     let before = writes(&client);
-    assert_has(
+    assert_contains_all(
         &project.run("plan").ok(),
         &["impact not checked", "--upload", "own@"],
     );
     assert_eq!(writes(&client), before);
     let plan = project.run("plan --upload").exits(3).stdout;
-    assert_has(&plan, &["impact on 10 events", "consent_needed"]);
+    assert_contains_all(&plan, &["impact on 10 events", "consent_needed"]);
     assert_eq!(writes(&client), before + 1);
     let accept = plan
         .split('`')
@@ -146,7 +144,7 @@ fn a_component_is_backtested_once_it_is_stored_and_new_permissions_need_consent(
         .unwrap();
     project.edit(&(file(own) + accept));
     project.run("apply").ok();
-    assert_eq!(get(&client, super::BY_SIZE)["plugin"]["name"], "own");
+    assert_eq!(client.read(super::BY_SIZE)["plugin"]["name"], "own");
     project.assert_in_sync();
 }
 
@@ -161,10 +159,10 @@ fn pending_timers_are_counted_when_their_version_changes() {
     let client = broker.client();
     publish_orders(&client, totals(0..3));
     eventually("the window", std::time::Duration::from_secs(60), || {
-        get(&client, &format!("{}/cursor", super::BY_SIZE))["lag"] == 0
+        client.read(&format!("{}/cursor", super::BY_SIZE))["lag"] == 0
     });
     project.edit(&file(".total"));
     for line in ["plan", "config apply millrace.yaml --dry-run"] {
-        assert_has(&project.run(line).ok(), &["it has 1 pending timer"]);
+        assert_contains(&project.run(line).ok(), "it has 1 pending timer");
     }
 }

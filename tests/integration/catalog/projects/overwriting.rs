@@ -1,10 +1,10 @@
 //! `config apply` and `serve --apply` keep their rules, and list the changes that a plan lists.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains, assert_contains_all};
 use serde_json::json;
 
-use super::{BY_SIZE, Checkout, assert_has, change_by_hand, get, jq, shop};
-use crate::scene::{queue, shipped};
+use super::{BY_SIZE, Checkout, change_by_hand, shop};
+use crate::scene::{jq, queue, shipped};
 
 #[test]
 fn a_dry_run_lists_only_real_changes_and_names_what_ends() {
@@ -22,16 +22,16 @@ fn a_dry_run_lists_only_real_changes_and_names_what_ends() {
         command.input(file.to_string().as_bytes()).ok()
     };
     run(&file, "--output json");
-    assert_has(&run(&file, "--dry-run"), &["no changes"]);
+    assert_contains(&run(&file, "--dry-run"), "no changes");
     file["topics"]["t"]["webhook"]["secrets"] = json!(["two"]);
-    assert_has(&run(&file, "--dry-run"), &["its secrets change"]);
+    assert_contains(&run(&file, "--dry-run"), "its secrets change");
     file["topics"]["t"]["admission"].take();
     change_by_hand(&client, "/v1/queues/q", &json!({"paused": true}));
     project
         .run("plugin deploy --on t/s --jq .a --mode canary")
         .ok();
     let listed = run(&file, "--dry-run");
-    assert_has(
+    assert_contains_all(
         &listed,
         &[
             "- admission: jq: del(.card)",
@@ -61,7 +61,7 @@ fn a_project_file_overwrites_keeps_pauses_and_prunes_only_its_own() {
         .ok();
     project.edit(&shop("100"));
     let listed = project.run("config apply millrace.yaml").ok();
-    assert_has(
+    assert_contains_all(
         &listed,
         &[
             "- max_entries: 5",
@@ -69,8 +69,8 @@ fn a_project_file_overwrites_keeps_pauses_and_prunes_only_its_own() {
             "+ to(if .total > 100 ",
         ],
     );
-    assert_eq!(get(&client, "/v1/queues/small")["paused"], true);
-    assert_eq!(get(&client, BY_SIZE).get("canary"), None);
+    assert_eq!(client.read("/v1/queues/small")["paused"], true);
+    assert_eq!(client.read(BY_SIZE).get("canary"), None);
     let pruned = project.json("config apply millrace.yaml --prune", 0);
     assert_eq!(
         pruned["changes"],
@@ -98,7 +98,7 @@ fn a_node_starts_with_a_project_and_its_component() {
     ];
     let mut broker = Broker::idle(&flags);
     broker.restart();
-    assert_eq!(get(&broker.client(), BY_SIZE)["plugin"]["name"], "own");
+    assert_eq!(broker.client().read(BY_SIZE)["plugin"]["name"], "own");
     project.url = broker.url().to_owned();
     assert_eq!(
         project.json("plan --check --env dev", 0)["adopted"],

@@ -9,7 +9,8 @@ use fastrand::Rng;
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::{Checkout, change_by_hand, jq, writes};
+use super::{Checkout, change_by_hand, writes};
+use crate::scene::jq;
 
 const ROUNDS: usize = 30;
 

@@ -1,11 +1,9 @@
 //! A plan needs no right to write, and shows no secret.
 
-use millrace_tests::{Broker, closed_address};
+use millrace_tests::{Broker, assert_contains, assert_contains_all, closed_address};
 use serde_json::{Value, json};
 
-use super::{
-    Checkout, SECRET, assert_has, change_by_hand, get, publish_orders, shop, totals, viewer, writes,
-};
+use super::{Checkout, SECRET, change_by_hand, publish_orders, shop, totals, viewer, writes};
 
 #[test]
 fn a_viewer_gets_the_fields_and_the_impact_needs_the_right_to_peek() {
@@ -24,16 +22,13 @@ fn a_viewer_gets_the_fields_and_the_impact_needs_the_right_to_peek() {
         "impact not checked",
         "topic:peek",
     ];
-    assert_has(&run("plan", &plain).ok(), &fields);
-    assert_has(
-        &run("plan", &reviewer).ok(),
-        &["5 move from small to large"],
-    );
-    assert_has(
+    assert_contains_all(&run("plan", &plain).ok(), &fields);
+    assert_contains(&run("plan", &reviewer).ok(), "5 move from small to large");
+    assert_contains(
         &run("apply --destroy queue/small", &reviewer)
             .exits(1)
             .stderr,
-        &["forbidden"],
+        "forbidden",
     );
     assert_eq!(writes(&client), before);
 }
@@ -43,23 +38,15 @@ fn a_plan_cannot_raise_its_own_rights_or_confirm_a_secret() {
     let broker = Broker::start();
     let client = broker.client();
     let hook = |secret: &str| json!({"webhook": {"scheme": "github", "secrets": [secret]}});
-    client.put("/v1/topics/hook", &hook("right")).expect(201);
+    client.create("/v1/topics/hook", &hook("right"));
     let token = viewer(
         &client,
         "eve",
         &json!([{"effect": "deny", "actions": ["*"], "resources": ["queue/private"]}]),
     );
     let plan = |requests: serde_json::Value| {
-        let bearer = format!("Bearer {token}");
-        let headers = [
-            ("authorization", bearer.as_str()),
-            ("content-type", "application/json"),
-        ];
-        let body = json!({"plan": true, "requests": requests}).to_string();
-        client
-            .send("POST", "/v1/dry-run", &headers, body.as_bytes())
-            .with(200)
-            .json()
+        let body = json!({"plan": true, "requests": requests});
+        client.with_token(&token).invoke("/v1/dry-run", &body)
     };
     let put = |path: &str, body| json!({"method": "PUT", "path": path, "body": body});
     let raised = plan(json!([
@@ -87,7 +74,7 @@ fn only_apply_reads_secrets_and_they_do_not_follow_an_endpoint_that_was_set_by_h
         broker.url(),
         &format!("project: p\nqueues: {{q: {{push: {push}}}}}"),
     );
-    assert_has(&project.run("plan").ok(), &["Secrets were not compared"]);
+    assert_contains(&project.run("plan").ok(), "Secrets were not compared");
     project.write("key", format!("{SECRET}\r\n"));
     let apply = |value: &str| {
         let text = project
@@ -101,21 +88,21 @@ fn only_apply_reads_secrets_and_they_do_not_follow_an_endpoint_that_was_set_by_h
     };
     apply("first-value");
     let before = writes(&client);
-    assert_has(&apply("first-value"), &["0 to change"]);
+    assert_contains(&apply("first-value"), "0 to change");
     assert_eq!(writes(&client), before);
-    assert_has(
+    assert_contains_all(
         &apply("second-value"),
         &["its secrets change", "1 to change"],
     );
     project.run("queue update q --push-max-in-flight 3").ok();
-    assert_has(&apply("third-value"), &["drift", "its secrets change"]);
+    assert_contains_all(&apply("third-value"), &["drift", "its secrets change"]);
     let elsewhere = json!({"push": {"url": "https://elsewhere.invalid", "headers": {}}});
-    client.put("/v1/queues/q", &elsewhere).expect(200);
-    assert_has(
+    client.update("/v1/queues/q", &elsewhere);
+    assert_contains_all(
         &apply("second-value"),
         &["drift", "secrets are NOT written"],
     );
-    assert_eq!(get(&client, "/v1/queues/q")["push"].get("headers"), None);
+    assert_eq!(client.read("/v1/queues/q")["push"].get("headers"), None);
 }
 
 #[test]
@@ -126,30 +113,30 @@ fn the_names_of_secrets_are_compared_and_a_secret_that_leaves_the_file_is_remove
     };
     let (broker, project) = Checkout::applied(&file(1, ""));
     let client = broker.client();
-    let headers = || get(&client, "/v1/queues/q")["push"]["headers"].take();
+    let headers = || client.read("/v1/queues/q")["push"]["headers"].take();
     project.write("key", SECRET);
     project.edit(&file(
         1,
         "secrets: [{$file: key}], headers: {a: {$file: key}}",
     ));
     let added = ["+ push.headers: [\"a\"]", "+ push.secrets: (secret)"];
-    assert_has(&project.run("plan --check").exits(5).stdout, &added);
+    assert_contains_all(&project.run("plan --check").exits(5).stdout, &added);
     project.run("apply").ok();
     project.assert_in_sync();
 
     let with = |headers: Value| {
-        let mut push = get(&client, "/v1/queues/q")["push"].take();
+        let mut push = client.read("/v1/queues/q")["push"].take();
         push["headers"] = headers;
         change_by_hand(&client, "/v1/queues/q", &json!({ "push": push }));
     };
     with(json!({"a": null, "urgent": "1"}));
-    assert_has(&project.run("apply").ok(), &["drift", "urgent"]);
+    assert_contains_all(&project.run("apply").ok(), &["drift", "urgent"]);
     assert_eq!(headers(), json!({"a": null, "urgent": null}));
     with(json!({"a": null}));
 
     // The broker refuses another port while it has a header for the old one.
     project.edit(&file(2, ""));
-    assert_has(
+    assert_contains_all(
         &project.run("apply").ok(),
         &["- push.headers", "- push.secrets"],
     );

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Client, Cluster, eventually};
+use millrace_tests::{Client, Cluster, assert_contains, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
-use super::{BY_SIZE, Checkout, assert_has, get, publish_orders, shop, totals, writes};
-use crate::scene::{BATCH, receive_with};
+use super::{BY_SIZE, Checkout, publish_orders, shop, totals, writes};
+use crate::scene::receive_with;
 
 const QUICK: &str = "rollout: {steps: [50, 100], guard: {seconds: 1}}\n";
 
@@ -61,7 +61,7 @@ fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 // The backtest must pass, so only events during the trial have what breaks it.
-                let is_tried = get(&producer, BY_SIZE)["canary"].is_object();
+                let is_tried = producer.read(BY_SIZE)["canary"].is_object();
                 let first = published.fetch_add(10, Ordering::Relaxed);
                 publish_orders(
                     &producer,
@@ -81,25 +81,25 @@ fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
             handled
         });
         project.edit(&(shop("(.limit // 9 | tonumber)") + QUICK));
-        assert_has(
+        assert_contains_all(
             &project.run("apply").exits(3).text(),
             &["canary at 50 %", "rolled back by broker: it failed"],
         );
         let (before, deployment) = (
             writes(&client),
-            get(&client, &format!("{BY_SIZE}/deployments/latest")),
+            client.read(&format!("{BY_SIZE}/deployments/latest")),
         );
-        assert_has(
+        assert_contains(
             &project.run("apply").exits(3).text(),
-            &["is not deployed again"],
+            "is not deployed again",
         );
         assert_eq!(writes(&client), before);
         assert_eq!(
-            get(&client, &format!("{BY_SIZE}/deployments/latest"))["id"],
+            client.read(&format!("{BY_SIZE}/deployments/latest"))["id"],
             deployment["id"]
         );
         project.edit(&(shop("100") + QUICK));
-        assert_has(
+        assert_contains_all(
             &project.run("apply").ok(),
             &["canary at 50 %", "handles all events"],
         );
@@ -113,7 +113,7 @@ fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
     });
     assert_eq!(BTreeSet::from_iter(handled), (0..published).collect());
     assert_eq!(
-        get(&client, &format!("{BY_SIZE}/parked"))["items"],
+        client.read(&format!("{BY_SIZE}/parked"))["items"],
         json!([])
     );
     project.assert_in_sync();
@@ -134,32 +134,32 @@ fn with_traffic_the_default_is_a_canary_that_outlasts_the_command() {
         .run("apply --wait 0 --reason cheaper")
         .exits(4)
         .text();
-    assert_has(
+    assert_contains_all(
         &started,
         &[
             "canary 10 %, 50 %, 100 %; rolls back if over 1 % fail",
             "queue large is not deleted yet",
         ],
     );
-    let latest = get(&client, &format!("{BY_SIZE}/deployments/latest"));
+    let latest = client.read(&format!("{BY_SIZE}/deployments/latest"));
     assert_eq!(
         (&latest["reason"], &latest["fallback"]),
         (&json!("cheaper"), &json!(true))
     );
     let before = writes(&client);
-    assert_has(
+    assert_contains(
         &project.run("apply --wait 0").exits(4).stdout,
-        &["is being rolled out: canary at 10 %"],
+        "is being rolled out: canary at 10 %",
     );
     assert_eq!(writes(&client), before);
     // A newer version replaces the project's own trial.
     project.edit(&moved("150"));
-    assert_has(
+    assert_contains(
         &project.run("apply --wait 0").exits(4).stdout,
-        &["the open trial ends"],
+        "the open trial ends",
     );
     project.run("plugin promote orders/by-size").ok();
-    assert_has(&project.run("apply").ok(), &["deleted queue large"]);
+    assert_contains(&project.run("apply").ok(), "deleted queue large");
     project.assert_in_sync();
     // After a rollback by hand, only a word of the operator deploys it again.
     project.run("queue create large").ok();
@@ -184,18 +184,18 @@ topics: {{orders: {{admission: {{jq: 'del({removed})'}}}}}}\nsubscriptions: {{{s
     publish_orders(&client, order());
     project.edit(&file(".b", ""));
     let started = project.run("apply --wait 0").exits(4).text();
-    assert_has(&started, &["3 lose /b", "has had 0 of 20 events"]);
+    assert_contains_all(&started, &["3 lose /b", "has had 0 of 20 events"]);
     let vendor = "orders/vendor: {to: {queue: q}}";
     project.edit(&file(".b", vendor));
-    assert_has(&project.run("apply").exits(4).stderr, &["still on trial"]);
+    assert_contains(&project.run("apply").exits(4).stderr, "still on trial");
     project.edit(&file(".c", vendor));
-    assert_has(&project.run("apply").ok(), &["switch, together with"]);
+    assert_contains(&project.run("apply").ok(), "switch, together with");
     publish_orders(&client, order());
     let messages = receive_with(&client, "q", &json!({"max": 10}));
     let data = Vec::from_iter(messages.iter().map(|it| it["event"]["data"].clone()));
     assert_eq!(data, vec![json!({"a": 1, "b": 2}); 3]);
     project.edit(&file(".d", vendor));
-    assert_has(&project.run("plan").ok(), &["CANNOT be checked"]);
+    assert_contains(&project.run("plan").ok(), "CANNOT be checked");
 }
 
 #[test]
@@ -205,19 +205,17 @@ fn with_few_partition_keys_the_default_is_a_guarded_switch() {
         json!({"specversion": "1.0", "id": at.to_string(), "source": "/", "type": "order",
             "partitionkey": (at % 3).to_string(), "data": {"total": 1}})
     };
-    let batch = Value::from_iter((0..200).map(event)).to_string();
-    let (path, headers) = ("/v1/topics/orders/messages", [("content-type", BATCH)]);
+    let batch = Value::from_iter((0..200).map(event));
+    let path = "/v1/topics/orders/messages";
     let client = broker.client();
-    client
-        .send("POST", path, &headers, batch.as_bytes())
-        .expect(200);
+    client.post_batch(path, &batch).expect(200);
     project.edit(&shop("100"));
     let started = project.run("apply --wait 0").exits(4).stdout;
-    assert_has(
+    assert_contains_all(
         &started,
         &["rollout: guarded switch", "all 3 partition keys"],
     );
-    assert_eq!(get(&client, BY_SIZE)["canary"]["fallback"], true);
+    assert_eq!(client.read(BY_SIZE)["canary"]["fallback"], true);
 }
 
 #[test]

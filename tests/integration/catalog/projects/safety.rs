@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client, assert_contains, assert_contains_all, eventually};
 use serde_json::json;
 
-use super::{BY_SIZE, Checkout, assert_has, change_by_hand, get, shop, writes};
+use super::{BY_SIZE, Checkout, change_by_hand, shop, writes};
 use crate::scene::{SHOP, queue, send, subscribe};
 
 #[test]
@@ -23,7 +23,7 @@ fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
     };
     project.edit(&unrelated("1000"));
     let applied = project.run("apply").ok();
-    assert_has(
+    assert_contains_all(
         &applied,
         &[
             "an open canary at 10 %",
@@ -32,7 +32,7 @@ fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
             "2 to change",
         ],
     );
-    let (small, subscription) = (get(&client, "/v1/queues/small"), get(&client, BY_SIZE));
+    let (small, subscription) = (client.read("/v1/queues/small"), client.read(BY_SIZE));
     assert_eq!(
         (&small["paused"], &small["visibility_seconds"]),
         (&json!(true), &json!(5))
@@ -46,7 +46,7 @@ fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
     );
     project.edit(&unrelated("100").replace("seconds: 5", "seconds: 6"));
     let before = writes(&client);
-    assert_has(
+    assert_contains_all(
         &project.run("apply").exits(3).text(),
         &["conflict", "--overwrite subscription/orders/by-size"],
     );
@@ -54,7 +54,7 @@ fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
     project
         .run("apply --overwrite subscription/orders/by-size")
         .ok();
-    assert_eq!(get(&client, BY_SIZE).get("canary"), None);
+    assert_eq!(client.read(BY_SIZE).get("canary"), None);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn data_is_destroyed_only_by_name() {
         send(&client, name, &json!(1));
     }
     project.edit(&file("shorter: {retention_seconds: 60}"));
-    assert_has(
+    assert_contains_all(
         &project.run("plan").ok(),
         &[
             "the deletion can destroy 1 message",
@@ -74,19 +74,16 @@ fn data_is_destroyed_only_by_name() {
         ],
     );
     let before = writes(&client);
-    assert_has(
+    assert_contains(
         &project.run("apply --destroy queue/full").exits(3).stderr,
-        &["--destroy queue/shorter"],
+        "--destroy queue/shorter",
     );
     assert_eq!(writes(&client), before);
     project
         .run("apply --destroy queue/full --destroy queue/shorter")
         .ok();
     assert_eq!(
-        get(&client, "/v1/queues")["items"]
-            .as_array()
-            .unwrap()
-            .len(),
+        client.read("/v1/queues")["items"].as_array().unwrap().len(),
         1
     );
 }
@@ -97,9 +94,9 @@ fn the_resources_of_others_are_neither_taken_nor_deleted() {
     let client = broker.client();
     queue(&client, "by-hand");
     let other = Checkout::new(broker.url(), "project: other\nqueues: {small: {}}");
-    assert_has(
+    assert_contains(
         &other.run("apply").exits(3).stderr,
-        &["belongs to project shop"],
+        "belongs to project shop",
     );
     other.run("apply --overwrite queue/small").ok();
     subscribe(
@@ -110,7 +107,7 @@ fn the_resources_of_others_are_neither_taken_nor_deleted() {
     );
     project.edit("project: shop");
     let before = writes(&client);
-    assert_has(
+    assert_contains_all(
         &project.run("apply").exits(1).stderr,
         &["topic orders", "in_use"],
     );
@@ -119,7 +116,7 @@ fn the_resources_of_others_are_neither_taken_nor_deleted() {
         .delete("/v1/topics/orders/subscriptions/theirs")
         .expect(204);
     project.run("apply").ok();
-    let queues = get(&client, "/v1/queues")["items"].take();
+    let queues = client.read("/v1/queues")["items"].take();
     assert_eq!(
         Vec::from_iter(queues.as_array().unwrap().iter().map(|it| &it["name"])),
         ["by-hand", "small"]
@@ -175,9 +172,9 @@ fn another_environment_replaces_no_endpoint_or_secret() {
     let file = "project: p\nqueues: {q: {push: {url: {$var: url}, paused: true}}}
 environments: {dev: {url: 'https://dev.invalid'}, prod: {url: 'https://prod.invalid'}}";
     let project = Checkout::new(broker.url(), file);
-    assert_has(&project.run("apply --env prod").ok(), &["Project p (prod)"]);
+    assert_contains(&project.run("apply --env prod").ok(), "Project p (prod)");
     let refused = project.run("apply --env dev").exits(3).stderr;
-    assert_has(&refused, &["last applied in the environment prod, not dev"]);
+    assert_contains(&refused, "last applied in the environment prod, not dev");
     project.run("apply --env dev --overwrite queue/q").ok();
 
     project.edit(&file.replace(
@@ -189,7 +186,7 @@ environments: {dev: {url: 'https://dev.invalid'}, prod: {url: 'https://prod.inva
         apply.env("KEY", environment).run()
     };
     apply("dev").ok();
-    assert_has(&apply("prod").exits(3).stdout, &["its secrets change"]);
+    assert_contains(&apply("prod").exits(3).stdout, "its secrets change");
 }
 
 #[test]
@@ -206,10 +203,10 @@ fn a_deletion_names_what_it_takes_along_and_spares_other_projects() {
         "it is paused",
         "if this is a rename",
     ];
-    assert_has(&project.run("apply").exits(1).stdout, &expected);
+    assert_contains_all(&project.run("apply").exits(1).stdout, &expected);
     other.run("key create ann").exits(0);
     other.edit("project: o");
-    assert_has(
+    assert_contains_all(
         &other.run("apply").exits(3).text(),
         &["1 key", "--destroy user/ann"],
     );
@@ -219,10 +216,10 @@ fn a_deletion_names_what_it_takes_along_and_spares_other_projects() {
 fn the_empty_section_of_an_account_deletes_its_resources() {
     let broker = Broker::start();
     let account = format!("/v1/accounts/{SHOP}");
-    broker.client().put(&account, &json!({})).expect(201);
+    broker.client().create(&account, &json!({}));
     let file = |section: &str| format!("project: p\naccount_resources: {{'{SHOP}': {section}}}");
     let project = Checkout::new(broker.url(), &file("{queues: {q: {}}}"));
     project.run("apply").ok();
     project.edit(&file("{}"));
-    assert_has(&project.run("apply").ok(), &["deleted queue"]);
+    assert_contains(&project.run("apply").ok(), "deleted queue");
 }

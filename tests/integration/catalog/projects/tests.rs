@@ -1,8 +1,8 @@
 //! `millrace test`.
 
-use millrace_tests::{Finished, cli};
+use millrace_tests::{Finished, assert_contains_all, cli};
 
-use super::{Checkout, assert_has};
+use super::Checkout;
 
 const FILE: &str = r#"project: shop
 environments: {dev: {seconds: 3600}, prod: {seconds: 7200}}
@@ -45,7 +45,7 @@ fn events_pass_admission_filters_and_windows_in_every_environment() {
   - publish: [{topic: orders, data: {}}]
     refused: schema_violation";
     let passed = run(tests, "--output table").ok();
-    assert_has(
+    assert_contains_all(
         &passed,
         &[
             "ok      [dev] routes and counts",
@@ -73,5 +73,5 @@ fn a_failure_shows_the_expected_and_the_actual_messages() {
         "event 2 was refused",
         "0 passed, 3 failed",
     ];
-    assert_has(&failed, &expected);
+    assert_contains_all(&failed, &expected);
 }

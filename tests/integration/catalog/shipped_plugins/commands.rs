@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 
-use millrace_tests::{Broker, cli};
+use millrace_tests::{Broker, assert_contains_all, cli};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -22,17 +22,12 @@ pub(super) fn a_bare_name_and_an_export_need_no_upload(broker: &Broker) {
     assert!(notes.contains("using content-router@1.0.0"), "{notes}");
     broker.cli("plugin delete content-router").run().exits(2);
     let list = run("plugin list").stdout;
-    assert!(
-        list.contains("Shipped") && list.contains("field-redactor"),
-        "{list}"
-    );
+    assert_contains_all(&list, &["Shipped", "field-redactor"]);
     let export = run("config export");
     assert!(!export.stderr.contains("these plugins"), "{export:?}");
 
     let export = file(export.stdout);
-    let mut other = Broker::with_flags(&[]);
-    other.set("MILLRACE_APPLY", export.path().to_str().unwrap());
-    other.restart();
+    let other = Broker::start_with_env(&[("MILLRACE_APPLY", export.path().to_str().unwrap())]);
     let shown = other.cli("config export").ok();
     assert_eq!(shown, fs::read_to_string(export).unwrap());
 }
@@ -41,8 +36,7 @@ pub(super) fn a_bare_name_and_an_export_need_no_upload(broker: &Broker) {
 fn create_missing_keeps_what_exists_and_prints_one_json_document() {
     let broker = Broker::start();
     let client = broker.client();
-    let kept = client.put("/v1/queues/q", &json!({"max_entries": 5}));
-    kept.expect(201);
+    client.create("/v1/queues/q", &json!({"max_entries": 5}));
     let run = |line: &str| {
         let line = format!("subscription create {line} --create-missing");
         broker.cli(&line).run()

@@ -1,5 +1,6 @@
 //! Each event of an outbound link is delivered, a dead letter with its reason, or counted as lost.
 
+use millrace_tests::assert_contains_all;
 use serde_json::{Value, json};
 
 use super::Site;
@@ -77,10 +78,7 @@ fn dead_letters_have_a_reason_and_go_back_from_any_queue() {
             .client
             .post("/v1/queues/dead/dead-letters/count", &json!({}));
         let counted = counted.with(200).text();
-        assert!(
-            counted.contains("link.l") && counted.contains("schema_violation"),
-            "{counted}"
-        );
+        assert_contains_all(&counted, &["link.l", "schema_violation"]);
         b.put("topics/t", &json!({}));
         let selection = json!({"dead_letter": {"sequences": [2]}});
         let response = a

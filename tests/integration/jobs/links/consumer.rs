@@ -259,16 +259,8 @@ fn sqs_consumers_see_the_original_message() {
         &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
     );
     eventually("the message", PATIENCE, || ready(&a.client, "q") == 1);
-    let headers = [
-        ("content-type", "application/x-amz-json-1.0"),
-        ("x-amz-target", "AmazonSQS.ReceiveMessage"),
-    ];
-    let request = json!({"QueueUrl": "q", "MessageSystemAttributeNames": ["All"]}).to_string();
-    let received = a
-        .client
-        .send("POST", "/", &headers, request.as_bytes())
-        .json()["Messages"][0]
-        .take();
+    let request = json!({"QueueUrl": "q", "MessageSystemAttributeNames": ["All"]});
+    let received = a.client.sqs("ReceiveMessage", &request).json()["Messages"][0].take();
     assert_eq!(received["MessageId"], "original");
     assert_eq!(received["Attributes"]["SentTimestamp"], "1700000000123");
     let counters = a.until("/incidents/0/code", "lag_unknown");

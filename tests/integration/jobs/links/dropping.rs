@@ -1,6 +1,6 @@
 //! Inbound links into a full `drop_oldest` queue.
 
-use millrace_tests::awaited;
+use millrace_tests::{assert_contains, awaited};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, Site};
@@ -98,11 +98,7 @@ fn only_a_link_into_a_queue_can_drop() {
         &json!({"local": {"topic": "t"}, "drop_oldest": true}),
     );
     let refusal = site.client.put("/v1/links/l", &config);
-    assert!(
-        refusal.text().contains("/drop_oldest"),
-        "{}",
-        refusal.text()
-    );
+    assert_contains(&refusal.text(), "/drop_oldest");
     site.client
         .get("/v1/links/l")
         .refused(404, "link_not_found");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{cli, eventually};
+use millrace_tests::{assert_contains, cli, eventually};
 use serde_json::json;
 
 use super::Site;
@@ -110,10 +110,7 @@ fn a_rejected_event_stops_the_link_until_it_is_accepted_or_dead_lettered() {
     a.link(&b, "--from-topic t");
     a.post("topics/t", 0..100);
     let counters = a.until("/error/code", "schema_violation");
-    assert!(
-        counters.to_string().contains("message 31 of queue link.l"),
-        "{counters}"
-    );
+    assert_contains(&counters.to_string(), "message 31 of queue link.l");
     b.expect("q", 0..30);
     b.put("topics/t", &json!({"schema": {"not": {"enum": [40, 41]}}}));
     b.expect("q", 30..40);
@@ -152,12 +149,10 @@ fn large_delayed_and_equal_events_arrive_whole() {
     let (a, b) = (Site::start(), Site::start());
     b.put("topics/t", &json!({"content_deduplication": true}));
     a.link(&b, "--from-topic t");
-    let headers = [("content-type", "application/octet-stream")];
     a.client
-        .send(
-            "POST",
+        .post_as(
             "/v1/topics/t/messages",
-            &headers,
+            "application/octet-stream",
             &vec![255; 1_048_000],
         )
         .expect(200);

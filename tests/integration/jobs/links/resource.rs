@@ -1,6 +1,6 @@
 //! Links as resources: validation, rights, credentials, accounts, export.
 
-use millrace_tests::{Broker, closed_address, eventually};
+use millrace_tests::{Broker, assert_contains, closed_address, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -145,8 +145,7 @@ fn a_link_to_its_own_cluster_or_a_guarded_address_moves_nothing() {
     crate::scene::topic(&guarded.client(), "t");
     guarded
         .client()
-        .put("/v1/links/l", &outbound(a.broker.url()))
-        .expect(201);
+        .create("/v1/links/l", &outbound(a.broker.url()));
     eventually("the guard", PATIENCE, || {
         guarded
             .client()
@@ -203,10 +202,9 @@ fn a_wrong_certificate_or_key_is_shown_and_the_right_ones_work() {
     a.run(&format!(
         "link create l --from-topic t --remote q --url {url}"
     ));
-    assert!(
-        a.until("/error/code", "unreachable")
-            .to_string()
-            .contains("certificate")
+    assert_contains(
+        &a.until("/error/code", "unreachable").to_string(),
+        "certificate",
     );
     a.run(&format!("link update l --remote-ca {}", ca.display()));
     a.until("/error/code", "unauthenticated");
@@ -260,12 +258,10 @@ fn links_and_their_alarms_wait_for_format_2() {
         .put("/v1/links/l", &nowhere())
         .refused(409, "upgrade_first");
     client.get("/v1/alarms/link-lags").expect(404);
-    client
-        .put(
-            "/v1/alarms/link-fails",
-            &json!({"metric": "queue.ready", "threshold": 1}),
-        )
-        .expect(201);
+    client.create(
+        "/v1/alarms/link-fails",
+        &json!({"metric": "queue.ready", "threshold": 1}),
+    );
     a.put("links/l", &outbound(old.url()));
     a.until("/error/code", "upgrade_first");
     a.run("link delete l");

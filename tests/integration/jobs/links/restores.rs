@@ -1,6 +1,6 @@
 //! Outbound links whose source or target is restored from a backup.
 
-use millrace_tests::{Broker, Cli};
+use millrace_tests::{Broker, Cli, assert_contains};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -140,11 +140,7 @@ fn a_restored_target_gets_back_what_it_published_after_its_backup() {
     a.expect("q", [11]);
     a.until("/lag", 0);
     replace(&mut b, old);
-    assert!(
-        a.until("/lost", 1)
-            .to_string()
-            .contains("--from 12 --to 12")
-    );
+    assert_contains(&a.until("/lost", 1).to_string(), "--from 12 --to 12");
     a.run("subscription replay t link.l --from 11 --to 12");
     b.expect("q", 0..12);
 }
@@ -164,10 +160,7 @@ fn the_range_of_a_loss_covers_redriven_events_and_warns_of_repeats() {
     a.until("/transferred", 13);
     replace(&mut b, old);
     let counters = a.until("/lost", 2).to_string();
-    assert!(
-        counters.contains("--from 11 --to 13`. The range also"),
-        "{counters}"
-    );
+    assert_contains(&counters, "--from 11 --to 13`. The range also");
 }
 
 #[test]

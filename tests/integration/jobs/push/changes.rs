@@ -15,7 +15,7 @@ fn an_endpoint_gets_nothing_that_is_sent_after_its_replacement() {
     send(&client, "hook", &json!(1));
     eventually("the first is acked", SOON, || is_empty(&client, "hook"));
     let config = json!({"push": {"url": new.url()}});
-    client.put("/v1/queues/hook", &config).expect(200);
+    client.update("/v1/queues/hook", &config);
     send(&client, "hook", &json!(2));
     eventually("the second is acked", SOON, || is_empty(&client, "hook"));
     assert_eq!((old.posted().len(), new.posted().len()), (1, 1));

@@ -27,15 +27,11 @@ fn a_dead_letter_does_not_take_the_rest_of_its_batch_along() {
         "partitionkey": "k", "data": number})
     };
     let events: Vec<_> = (0..8).map(event).collect();
-    let media_type = ("content-type", "application/cloudevents-batch+json");
-    let events = json!(events).to_string();
     let path = "/v1/queues/hook/messages";
-    client
-        .send("POST", path, &[media_type], events.as_bytes())
-        .expect(200);
-    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    client.post_batch(path, &json!(events)).expect(200);
+    let mut shown = client.read("/v1/queues/hook");
     shown["push"]["paused"] = json!(false);
-    client.put("/v1/queues/hook", &shown).expect(200);
+    client.update("/v1/queues/hook", &shown);
     eventually("all are settled", SOON, || is_empty(&client, "hook"));
     let mut taken = endpoint.posted();
     taken.retain(|posted| !posted.body.contains(BAD));
@@ -64,9 +60,9 @@ fn a_refused_batch_keeps_the_order_of_events_without_a_key() {
     for word in ["first", "later", "later"] {
         publish(&client, "orders", &json!(word));
     }
-    let mut shown = client.get("/v1/queues/hook").with(200).json();
+    let mut shown = client.read("/v1/queues/hook");
     shown["push"]["paused"] = json!(false);
-    client.put("/v1/queues/hook", &shown).expect(200);
+    client.update("/v1/queues/hook", &shown);
     eventually("all are settled", SOON, || is_empty(&client, "hook"));
     let has_first = |posted: &Posted| posted.body.contains("first");
     let posted = endpoint.posted();

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{
     TIMEOUT, broker_at, event, event_ids, events, has_bad, put_hook, send_all, stored, text,
 };
-use crate::scene::{counter, move_to, queue, queue_with, receive};
+use crate::scene::{await_counter, counter, move_to, queue, queue_with, receive};
 
 const BUSY: &str = "retry-after: 1\r\n";
 
@@ -37,9 +37,7 @@ fn a_message_stays_if_its_dead_letter_queue_is_removed_during_its_request() {
         });
         put_hook(&client, "hook", &endpoint, without_dead_letter);
         drop(closed);
-        eventually("it is settled", TIMEOUT, || {
-            counter(&client, "hook", "leased") == 0
-        });
+        await_counter(&client, "hook", "leased", 0, TIMEOUT);
         assert_eq!(counter(&client, "hook", "delayed"), 1, "format {format}");
         assert_eq!(stored(&client, "dead"), 0);
     }
@@ -131,9 +129,7 @@ fn a_move_does_not_end_the_pause_that_an_endpoint_asked_for() {
     let client = broker.client();
     put_hook(&client, "hook", &endpoint, json!({}));
     send_all(&client, "hook", &events("first", 1));
-    eventually("the pause", TIMEOUT, || {
-        counter(&client, "hook", "delayed") == 1
-    });
+    await_counter(&client, "hook", "delayed", 1, TIMEOUT);
     move_to(&client, ("queue", "hook"), 2);
     send_all(&client, "hook", &events("second", 1));
     // A later task of the same node has posted by then.
@@ -187,9 +183,7 @@ fn no_transaction_is_rolled_back_without_its_query() {
             .post("/v1/queues/open/transactions", &prepared)
             .expect(201);
     }
-    eventually("all are due", TIMEOUT, || {
-        counter(&client, "open", "ready") == 45
-    });
+    await_counter(&client, "open", "ready", 45, TIMEOUT);
     config["push"]["paused"] = json!(false);
     put_hook(&client, "open", &endpoint, config);
     eventually("all are rolled back", TIMEOUT, || {

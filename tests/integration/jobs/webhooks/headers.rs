@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{TIMEOUT, broker_at, idle_broker, put_hook};
-use crate::scene::{counter, queue, send};
+use crate::scene::{await_counter, await_move, queue, send};
 
 const SECRET: &str = "s3cr3t-of-the-endpoint";
 const BEARER: &str = "Bearer s3cr3t-of-the-endpoint";
@@ -40,14 +40,14 @@ fn values_are_sent_and_kept_and_never_shown() {
     assert_eq!(request.headers["authorization"], BEARER);
     assert_eq!(request.headers["x-tenant"], "a, b");
 
-    let shown = client.get(HOOK).with(200).json();
+    let shown = client.read(HOOK);
     let names = json!({"Authorization": null, "X-Tenant": null});
     assert_eq!(shown["push"]["headers"], names);
     let confirmed = client.put(HOOK, &shown).with(200).json();
     assert_eq!(confirmed["version"], shown["version"]);
     // Another path of the same server, and no `headers`.
     let other_path = json!({"push": {"url": format!("{}/v2", endpoint.url())}});
-    client.put(HOOK, &other_path).expect(200);
+    client.update(HOOK, &other_path);
     let request = pushed(&client, &endpoint);
     assert_eq!(request.line, "POST /hook/v2");
     assert_eq!(request.headers["authorization"], BEARER);
@@ -70,9 +70,7 @@ fn values_are_sent_and_kept_and_never_shown() {
     config["dead_letter"] = json!({"queue": "dead", "max_receives": 1});
     put_hook(&client, "refused", &quoting, config);
     send(&client, "refused", &json!(1));
-    eventually("it dies", TIMEOUT, || {
-        counter(&client, "dead", "ready") == 1
-    });
+    await_counter(&client, "dead", "ready", 1, TIMEOUT);
     let dead = client.post("/v1/queues/dead/receive", &json!({})).text();
     assert!(dead.contains("answered 401"), "{dead}");
     let export = Cli::new(&["config", "export", "--server", broker.url()]).ok();
@@ -155,9 +153,7 @@ fn values_survive_moves_restores_and_a_new_shared_secret() {
     put_hook(&client, "hook", &endpoint, with_bearer());
     let group = client.get(HOOK).json()["group"].as_u64().expect("a group");
     let request = json!({"queue": "hook", "group": 3 - group});
-    eventually("the move ends", TIMEOUT, || {
-        client.post("/v1/cluster/move", &request).json()["is_moving"] == false
-    });
+    await_move(&client, &request, TIMEOUT);
     assert_eq!(pushed(&client, &endpoint).headers["authorization"], BEARER);
 
     Cli::new(&["backup", "--server", broker.url(), "--to", &backup]).ok();
@@ -229,7 +225,7 @@ fn the_command_line_sets_headers_and_an_import_leaves_them_out() {
     let target = broker_at(2);
     let report = Cli::new(&["import", "--from", broker.url(), "--server", target.url()]).ok();
     assert!(report.contains("headers"), "{report}");
-    let push = &target.client().get(HOOK).with(200).json()["push"];
+    let push = &target.client().read(HOOK)["push"];
     assert_eq!(
         (&push["paused"], &push["headers"]),
         (&json!(true), &Value::Null)

@@ -10,17 +10,11 @@ use super::{
     TIMEOUT, broker_at, event, event_ids, events, idle_broker, put_hook, refusing_bad, send_all,
     stored, text,
 };
-use crate::scene::{publish, queue, queue_with, subscribe, topic};
+use crate::scene::{await_move, publish, queue, queue_with, subscribe, topic};
 
 #[track_caller]
 fn sqs(client: &Client, action: &str, input: &Value) -> Value {
-    let target = format!("AmazonSQS.{action}");
-    let headers = [
-        ("content-type", "application/x-amz-json-1.0"),
-        ("x-amz-target", &target),
-    ];
-    let response = client.send("POST", "/", &headers, input.to_string().as_bytes());
-    response.with(200).json()
+    client.sqs(action, input).with(200).json()
 }
 
 fn sqs_send(client: &Client, queue: &str) -> String {
@@ -106,12 +100,10 @@ fn ids_survive_moves_restarts_duplicates_and_dead_letters() {
     put_hook(&client, "hook", &endpoint, json!({"retry_seconds": [1]}));
     let pushed = next_webhook_id(&endpoint, || send_all(&client, "hook", &events("e", 1)));
     for name in ["orders", "hook"] {
-        let shown = client.get(&format!("/v1/queues/{name}")).with(200).json();
+        let shown = client.read(&format!("/v1/queues/{name}"));
         let group = if shown["group"] == 1 { 2 } else { 1 };
-        eventually("the queue has moved", TIMEOUT, || {
-            let request = json!({"queue": name, "group": group});
-            client.post("/v1/cluster/move", &request).json()["is_moving"] == false
-        });
+        let request = json!({"queue": name, "group": group});
+        await_move(&client, &request, TIMEOUT);
     }
     assert!(broker.stop().success());
     assert_eq!(next_webhook_id(&endpoint, || broker.restart()), pushed);

@@ -26,9 +26,7 @@ fn fire(client: &Client, name: &str, notifiers: &[&str]) {
     send(client, name, &json!(1));
     let alarm = json!({"metric": "queue.ready", "match": name, "threshold": 0,
         "period_seconds": 10, "notify": notifiers});
-    client
-        .put(&format!("/v1/alarms/{name}"), &alarm)
-        .expect(201);
+    client.create(&format!("/v1/alarms/{name}"), &alarm);
 }
 
 #[test]
@@ -50,9 +48,9 @@ fn a_failing_mailbox_or_notification_delays_and_repeats_no_other() {
     let broker = mailing_broker(&server);
     let client = broker.client();
     let people = json!({"email": {"to": ["full@example.org", "ann@example.org"]}});
-    client.put("/v1/notifiers/people", &people).expect(201);
+    client.create("/v1/notifiers/people", &people);
     let hook = json!({"webhook": {"url": endpoint.url()}});
-    client.put("/v1/notifiers/hook", &hook).expect(201);
+    client.create("/v1/notifiers/hook", &hook);
     for name in ["one", "two"] {
         fire(&client, name, &["people", "hook"]);
     }
@@ -90,9 +88,7 @@ fn the_addresses_of_a_notifier_are_mailed_one_after_the_other() {
     let to: Vec<_> = (0..6)
         .map(|number| format!("p{number}@example.org"))
         .collect();
-    client
-        .put("/v1/notifiers/people", &json!({"email": {"to": to}}))
-        .expect(201);
+    client.create("/v1/notifiers/people", &json!({"email": {"to": to}}));
     let tried = client.post("/v1/notifiers/people/test", &json!({}));
     assert_eq!(tried.with(200).json()["told"], true);
     assert_eq!(server.mails().len(), 6);

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::eventually;
 use serde_json::{Map, Value, json};
 
 use super::monitor::Monitored;
-use crate::scene::{counter, drain, publish, queue, subscribe, topic};
+use crate::scene::{BATCH, await_counter, counter, drain, publish, queue, subscribe, topic};
 
 fn on_data(policy: impl Into<Value>) -> Value {
     json!({"to": {"queue": "q"}, "filter": {"scope": "data", "match": policy.into()}})
@@ -58,9 +57,8 @@ fn an_event_over_the_filter_budget_is_refused_alone_while_others_are_served() {
         event("expensive", expensive),
         event("cheap", vec!["x0y"]),
     ]);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     let body = batch.to_string();
-    let heavy = || client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
+    let heavy = || client.post_as("/v1/topics/t/messages", BATCH, body.as_bytes());
     let response = node.serves_meanwhile(heavy, || client.get("/v1/topics/other").expect(200));
     let results = &response.json()["messages"];
     assert_eq!(
@@ -74,9 +72,7 @@ fn an_event_over_the_filter_budget_is_refused_alone_while_others_are_served() {
 fn a_stored_event_over_the_filter_budget_is_parked() {
     let node = Monitored::start();
     let client = &node.client;
-    client
-        .put("/v1/topics/t", &json!({"retention_bytes": 10_000_000}))
-        .expect(201);
+    client.create("/v1/topics/t", &json!({"retention_bytes": 10_000_000}));
     queue(client, "q");
     // Long operands make each comparison count for many steps.
     let conditions = vec![json!({"equals-ignore-case": "x".repeat(1_000)}); 255];
@@ -85,14 +81,9 @@ fn a_stored_event_over_the_filter_budget_is_parked() {
     subscribe(client, "t", "s", &config);
     publish(client, "t", &json!({"a": vec!["y"; 1_000]}));
     publish(client, "t", &json!({"a": "z"}));
-    eventually("the next event", Duration::from_secs(60), || {
-        counter(client, "q", "ready") == 1
-    });
+    await_counter(client, "q", "ready", 1, Duration::from_secs(60));
     assert_eq!(drain(client, "q"), [json!({"a": "z"})]);
-    let parked = client
-        .get("/v1/topics/t/subscriptions/s/parked")
-        .with(200)
-        .json();
+    let parked = client.read("/v1/topics/t/subscriptions/s/parked");
     assert_eq!(parked["items"][0]["code"], "filters_too_expensive");
 }
 

@@ -1,6 +1,6 @@
 //! Budgets of parsing: encodings, parameters, policies and cron expressions.
 
-use millrace_tests::Answer;
+use millrace_tests::{Answer, assert_contains};
 use serde_json::{Value, json};
 
 use super::monitor::Monitored;
@@ -49,10 +49,7 @@ fn gzip_that_decodes_to_nothing_is_refused() {
     let members = [GZIP_HEADER, GZIP_END].concat().repeat(200_000);
     for body in [blocks, members] {
         let problem = send(&node, "gzip", &body).refused(400, "malformed_encoding");
-        assert!(
-            problem["detail"].to_string().contains("decode to nothing"),
-            "{problem}"
-        );
+        assert_contains(&problem["detail"].to_string(), "decode to nothing");
     }
     send(&node, "gzip", &padded_member(2_000)).expect(200);
     assert_eq!(drain(&node.client, "q"), ["123456789"]);
@@ -143,12 +140,8 @@ fn a_policy_of_sqs_is_refused_before_its_lists_are_multiplied() {
         let condition = json!({"ArnLike": {"aws:SourceArn": topics}, "StringEquals": {"aws:SourceAccount": accounts}});
         let statement = json!({"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Condition": condition});
         let policy = json!({ "Statement": statement }).to_string();
-        let body = json!({"QueueUrl": "q", "Attributes": {"Policy": policy}}).to_string();
-        let headers = [
-            ("x-amz-target", "AmazonSQS.SetQueueAttributes"),
-            ("content-type", "application/x-amz-json-1.0"),
-        ];
-        node.in_little_memory(|| node.client.send("POST", "/", &headers, body.as_bytes()))
+        let body = json!({"QueueUrl": "q", "Attributes": {"Policy": policy}});
+        node.in_little_memory(|| node.client.sqs("SetQueueAttributes", &body))
     };
     for (count, cause) in [
         (10_000, "at most 65536 bytes"),

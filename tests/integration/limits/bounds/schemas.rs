@@ -1,9 +1,10 @@
 //! Budgets of schemas: when they are compiled, and when they check data.
 
-use millrace_tests::Answer;
+use millrace_tests::{Answer, assert_contains};
 use serde_json::{Map, Value, json};
 
 use super::monitor::Monitored;
+use crate::scene::BATCH;
 
 fn put(node: &Monitored, schema: &Value) -> Answer {
     node.client
@@ -67,7 +68,7 @@ fn a_schema_that_would_compile_to_gigabytes_is_refused_first() {
 fn a_large_ordinary_schema_is_accepted_and_names_the_wrong_field() {
     let node = Monitored::start();
     // The broker's own API: some hundred types with references, unions and patterns.
-    let api = node.client.get("/openapi.json").with(200).json();
+    let api = node.client.read("/openapi.json");
     let types = api["components"]["schemas"].to_string();
     let types: Value =
         serde_json::from_str(&types.replace("#/components/schemas/", "#/$defs/")).expect("JSON");
@@ -111,7 +112,7 @@ fn errors_do_not_copy_long_names_or_large_values() {
         response.refused(422, "schema_violation");
     }
     let warning = json!({"schema": lists, "schema_mode": "warn"});
-    node.client.put("/v1/topics/t", &warning).expect(200);
+    node.client.update("/v1/topics/t", &warning);
     publish(&node, &long_name).expect(200);
     let log = node.broker.log();
     let line = log
@@ -144,10 +145,7 @@ fn keywords_that_read_all_of_a_value_count_by_its_size() {
     ] {
         assert!(put(&node, &schema).status < 300);
         let problem = publish(&node, data).refused(422, "schema_violation");
-        assert!(
-            problem["detail"].to_string().contains("too many steps"),
-            "{problem}"
-        );
+        assert_contains(&problem["detail"].to_string(), "too many steps");
     }
 }
 
@@ -155,26 +153,21 @@ fn keywords_that_read_all_of_a_value_count_by_its_size() {
 fn the_checks_of_one_request_share_a_budget_and_do_not_delay_another_account() {
     let node = Monitored::start();
     let client = &node.client;
-    client
-        .put("/v1/accounts/111111111111", &json!({}))
-        .expect(201);
+    client.create("/v1/accounts/111111111111", &json!({}));
     let other = "/v1/topics/111111111111:t";
-    client
-        .put(other, &json!({"schema": {"pattern": "^a"}}))
-        .expect(201);
+    client.create(other, &json!({"schema": {"pattern": "^a"}}));
     // For a string, each `format` counts as many looks, and takes no time: it only annotates.
     put(&node, &doubled(12, json!({"format": "email"}))).expect(201);
     let event = |data: Value| json!({"specversion": "1.0", "id": "1", "source": "/s", "type": "t", "data": data});
     let batch = json!(vec![event(json!("a".repeat(800))); 100]).to_string();
-    let headers = [("content-type", "application/cloudevents-batch+json")];
-    let heavy = || client.send("POST", "/v1/topics/t/messages", &headers, batch.as_bytes());
+    let heavy = || client.post_as("/v1/topics/t/messages", BATCH, batch.as_bytes());
     let results = heavy().json()["messages"].take();
     assert!(results[0]["error"].is_null(), "{}", results[0]);
     assert_eq!(results[99]["error"]["code"], "schema_violation");
 
     put(&node, &doubled(17, json!({}))).expect(200);
     let batch = json!(vec![event(json!(1)); 3]).to_string();
-    let heavy = || client.send("POST", "/v1/topics/t/messages", &headers, batch.as_bytes());
+    let heavy = || client.post_as("/v1/topics/t/messages", BATCH, batch.as_bytes());
     let light = || {
         client
             .post(&format!("{other}/messages"), &json!(1))

@@ -82,7 +82,7 @@ fn no_route_is_overwhelmed_by_large_deep_wide_or_long_named_input() {
         node: Monitored::start(),
         failures: Vec::new(),
     };
-    let api = sweep.node.client.get("/openapi.json").with(200).json();
+    let api = sweep.node.client.read("/openapi.json");
     let mut routes = native::routes(&api, listener.url());
     routes.extend(protocols::routes(listener.url()));
     assert!(

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millrace_tests::{Broker, Cli, millrace};
+use millrace_tests::{Broker, Cli, assert_contains, millrace};
 use serde_json::json;
 
 use crate::scene::said;
@@ -23,7 +23,7 @@ fn printed_commands_reach_the_same_broker_account_and_queue() {
     let home = tempfile::tempdir().expect("a directory");
     let run = |line: &str| shell(home.path(), line);
     let account = format!("/v1/accounts/{ACCOUNT}");
-    broker.client().put(&account, &json!({})).expect(201);
+    broker.client().create(&account, &json!({}));
     let token_file = home.path().join("ann's token");
     std::fs::write(&token_file, "").expect("written");
     let (server, token_file) = (broker.url(), token_file.display());
@@ -58,8 +58,5 @@ fn a_printed_command_omits_what_the_environment_provides() {
     said(&broker, &["queue", "create", "q"]);
     said(&broker, &["send", "q", "1"]);
     let received = said(&broker, &["receive", "q"]);
-    assert!(
-        received.contains("Acknowledge: millrace ack q "),
-        "{received}"
-    );
+    assert_contains(&received, "Acknowledge: millrace ack q ");
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains};
 use serde_json::{Value, json};
 
 use super::post_text;
@@ -30,7 +30,7 @@ fn every_command_prints_data_as_it_was_sent() {
     let broker = Broker::start();
     let client = broker.client();
     let retained = json!({"retention_seconds": 3600});
-    client.put("/v1/topics/t", &retained).expect(201);
+    client.create("/v1/topics/t", &retained);
     queue(&client, "q");
     for name in ["table", "json"] {
         subscribe(&client, "t", name, &json!({"to": {"queue": "q"}}));
@@ -80,10 +80,7 @@ fn follow_prints_one_line_per_event_and_warns_that_it_deletes() {
         let note = child.wait_with_output().expect("it ends").stderr;
         let note = String::from_utf8_lossy(&note);
         assert!(note.contains("deletes"), "{note}");
-        assert!(
-            note.contains(&format!("`millrace queue peek {form}`")),
-            "{note}"
-        );
+        assert_contains(&note, &format!("`millrace queue peek {form}`"));
         assert!(lines[0].replace(' ', "").contains("[1.10]"), "{lines:?}");
         for (line, data) in lines[1..].iter().zip(DATA) {
             assert!(line.contains(data), "{line}");
@@ -96,7 +93,7 @@ fn trials_and_backtests_keep_the_numbers_of_events() {
     let broker = Broker::start();
     let client = broker.client();
     let retained = json!({"retention_seconds": 3600});
-    client.put("/v1/topics/t", &retained).expect(201);
+    client.create("/v1/topics/t", &retained);
     upload(&client, "redactor", &shipped("field-redactor")).expect(201);
     let data = r#"{"n":123456789012345678901,"card":"1"}"#;
     post_text(&client, "/v1/topics/t/messages", data);
@@ -173,10 +170,7 @@ fn a_schedule_refuses_a_number_that_it_would_round() {
     let create = "schedule create s --every-seconds 3600 --to topic:t --type tick --data";
     let create: Vec<_> = create.split(' ').collect();
     let refusal = refused(&broker, &[&create[..], &[DATA[0]]].concat());
-    assert!(
-        refusal.contains("number 123456789012345678901 exactly"),
-        "{refusal}"
-    );
+    assert_contains(&refusal, "number 123456789012345678901 exactly");
     said(
         &broker,
         &[&create[..], &["order 123456789012345678901"]].concat(),
@@ -189,7 +183,7 @@ fn json_output_escapes_characters_that_control_a_terminal() {
     let client = broker.client();
     let text = "a\u{9b}2J\u{202e}b";
     let config = json!({"schema": {"title": text}});
-    client.put("/v1/topics/t", &config).expect(201);
+    client.create("/v1/topics/t", &config);
     queue(&client, "q");
     post_text(&client, "/v1/queues/q/messages", &json!(text).to_string());
     for command in ["config export", "topic show t", "queue peek q"] {

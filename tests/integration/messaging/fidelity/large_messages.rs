@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::protocols::{TOPIC_ARN, sns, sqs, url};
+use super::protocols::{TOPIC_ARN, sns, url};
 use crate::scene::queue;
 
 const MIB: usize = 1 << 20;
@@ -13,7 +13,7 @@ fn receive(client: &Client, queue: &str) -> Value {
         "QueueUrl": url(queue), "MessageAttributeNames": ["All"],
         "WaitTimeSeconds": 20, "VisibilityTimeout": 3_600,
     });
-    sqs(client, "ReceiveMessage", &input).with(200).json()["Messages"][0].take()
+    client.sqs("ReceiveMessage", &input).with(200).json()["Messages"][0].take()
 }
 
 fn with_attribute(body: &str, value: &str) -> Value {
@@ -24,7 +24,7 @@ fn with_attribute(body: &str, value: &str) -> Value {
 /// Uses `assert!`, because a failed `assert_eq!` would print megabytes.
 #[track_caller]
 fn round_trip(client: &Client, input: &Value) {
-    let sent = sqs(client, "SendMessage", input).with(200).json();
+    let sent = client.sqs("SendMessage", input).with(200).json();
     let received = receive(client, "q");
     assert!(received["Body"] == input["MessageBody"]);
     assert!(received["MessageAttributes"] == input["MessageAttributes"]);
@@ -50,7 +50,7 @@ fn format_1_stores_large_attributes_only_in_the_form_that_all_nodes_read() {
     let client = broker.client();
     queue(&client, "q");
     let input = with_attribute("x", &"\"".repeat(600_000));
-    let refusal = sqs(&client, "SendMessage", &input).with(400).text();
+    let refusal = client.sqs("SendMessage", &input).with(400).text();
     assert!(refusal.contains("InvalidParameterValue"), "{refusal}");
     round_trip(&client, &with_attribute("x", &"я".repeat(300_000)));
 }
@@ -96,8 +96,7 @@ fn only_data_that_was_published_as_bytes_arrives_in_base64() {
     let client = broker.client();
     queue(&client, "q");
     let post = |content_type: &str, body: &str| {
-        let headers = [("content-type", content_type)];
-        let sent = client.send("POST", "/v1/queues/q/messages", &headers, body.as_bytes());
+        let sent = client.post_as("/v1/queues/q/messages", content_type, body.as_bytes());
         sent.expect(200);
         receive(&client, "q")
     };

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, assert_contains_all};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, queue, receive, send};
+use crate::scene::{STRUCTURED, counter, drain, queue, receive, send};
 
 pub(super) const TOPIC_ARN: &str = "arn:aws:sns:us-east-1:000000000000:t";
 
@@ -16,15 +16,6 @@ const PADDED: [&str; 5] = [
     " {\"k\":\"v\"}",
     "\n\t{\n \"k\": \"v\"\n}\n ",
 ];
-
-pub(super) fn sqs(client: &Client, action: &str, input: &Value) -> Answer {
-    let target = format!("AmazonSQS.{action}");
-    let headers = [
-        ("x-amz-target", target.as_str()),
-        ("content-type", "application/x-amz-json-1.0"),
-    ];
-    client.send("POST", "/", &headers, input.to_string().as_bytes())
-}
 
 pub(super) fn sns(
     client: &Client,
@@ -46,8 +37,7 @@ pub(super) fn sns(
         add(&format!("Attributes.entry.{number}.key"), name);
         add(&format!("Attributes.entry.{number}.value"), value);
     }
-    let headers = [("content-type", "application/x-www-form-urlencoded")];
-    client.send("POST", "/", &headers, form.as_bytes())
+    client.post_as("/", "application/x-www-form-urlencoded", form.as_bytes())
 }
 
 fn cmq(client: &Client, action: &str, input: &Value) -> Answer {
@@ -66,7 +56,7 @@ pub(super) fn url(queue: &str) -> String {
 /// Receives up to ten messages through SQS.
 fn messages(client: &Client, queue: &str) -> Vec<Value> {
     let input = json!({"QueueUrl": url(queue), "MaxNumberOfMessages": 10});
-    let response = sqs(client, "ReceiveMessage", &input).with(200).json();
+    let response = client.sqs("ReceiveMessage", &input).with(200).json();
     response["Messages"].as_array().cloned().unwrap_or_default()
 }
 
@@ -77,7 +67,7 @@ fn field<'m>(messages: &'m [Value], name: &str) -> Vec<&'m str> {
 
 fn delete(client: &Client, handle: &str) {
     let input = json!({"QueueUrl": url("q"), "ReceiptHandle": handle});
-    sqs(client, "DeleteMessage", &input).expect(200);
+    client.sqs("DeleteMessage", &input).expect(200);
 }
 
 #[test]
@@ -85,7 +75,7 @@ fn json_with_white_space_passes_filters_and_schemas_and_arrives_as_sent() {
     let mut broker = Broker::start();
     let client = broker.client();
     let schema = json!({"schema": {"type": "object", "required": ["k"]}});
-    client.put("/v1/topics/t", &schema).expect(201);
+    client.create("/v1/topics/t", &schema);
     for (name, is_raw) in [("raw", "true"), ("native", "true"), ("wrapped", "false")] {
         queue(&client, name);
         let arn = format!("arn:aws:sqs:us-east-1:000000000000:{name}");
@@ -105,9 +95,7 @@ fn json_with_white_space_passes_filters_and_schemas_and_arrives_as_sent() {
         let input = [("TopicArn", TOPIC_ARN), ("Message", body)];
         sns(&client, "Publish", &input, &[]).expect(200);
     }
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     assert_eq!(field(&messages(&client, "raw"), "Body"), PADDED);
     assert_eq!(drain(&client, "native"), vec![json!({"k": "v"}); 5]);
     let wrapped = messages(&client, "wrapped");
@@ -126,9 +114,9 @@ fn bodies_and_digests_stay_as_sent_in_every_format() {
         queue(&client, "q");
         let sent = PADDED.map(|body| {
             let input = json!({"QueueUrl": url("q"), "MessageBody": body});
-            sqs(&client, "SendMessage", &input).with(200).json()
+            client.sqs("SendMessage", &input).with(200).json()
         });
-        let stored = client.get("/v1/queues/q/messages").with(200).json();
+        let stored = client.read("/v1/queues/q/messages");
         assert_eq!(stored["items"][1]["event"]["datacontenttype"], content_type);
         let received = messages(&client, "q");
         assert_eq!(field(&received, "Body"), PADDED);
@@ -150,8 +138,7 @@ fn the_layout_of_a_structured_event_is_no_part_of_its_data() {
     queue(&client, "q");
     let event =
         r#"{"specversion":"1.0","id":"1","source":"/","type":"millrace.message","data": [1] }"#;
-    let headers = [("content-type", "application/cloudevents+json")];
-    let sent = client.send("POST", "/v1/queues/q/messages", &headers, event.as_bytes());
+    let sent = client.post_as("/v1/queues/q/messages", STRUCTURED, event.as_bytes());
     sent.expect(200);
     assert_eq!(field(&messages(&client, "q"), "Body"), ["[1]"]);
 }
@@ -166,7 +153,7 @@ fn receipt_handles_have_only_letters_and_digits() {
         let entry = |id: u32| json!({"Id": id.to_string(), "MessageBody": "x"});
         let entries: Vec<_> = (0..10).map(entry).collect();
         let input = json!({"QueueUrl": url("q"), "Entries": entries});
-        sqs(&client, "SendMessageBatch", &input).expect(200);
+        client.sqs("SendMessageBatch", &input).expect(200);
         let received = messages(&client, "q");
         assert_eq!(received.len(), 10);
         for handle in field(&received, "ReceiptHandle") {
@@ -176,7 +163,7 @@ fn receipt_handles_have_only_letters_and_digits() {
             );
             let input =
                 json!({"QueueUrl": url("q"), "ReceiptHandle": handle, "VisibilityTimeout": 60});
-            sqs(&client, "ChangeMessageVisibility", &input).expect(200);
+            client.sqs("ChangeMessageVisibility", &input).expect(200);
             delete(&client, handle);
         }
     }
@@ -226,19 +213,18 @@ fn boolean_attributes_of_queues_ignore_case_and_refuse_other_words() {
             .collect::<Value>()
     };
     let create = |name: &str, attributes: &Value| {
-        sqs(
-            &client,
+        client.sqs(
             "CreateQueue",
             &json!({"QueueName": name, "Attributes": attributes}),
         )
     };
     let set = |attributes: &Value| {
         let input = json!({"QueueUrl": url("a.fifo"), "Attributes": attributes});
-        sqs(&client, "SetQueueAttributes", &input)
+        client.sqs("SetQueueAttributes", &input)
     };
     let shown = || {
         let input = json!({"QueueUrl": url("a.fifo"), "AttributeNames": names});
-        sqs(&client, "GetQueueAttributes", &input).with(200).json()["Attributes"].take()
+        client.sqs("GetQueueAttributes", &input).with(200).json()["Attributes"].take()
     };
     for spelling in ["True", "true", "TRUE"] {
         create("a.fifo", &all(spelling)).expect(200);
@@ -249,10 +235,7 @@ fn boolean_attributes_of_queues_ignore_case_and_refuse_other_words() {
         let wrong = json!({ name: "maybe" });
         for refusal in [set(&wrong), create("b", &wrong)] {
             let text = refusal.with(400).text();
-            assert!(
-                text.contains("InvalidAttributeValue") && text.contains(name),
-                "{text}"
-            );
+            assert_contains_all(&text, &["InvalidAttributeValue", name]);
         }
     }
     assert_eq!(shown(), all("true"));
@@ -266,9 +249,9 @@ fn a_stored_boolean_in_another_spelling_matches_a_repeated_create() {
     let broker = Broker::start();
     let client = broker.client();
     let labels = json!({"labels": {"aws:sqs:SqsManagedSseEnabled": "True"}});
-    client.put("/v1/queues/q", &labels).expect(201);
+    client.create("/v1/queues/q", &labels);
     let input = json!({"QueueName": "q", "Attributes": {"SqsManagedSseEnabled": "True"}});
-    sqs(&client, "CreateQueue", &input).expect(200);
+    client.sqs("CreateQueue", &input).expect(200);
 }
 
 #[test]
@@ -287,7 +270,7 @@ fn boolean_attributes_of_topics_refuse_other_words() {
     }
     let attributes = names.map(|name| (name, "True"));
     sns(&client, "CreateTopic", &[("Name", "t.fifo")], &attributes).expect(200);
-    let topic = client.get("/v1/topics/t.fifo").with(200).json();
+    let topic = client.read("/v1/topics/t.fifo");
     assert_eq!(topic["content_deduplication"], true);
 }
 

@@ -3,7 +3,7 @@
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use super::protocols::{sns, sqs, url};
+use super::protocols::{sns, url};
 use crate::scene::queue_with;
 
 fn arn(queue: &str) -> String {
@@ -16,17 +16,17 @@ fn redrive(target: &str) -> String {
 
 fn create(client: &Client, queue: &str, attributes: &Value) -> Answer {
     let input = json!({"QueueName": queue, "Attributes": attributes});
-    sqs(client, "CreateQueue", &input)
+    client.sqs("CreateQueue", &input)
 }
 
 fn set(client: &Client, queue: &str, attributes: &Value) -> Answer {
     let input = json!({"QueueUrl": url(queue), "Attributes": attributes});
-    sqs(client, "SetQueueAttributes", &input)
+    client.sqs("SetQueueAttributes", &input)
 }
 
 fn get(client: &Client, queue: &str, name: &str) -> Value {
     let input = json!({"QueueUrl": url(queue), "AttributeNames": ["All"]});
-    sqs(client, "GetQueueAttributes", &input).with(200).json()["Attributes"][name].take()
+    client.sqs("GetQueueAttributes", &input).with(200).json()["Attributes"][name].take()
 }
 
 #[track_caller]
@@ -69,16 +69,14 @@ fn redrive_policies_are_returned_compact_and_as_set() {
         let shown = get(&client, "dead", "RedriveAllowPolicy");
         assert_eq!(shown, policy.to_string());
     }
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     let shown = || get(&client, "dead", "RedriveAllowPolicy");
     assert_eq!(shown(), allow_all["RedriveAllowPolicy"]);
 
     // A change through the HTTP API wins over the text that was set.
-    let labels = client.get("/v1/queues/dead").with(200).json()["labels"].take();
+    let labels = client.read("/v1/queues/dead")["labels"].take();
     let config = json!({"dead_letter_sources": [], "labels": labels});
-    client.put("/v1/queues/dead", &config).expect(200);
+    client.update("/v1/queues/dead", &config);
     assert_eq!(shown(), r#"{"redrivePermission":"denyAll"}"#);
     set(&client, "dead", &json!({"RedriveAllowPolicy": ""})).expect(200);
     assert_eq!(shown(), Value::Null);
@@ -118,7 +116,7 @@ fn a_queue_that_is_its_own_dead_letter_queue_keeps_its_messages() {
     assert_eq!(get(&client, "q", "RedrivePolicy"), policy["RedrivePolicy"]);
     let input = json!({"QueueUrl": url("q"), "MessageBody": "x", "VisibilityTimeout": 0,
                        "WaitTimeSeconds": 20});
-    let call = |action: &str| sqs(&client, action, &input).with(200).json();
+    let call = |action: &str| client.sqs(action, &input).with(200).json();
     let sources = call("ListDeadLetterSourceQueues");
     let source = sources["queueUrls"][0].as_str().expect("a source");
     assert!(source.ends_with("/q"), "{source}");
@@ -162,7 +160,7 @@ fn refusals_name_the_attributes_of_aws() {
     create(&client, "q", &short).expect(200);
     assert_refused(set(&client, "q", &json!({"DelaySeconds": "90"})), &both);
     let input = json!({"QueueUrl": url("q"), "MessageBody": "x", "DelaySeconds": 90});
-    assert_refused(sqs(&client, "SendMessage", &input), &both);
+    assert_refused(client.sqs("SendMessage", &input), &both);
     queue_with(&client, "rewound", &json!({"rewind_seconds": 600}));
     let names = ["rewind_seconds", "MessageRetentionPeriod"];
     assert_refused(set(&client, "rewound", &short), &names);
@@ -177,7 +175,7 @@ fn refusals_name_the_attributes_of_aws() {
     assert_refused(create(&client, "other", &many), &["RedriveAllowPolicy"]);
 
     let schema = json!({"schema": {"properties": {"count": {"type": "number"}}}});
-    client.put("/v1/topics/t", &schema).expect(201);
+    client.create("/v1/topics/t", &schema);
     let input = [
         ("TopicArn", "arn:aws:sns:us-east-1:000000000000:t"),
         ("Message", r#"{"count":"a"}"#),
@@ -198,13 +196,15 @@ fn only_a_strict_broker_refuses_harmless_requests_that_sqs_refuses() {
                 .text();
             assert_eq!(text.contains("InvalidAttributeName"), status == 400);
             let input = json!({"QueueUrl": url("q"), "AttributeNames": [name]});
-            sqs(&client, "GetQueueAttributes", &input).expect(status);
+            client.sqs("GetQueueAttributes", &input).expect(status);
         }
         set(&client, "q", &json!({"ContentBasedDeduplication": "false"})).expect(status);
         create(&client, "q.fifo", &per_group).expect(status);
         let input = json!({"QueueUrl": url("q"), "Tags": {"k": "v".repeat(257)}});
-        sqs(&client, "TagQueue", &input).expect(status);
+        client.sqs("TagQueue", &input).expect(status);
         let input = json!({"QueueUrl": url("q"), "MaxResults": 1_001});
-        sqs(&client, "ListDeadLetterSourceQueues", &input).expect(status);
+        client
+            .sqs("ListDeadLetterSourceQueues", &input)
+            .expect(status);
     }
 }

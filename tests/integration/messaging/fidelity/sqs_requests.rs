@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::protocols::{sqs, url};
-use crate::scene::{counter, queue, queue_with};
+use super::protocols::url;
+use crate::scene::{await_counter, counter, queue, queue_with};
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 
@@ -14,7 +14,7 @@ const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded")
 #[track_caller]
 fn call(client: &Client, action: &str, queue: &str, mut input: Value) -> Value {
     input["QueueUrl"] = url(queue).into();
-    sqs(client, action, &input).with(200).json()
+    client.sqs(action, &input).with(200).json()
 }
 
 fn receive(client: &Client, queue: &str, visibility_seconds: u32) -> Value {
@@ -62,7 +62,7 @@ fn lists_may_be_null_or_have_one_item_without_a_number() {
     let broker = Broker::start();
     let client = broker.client();
     let input = json!({"QueueName": "q", "Attributes": null, "tags": []});
-    sqs(&client, "CreateQueue", &input).expect(200);
+    client.sqs("CreateQueue", &input).expect(200);
     let get = |query: &str| {
         let (path, accept) = (format!("/000000000000/q?{query}"), "application/json");
         let response = client.send("GET", &path, &[("accept", accept)], b"");
@@ -123,14 +123,12 @@ fn visibility_can_be_changed_after_the_timeout_until_the_message_is_deleted() {
     queue(&client, "q");
     call(&client, "SendMessage", "q", json!({"MessageBody": "x"}));
     let handle = receive(&client, "q", 1)["ReceiptHandle"].take();
-    eventually("the timeout ends", Duration::from_secs(60), || {
-        counter(&client, "q", "ready") == 1
-    });
+    await_counter(&client, "q", "ready", 1, Duration::from_secs(60));
     let input = json!({"QueueUrl": url("q"), "ReceiptHandle": handle, "VisibilityTimeout": 600});
-    sqs(&client, "ChangeMessageVisibility", &input).expect(200);
+    client.sqs("ChangeMessageVisibility", &input).expect(200);
     assert_eq!(counter(&client, "q", "leased"), 1);
-    sqs(&client, "DeleteMessage", &input).expect(200);
-    let refusal = sqs(&client, "ChangeMessageVisibility", &input);
+    client.sqs("DeleteMessage", &input).expect(200);
+    let refusal = client.sqs("ChangeMessageVisibility", &input);
     assert!(refusal.with(400).text().contains("Message does not exist"));
 }
 
@@ -143,8 +141,8 @@ fn names_of_message_attributes_may_have_any_letters() {
         let attributes = json!({ name: {"DataType": "String", "StringValue": "ü\n"} });
         json!({"QueueUrl": url("q"), "MessageBody": "x", "MessageAttributes": attributes})
     };
-    sqs(&client, "SendMessage", &input("a§b")).expect(400);
-    sqs(&client, "SendMessage", &input("größe")).expect(200);
+    client.sqs("SendMessage", &input("a§b")).expect(400);
+    client.sqs("SendMessage", &input("größe")).expect(200);
     let received = receive(&client, "q", 60);
     assert_eq!(
         received["MessageAttributes"],
@@ -159,7 +157,7 @@ fn errors_about_handles_and_permissions_have_the_texts_of_sqs() {
     queue(&client, "q");
     let error = |action: &str, mut input: Value| {
         input["QueueUrl"] = url("q").into();
-        let response = sqs(&client, action, &input).json();
+        let response = client.sqs(action, &input).json();
         response["message"].as_str().expect("an error").to_owned()
     };
     assert_eq!(

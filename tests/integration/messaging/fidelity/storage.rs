@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use millrace_tests::{Broker, Cli, LoopDisk, millrace};
+use millrace_tests::{Broker, Cli, LoopDisk, assert_contains, millrace};
 use serde_json::json;
 
 use crate::scene::{drain, queue, receive, send, settle};
@@ -119,9 +119,5 @@ fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
     broker.keep_data_in(data);
     broker.restart();
     consume_on_a_full_disk(&broker, &disk);
-    assert!(
-        broker.log().contains("removing a spare"),
-        "{}",
-        broker.log()
-    );
+    assert_contains(&broker.log(), "removing a spare");
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, queue, queue_with, receive, send};
+use crate::scene::{await_counter, queue, queue_with, receive, send};
 
 const HANG: Duration = Duration::from_secs(25);
 
@@ -16,7 +16,7 @@ const HANG: Duration = Duration::from_secs(25);
 #[track_caller]
 fn await_gauge(client: &Client, name: &str, least: u64) {
     eventually(name, HANG, || {
-        let metrics = client.get("/metrics").with(200).text();
+        let metrics = client.metrics();
         let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
         values.any(|value| value.trim().parse().is_ok_and(|value: u64| value >= least))
     });
@@ -34,10 +34,9 @@ fn request(broker: &Broker, line: &str, body: &str) -> TcpStream {
 fn send_hundred(client: &Client, queue: &str) {
     let event =
         |id: u32| json!({"specversion": "1.0", "id": id.to_string(), "source": "/", "type": "t"});
-    let events = Value::from_iter((0..100).map(event)).to_string();
-    let batch = [("content-type", "application/cloudevents-batch+json")];
+    let events = Value::from_iter((0..100).map(event));
     let path = format!("/v1/queues/{queue}/messages");
-    let sent = client.send("POST", &path, &batch, events.as_bytes());
+    let sent = client.post_batch(&path, &events);
     sent.expect(200);
 }
 
@@ -62,13 +61,8 @@ fn waiting_consumers_share_the_receive_limit() {
         queue_with(&client, "q", config);
         let _consumers: Vec<_> = (0..8).map(|_| request(&broker, line, body)).collect();
         await_gauge(&client, "millrace_waiting_receives", waiting);
-        client.put("/v1/queues/q", &limited).expect(200);
-        let received = || {
-            let metrics = client.get("/metrics").with(200).text();
-            let mut lines = metrics.lines();
-            let total = lines.find_map(|it| it.strip_prefix("millrace_messages_received_total "));
-            total.expect("a counter").parse::<u32>().expect("a number")
-        };
+        client.update("/v1/queues/q", &limited);
+        let received = || u32::try_from(client.metric("millrace_messages_received_total")).unwrap();
         let (before, began) = (received(), Instant::now());
         send_hundred(&client, "q");
         eventually("more than the burst is received", HANG, || {
@@ -88,18 +82,15 @@ fn replace_under_waiting_consumers(node: &Client, leader: &Client) {
         response.refused(404, "queue_not_found");
     };
     let sqs = || {
-        let headers = [
-            ("x-amz-target", "AmazonSQS.ReceiveMessage"),
-            ("content-type", "application/x-amz-json-1.0"),
-        ];
-        let body = br#"{"QueueUrl": "q", "WaitTimeSeconds": 20}"#;
-        let text = node.send("POST", "/", &headers, body).text();
+        let input = json!({"QueueUrl": "q", "WaitTimeSeconds": 20});
+        let text = node.sqs("ReceiveMessage", &input).text();
         assert!(text.contains("QueueDoesNotExist"), "{text}");
     };
     let cmq = || {
-        let form = [("content-type", "application/x-www-form-urlencoded")];
         let body = b"Action=ReceiveMessage&queueName=q&pollingWaitSeconds=30";
-        let response = node.send("POST", "/v2/index.php", &form, body).json();
+        let response = node
+            .post_as("/v2/index.php", "application/x-www-form-urlencoded", body)
+            .json();
         assert_eq!(response["code"], 4440, "{response}");
     };
     let stream = || {
@@ -150,7 +141,7 @@ fn a_full_stream_ends_with_its_queue_although_its_name_is_reused() {
     send(&client, "q", &json!("old"));
     let text = thread::scope(|scope| {
         let stream = scope.spawn(|| client.get("/v1/queues/q/stream?max_in_flight=1").text());
-        eventually("it is full", HANG, || counter(&client, "q", "leased") == 1);
+        await_counter(&client, "q", "leased", 1, HANG);
         client.delete("/v1/queues/q").expect(204);
         queue(&client, "q");
         send(&client, "q", &json!("new"));
@@ -168,12 +159,10 @@ fn a_stream_keeps_its_lease_length_when_that_of_the_queue_becomes_zero() {
     let _stream = request(&broker, "GET /v1/queues/q/stream", "");
     await_gauge(&client, "millrace_streams", 1);
     let zero = json!({"visibility_seconds": 0});
-    client.put("/v1/queues/q", &zero).expect(200);
+    client.update("/v1/queues/q", &zero);
     for count in 1..=2 {
         send(&client, "q", &json!(count));
-        eventually("it is leased", HANG, || {
-            counter(&client, "q", "leased") == count
-        });
+        await_counter(&client, "q", "leased", count, HANG);
     }
     let leased = client.get("/v1/queues/q/messages?state=leased").json();
     for at in 0..2 {

@@ -34,7 +34,7 @@ fn a_prepare_refuses_what_its_commit_would_refuse() {
     let brief = json!({"retention_seconds": 60, "max_entries": 1});
     queue_with(&client, "brief", &brief);
     let strict = json!({"key_required": true, "schema": {"type": "integer"}});
-    client.put("/v1/topics/strict", &strict).expect(201);
+    client.create("/v1/topics/strict", &strict);
     let tagged = json!({"to": {"queue": "brief"}, "filter": {"tags": ["brief"]}});
     subscribe(&client, "strict", "brief", &tagged);
     let with = |attributes: Value| {
@@ -127,18 +127,16 @@ fn a_repeated_prepare_gets_the_same_transaction() {
     let again = |client: &Client, n| keyed(client, PREPARE, "k", &body(n)).with(201).json();
     let id = |prepared: &Value| prepared["id"].as_u64().expect("a number");
     let first = again(&client, 1);
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     let strict = json!({"key_required": true});
-    client.put("/v1/topics/orders", &strict).expect(200);
+    client.update("/v1/topics/orders", &strict);
     assert_eq!(
         again(&client, 1),
         first,
         "although the topic refuses it now"
     );
     keyed(&client, PREPARE, "new", &body(1)).refused(422, "missing_partition_key");
-    client.put("/v1/topics/orders", &json!({})).expect(200);
+    client.update("/v1/topics/orders", &json!({}));
     end(&client, id(&first), "commit").expect(200);
     assert_eq!(id(&again(&client, 1)), id(&first));
     assert_eq!(drain(&client, "archive"), [1]);

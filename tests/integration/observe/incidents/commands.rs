@@ -1,9 +1,9 @@
 //! Commands change only what they showed, and report what they changed.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains};
 use serde_json::json;
 
-use super::{assert_has, cli};
+use super::cli;
 use crate::scene::{counter, get, numbered, publish, queue, subscribe, topic};
 
 #[test]
@@ -17,23 +17,23 @@ fn inputs_are_understood_or_their_effect_is_named() {
     };
     queue(&client, "q");
     let exists = cli(url, &["queue", "create", "q", "--kind", "fifo"]).unwrap_err();
-    assert_has(&exists, "default");
-    assert_has(&exists, "another name");
+    assert_contains(&exists, "default");
+    assert_contains(&exists, "another name");
     topic(&client, "t");
     cli(url, &["publish", "t", "{}", "--id", "1001"]).unwrap();
-    assert_has(
+    assert_contains(
         &cli(url, &["explain", "t", "1001"]).unwrap(),
         "event 1001, number 1",
     );
-    assert_has(
+    assert_contains(
         &cli(url, &["explain", "t", "1001"]).unwrap(),
         "subscription:get",
     );
-    assert_has(
+    assert_contains(
         &cli(url, &["topic", "search", "t", "--from-time", "2020-01-31"]).unwrap(),
         "1001",
     );
-    assert_has(
+    assert_contains(
         &cli(url, &["topic", "search", "t", "--to-time", "2020-01-31"]).unwrap(),
         "no match",
     );
@@ -51,7 +51,7 @@ fn inputs_are_understood_or_their_effect_is_named() {
     cli(url, &["send", "q", "--batch-file", &events, "--skip", "2"]).unwrap();
     assert_eq!(counter(&client, "q", "ready"), 1);
     let beyond = cli(url, &["send", "q", "--batch-file", &events, "--skip", "4"]);
-    assert_has(&beyond.unwrap_err(), "only 3 events");
+    assert_contains(&beyond.unwrap_err(), "only 3 events");
 
     let push = [
         "--push-url",
@@ -61,7 +61,7 @@ fn inputs_are_understood_or_their_effect_is_named() {
         &file("empty", "\n"),
     ];
     let created = cli(url, &[&["queue", "create", "hook"], &push[..]].concat());
-    assert_has(&created.unwrap(), "will not be signed");
+    assert_contains(&created.unwrap(), "will not be signed");
 
     let filter = json!({"scope": "message", "match": {"region": [{"exists": false}]}});
     subscribe(
@@ -73,9 +73,7 @@ fn inputs_are_understood_or_their_effect_is_named() {
     assert_eq!(publish(&client, "t", &json!("bare"))["deliveries"], 0);
 
     let schema = json!({"properties": {"total": {"$ref": "#n"}}, "$defs": {"a": {"$anchor": "n", "type": "number"}}});
-    client
-        .put("/v1/topics/t", &json!({"schema": schema}))
-        .expect(200);
+    client.update("/v1/topics/t", &json!({"schema": schema}));
     client
         .post("/v1/topics/t/messages", &json!({"total": 1}))
         .expect(200);
@@ -109,7 +107,7 @@ fn a_batch_with_keys_stops_where_a_full_queue_refuses_it() {
     let broker = Broker::start();
     let client = broker.client();
     let config = json!({"kind": "fifo", "max_entries": 995});
-    client.put("/v1/queues/q", &config).expect(201);
+    client.create("/v1/queues/q", &config);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(
         &file,
@@ -117,6 +115,6 @@ fn a_batch_with_keys_stops_where_a_full_queue_refuses_it() {
     )
     .unwrap();
     let sent = broker.cli("send q --batch-file").arg(file.path()).run();
-    assert_has(&sent.stderr, "stopped after event 1000");
-    assert_has(&sent.stderr, "995`");
+    assert_contains(&sent.stderr, "stopped after event 1000");
+    assert_contains(&sent.stderr, "995`");
 }

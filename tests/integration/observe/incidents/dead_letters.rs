@@ -1,12 +1,12 @@
 //! Counting, selecting and explaining dead letters.
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client, assert_contains, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, assert_has, cli, items, scan, sum};
+use super::{PATIENCE, cli, items, scan, sum};
 use crate::scene::{
     assert_in_key_order, audit, consume, drain, get, numbered, numbers, post_all, queue_with,
-    ready, receive, receive_with, relocate, settle, subscribe, three_groups, topic,
+    ready, receive, receive_with, relocate, settle, subscribe, three_groups, topic, words,
 };
 
 fn source(kind: &str) -> Value {
@@ -95,8 +95,7 @@ fn only_the_counted_letters_of_one_reason_are_redriven_or_deleted() {
         ),
         (10, 0)
     );
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     for verb in ["peek", "dead-letters"] {
         let table = cli(broker.url(), &["queue", verb, "dead"]).unwrap();
         assert!(
@@ -128,20 +127,13 @@ fn fifo_letters_keep_their_order_at_a_full_queue_and_across_groups() {
         &["queue", "update", "work", "--max-entries", "40"],
     )
     .unwrap();
-    let redrive = [
-        "queue",
-        "dead-letters",
-        "dead",
-        "--detail",
-        "second",
-        "--redrive",
-    ];
-    assert_has(
+    let redrive = words("queue dead-letters dead --detail second --redrive");
+    assert_contains(
         &cli(broker.url(), &redrive).unwrap_err(),
         "40 of 64 dead letters moved",
     );
     let mut messages = consume(&client, "work", 40);
-    assert_has(&cli(broker.url(), &redrive).unwrap(), "24 of 24");
+    assert_contains(&cli(broker.url(), &redrive).unwrap(), "24 of 24");
     messages.extend(consume(&client, "work", 24));
     assert_eq!(repair(&client, "redrive", json!({"to": "other"})), (64, 0));
     assert_in_key_order(numbers(&[consume(&client, "other", 64), messages].concat()));
@@ -155,9 +147,7 @@ fn an_account_selects_by_its_own_names_and_format_1_deletes_only() {
     let client = broker.client();
     queues(&client, "standard");
     fail(&client, 0..3, "default account");
-    client
-        .put("/v1/accounts/123456789012", &json!({}))
-        .expect(201);
+    client.create("/v1/accounts/123456789012", &json!({}));
     let run = |line: &str| {
         cli(
             broker.url(),
@@ -174,15 +164,15 @@ fn an_account_selects_by_its_own_names_and_format_1_deletes_only() {
     ] {
         run(line).unwrap();
     }
-    assert_has(
+    assert_contains(
         &run("explain t 1").unwrap(),
         "a dead letter in dead 1 (ready): too many receives",
     );
-    assert_has(
+    assert_contains(
         &run("queue dead-letters dead --redrive").unwrap_err(),
         "requires format 2",
     );
-    assert_has(
+    assert_contains(
         &run("queue dead-letters dead --source work --delete").unwrap(),
         "1 of 1 dead letter deleted",
     );
@@ -237,8 +227,8 @@ fn explain_shows_a_dead_letter_beside_the_copy_of_a_replay() {
         .expect(200);
     eventually("the copy", PATIENCE, || ready(&client, "work") == 1);
     let text = cli(broker.url(), &["explain", "t", "7"]).unwrap();
-    assert_has(&text, "a dead letter in dead 1");
-    assert_has(&text, "work 2");
+    assert_contains(&text, "a dead letter in dead 1");
+    assert_contains(&text, "work 2");
     drain(&client, "dead");
     let to = get(&client, "topics/t/events/1?explain=true")["subscriptions"][0]["to"].take();
     assert_eq!(to.as_array().unwrap().len(), 1, "{to}");
@@ -267,7 +257,7 @@ fn explain_takes_no_namesake_and_doubts_after_the_dead_letter_queue_has_changed(
     };
     assert_eq!(place(1)["found"], Value::Null);
     assert_eq!(place(2)["found"]["queue"], "dead");
-    client.put("/v1/queues/work", &json!({})).expect(200);
+    client.update("/v1/queues/work", &json!({}));
     assert_eq!(place(2)["search_incomplete"], true);
 }
 
@@ -281,14 +271,14 @@ fn a_queue_in_another_group_is_explained_and_diagnosed_as_it_behaves() {
     relocate(&client, &json!({"queue": "dead", "group": 2}));
     let mut config = source("standard");
     config["max_entries"] = json!(1);
-    client.put("/v1/queues/work", &config).expect(200);
+    client.update("/v1/queues/work", &config);
     for name in ["a", "b"] {
         subscribe(&client, "t", name, &json!({"to": {"queue": "work"}}));
     }
     post_all(&client, "topics/t", None, [numbered(7)]);
     eventually("both copies", PATIENCE, || ready(&client, "work") == 2);
     let text = cli(broker.url(), &["queue", "diagnose", "work"]).unwrap();
-    assert_has(&text, "over its limit");
+    assert_contains(&text, "over its limit");
     reject(&client, 1, "invalid");
     let all = get(&client, "topics/t/events/1?explain=true")["subscriptions"].take();
     let queues = [0, 1].map(|at| all[at]["to"][0]["found"]["queue"].clone());
@@ -307,10 +297,10 @@ fn a_count_prints_the_bound_that_its_repair_accepts() {
     queues(&client, "standard");
     fail(&client, 0..3, "invalid");
     let count = ["queue", "dead-letters", "dead"];
-    assert_has(&cli(broker.url(), &count).unwrap(), "`--to-sequence 3`");
+    assert_contains(&cli(broker.url(), &count).unwrap(), "`--to-sequence 3`");
     fail(&client, 3..8, "invalid");
     let delete = [&count[..], &["--to-sequence", "3", "--delete"]].concat();
-    assert_has(&cli(broker.url(), &delete).unwrap(), "3 of 3");
+    assert_contains(&cli(broker.url(), &delete).unwrap(), "3 of 3");
     assert_eq!(ready(&client, "dead"), 5);
 }
 

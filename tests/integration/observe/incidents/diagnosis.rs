@@ -1,9 +1,11 @@
 //! The diagnosis of all resources, and lists that cover all of them.
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, awaited, closed_address, eventually};
+use millrace_tests::{
+    Broker, Client, Cluster, Endpoint, assert_contains, awaited, closed_address, eventually,
+};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, assert_has, cli};
+use super::{PATIENCE, cli};
 use crate::scene::{
     get, numbered, post_all, publish, queue, queue_with, send, subscribe, three_groups, topic,
 };
@@ -19,7 +21,7 @@ fn first(client: &Client, name: &str, code: &str) -> Value {
 /// Runs the command in the advice of a finding.
 fn run_advice(server: &str, finding: &Value) {
     let command = finding["commands"][0].as_str().unwrap();
-    assert_has(finding["fix"].as_str().unwrap(), &format!("`{command}`"));
+    assert_contains(finding["fix"].as_str().unwrap(), &format!("`{command}`"));
     cli(server, &Vec::from_iter(command.split(' ').skip(1))).unwrap();
 }
 
@@ -32,30 +34,19 @@ fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
     queue_with(&client, "hook", &config(false));
     send(&client, "hook", &json!(1));
     first(&client, "hook", "push_fails");
-    client.put("/v1/queues/hook", &config(true)).expect(200);
+    client.update("/v1/queues/hook", &config(true));
     run_advice(broker.url(), &first(&client, "hook", "push_paused"));
     client.delete("/v1/queues/hook").expect(204);
 
     remote
         .client()
-        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
-        .expect(201);
+        .create("/v1/topics/t", &json!({"schema": {"type": "string"}}));
     topic(&client, "t");
     queue(&client, "dead");
-    let link = [
-        "link",
-        "create",
-        "l",
-        "--from-topic",
-        "t",
-        "--url",
-        remote.url(),
-        "--dead-letter",
-        "dead",
-    ];
-    cli(broker.url(), &link).unwrap();
+    let link = broker.cli("link create l --from-topic t --dead-letter dead --url");
+    link.arg(remote.url()).ok();
     publish(&client, "t", &json!(1));
-    assert_has(
+    assert_contains(
         &first(&client, "l", "link_rejected")["text"].to_string(),
         "schema_violation",
     );
@@ -103,8 +94,8 @@ fn each_failure_of_a_webhook_comes_first_with_its_cause() {
                 && get(&client, "queues/hook")["counters"]["leased"] == 0
         });
         let found = first(&client, "hook", "push_fails");
-        assert_has(&found["text"].to_string(), &cause);
-        assert_has(
+        assert_contains(&found["text"].to_string(), &cause);
+        assert_contains(
             &cli(broker.url(), &["queue", "diagnose", "hook"]).unwrap(),
             &cause,
         );
@@ -135,14 +126,7 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
         eventually(code, PATIENCE, || {
             let path = format!("/v1/topics/{on_failure}/messages");
             let event = json!({"specversion": "1.0", "id": "1", "source": "s", "type": "t", "data_base64": "ew==", "datacontenttype": "text/plain"});
-            client
-                .send(
-                    "POST",
-                    &path,
-                    &[("content-type", "application/cloudevents+json")],
-                    event.to_string().as_bytes(),
-                )
-                .expect(200);
+            client.post_event(&path, &event).expect(200);
             get(&client, "diagnosis")["findings"][0]["code"] == code
         });
         run_advice(broker.url(), &first(&client, name, code));
@@ -159,21 +143,10 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
     first(&client, "stop/s", "subscription_blocked");
     client.delete("/v1/topics/stop?cascade=true").expect(204);
     let remote = format!("http://{}", closed_address());
-    cli(
-        broker.url(),
-        &[
-            "link",
-            "create",
-            "l",
-            "--from-topic",
-            "skip",
-            "--url",
-            &remote,
-        ],
-    )
-    .unwrap();
+    let link = broker.cli("link create l --from-topic skip --url");
+    link.arg(&remote).ok();
     publish(&client, "skip", &json!({}));
-    assert_has(
+    assert_contains(
         &first(&client, "l", "link_fails")["text"].to_string(),
         "refused",
     );
@@ -197,7 +170,7 @@ fn a_lost_node_and_a_lost_majority_come_first() {
     first(&client, "3", "node_away");
     cluster.node(2).kill();
     let found = first(&client, "0", "no_leader");
-    assert_has(&found["fix"].to_string(), "Disaster recovery");
+    assert_contains(&found["fix"].to_string(), "Disaster recovery");
 }
 
 #[test]
@@ -258,9 +231,7 @@ fn lists_and_the_diagnosis_reach_beyond_one_page() {
 fn a_topic_that_refuses_its_publishes_is_not_healthy() {
     let broker = Broker::start();
     let client = broker.client();
-    client
-        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
-        .expect(201);
+    client.create("/v1/topics/t", &json!({"schema": {"type": "string"}}));
     eventually("a sample of the history", PATIENCE, || {
         let past = get(&client, "history?object=topics&series=published&step=10");
         let points = past["objects"]["topics"]["published"].as_array().unwrap();
@@ -272,7 +243,7 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
     eventually("the finding", PATIENCE, || {
         get(&client, "diagnosis")["findings"][0]["code"] == "publishes_refused"
     });
-    assert_has(
+    assert_contains(
         &cli(broker.url(), &["doctor"]).unwrap_err(),
         "`schema` of t",
     );

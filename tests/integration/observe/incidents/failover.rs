@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use millrace_tests::{Broker, Cli, Cluster, Endpoint, closed_address, eventually};
+use millrace_tests::{Broker, Cli, Cluster, Endpoint, assert_contains, closed_address, eventually};
 use tempfile::TempDir;
 
-use super::{PATIENCE, assert_has, cli};
+use super::{PATIENCE, cli};
 use crate::scene::{queue, ready};
 
 #[test]
@@ -37,7 +37,7 @@ fn a_profile_survives_a_frozen_node_and_the_doctor_a_lost_majority() {
         cli(&all, &["cluster", "status"]).is_ok_and(|it| it.matches("leader").count() == 1)
     });
     let findings = cli(&all, &["doctor"]).unwrap_err();
-    assert_has(&findings, "Disaster");
+    assert_contains(&findings, "Disaster");
     assert!(
         findings.matches("no leader").count() == 1 && !findings.contains("replace"),
         "{findings}"
@@ -60,14 +60,14 @@ fn only_a_safe_request_is_repeated_after_a_lost_response() {
         dying.url().trim_end_matches("/hook"),
         broker.url()
     );
-    assert_has(
+    assert_contains(
         &cli(&servers, &["send", "q", "1"]).unwrap_err(),
         "may have taken effect",
     );
     assert_eq!(ready(&broker.client(), "q"), 0);
     cli(&servers, &["send", "q", "1", "--idempotency-key", "k"]).unwrap();
-    assert_has(&cli(&servers, &["queue", "show", "q"]).unwrap(), "1 ready");
-    assert_has(
+    assert_contains(&cli(&servers, &["queue", "show", "q"]).unwrap(), "1 ready");
+    assert_contains(
         &cli(&format!("{closed},{closed}"), &["queue", "list"]).unwrap_err(),
         "no node responds",
     );

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{assert_has, cli};
+use super::cli;
 use crate::scene::{
     assert_in_key_order, audit, consume, get, move_to, numbered, numbers, post_all, queue_with,
     subscribe, three_groups, topic,
@@ -95,31 +95,31 @@ fn a_node_that_died_during_moves_loses_nothing() {
 fn unusable_directories_are_refused_or_skipped_with_the_reason() {
     let (mut one, mut other, folder) = (Broker::start(), Broker::start(), TempDir::new().unwrap());
     let [to, damaged] = ["backup", "damaged"].map(|it| folder.path().join(it));
-    assert_has(&back_up(&[one.data()], &to).unwrap_err(), "is in use");
+    assert_contains(&back_up(&[one.data()], &to).unwrap_err(), "is in use");
     one.kill();
     other.kill();
-    assert_has(
+    assert_contains(
         &back_up(&[one.data(), other.data()], &to).unwrap_err(),
         "different clusters",
     );
-    assert_has(
+    assert_contains(
         &back_up(&[&damaged], &to).unwrap_err(),
         "is not the data directory",
     );
-    assert_has(
+    assert_contains(
         &back_up(&[one.data()], &one.data().join("log/backup")).unwrap_err(),
         "would contain the backup",
     );
     fs::create_dir(&damaged).unwrap();
     fs::copy(one.data().join("identity"), damaged.join("identity")).unwrap();
     std::os::unix::fs::symlink(one.data().join("tables"), damaged.join("tables")).unwrap();
-    assert_has(
+    assert_contains(
         &back_up(&[&damaged], &to).unwrap_err(),
         "no directory has a usable catalog",
     );
-    assert_has(
+    assert_contains(
         &back_up(&[&damaged, one.data()], &to).unwrap(),
         "the log folder is empty",
     );
-    assert_has(&back_up(&[one.data()], &to).unwrap_err(), "is not empty");
+    assert_contains(&back_up(&[one.data()], &to).unwrap_err(), "is not empty");
 }

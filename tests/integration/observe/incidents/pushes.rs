@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use millrace_tests::{Cluster, Endpoint, Setting, closed_address, eventually};
+use millrace_tests::{Cluster, Endpoint, Setting, assert_contains, closed_address, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, assert_has, cli};
+use super::{PATIENCE, cli};
 use crate::scene::{get, queue_with, send, three_groups};
 
 #[test]
@@ -49,8 +49,7 @@ fn every_node_names_a_refused_connection_first_until_the_endpoint_works() {
     let endpoint = Endpoint::answering(204);
     cluster
         .client(1)
-        .put("/v1/queues/q", &config(endpoint.url()))
-        .expect(200);
+        .update("/v1/queues/q", &config(endpoint.url()));
     eventually("the recovery", PATIENCE, || {
         let attempts = get(&cluster.client(2), "queues/q/attempts");
         attempts["items"][0]["status"] == 204 && attempts["failing_since"].is_null()
@@ -91,6 +90,6 @@ fn the_start_of_a_response_is_shown_unless_it_could_echo_a_header() {
         "{table}"
     );
     let diagnosis = get(&client, "queues/plain/diagnosis").to_string();
-    assert_has(&diagnosis, "status 503");
+    assert_contains(&diagnosis, "status 503");
     assert!(!diagnosis.contains("ledger"));
 }

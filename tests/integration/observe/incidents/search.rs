@@ -1,9 +1,9 @@
 //! Searches of topics and queues.
 
-use millrace_tests::{Broker, eventually};
+use millrace_tests::{Broker, assert_contains, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, assert_has, cli, items, scan, sum};
+use super::{PATIENCE, cli, items, scan, sum};
 use crate::scene::{
     get, numbered, numbers, post_all, queue, queue_with, ready, receive, relocate, subscribe,
     three_groups, topic,
@@ -26,17 +26,12 @@ fn a_search_resumes_after_a_move_and_a_restart_and_ignores_later_events() {
     }
     receive(&client, "t-q", 100);
     let mut body = json!({"filter": {"match": {"partitionkey": ["3"]}}, "limit": 40});
-    let firsts = ["topics/t/search", "queues/t-q/search"].map(|path| {
-        (
-            path,
-            client.post(&format!("/v1/{path}"), &body).with(200).json(),
-        )
-    });
+    let firsts = ["topics/t/search", "queues/t-q/search"]
+        .map(|path| (path, client.invoke(&format!("/v1/{path}"), &body)));
     post_all(&client, "topics/t", None, (1500..1600).map(numbered));
     relocate(&client, &json!({"topic": "t", "group": 2}));
     relocate(&client, &json!({"queue": "t-q", "group": 3}));
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     for (path, first) in firsts {
         body["after"] = first["next"].clone();
         let pages = [vec![first], scan(&broker.client(), path, body.clone())].concat();
@@ -61,7 +56,7 @@ fn a_search_resumes_after_a_move_and_a_restart_and_ignores_later_events() {
         ],
     )
     .unwrap();
-    assert_has(&found, "more: --after 1236-365");
+    assert_contains(&found, "more: --after 1236-365");
 }
 
 #[test]
@@ -125,7 +120,7 @@ fn a_bad_search_names_its_cause() {
         ] {
             let response = client.post(&format!("/v1/{path}"), &body);
             assert_eq!(response.status / 100, 4);
-            assert_has(&response.text(), cause);
+            assert_contains(&response.text(), cause);
         }
         for (sequence, count) in [(0, 1), (u64::MAX, 0)] {
             assert_eq!(
@@ -139,7 +134,7 @@ fn a_bad_search_names_its_cause() {
             );
         }
     }
-    assert_has(
+    assert_contains(
         &client
             .post(
                 "/v1/queues/t/dead-letters/purge",

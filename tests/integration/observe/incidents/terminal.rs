@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Line, Terminal, eventually};
+use millrace_tests::{Broker, Line, Terminal, assert_contains, eventually};
 use serde_json::{Map, Value, json};
 
 use super::dead_letters::{fail, queues};
-use super::{PATIENCE, assert_has, cli};
+use super::{PATIENCE, cli};
 use crate::scene::{counter, get, numbered, queue, ready};
 
 #[test]
@@ -52,7 +52,7 @@ fn an_interrupted_command_says_how_to_finish() {
     let config = file("config", json!({"queues": queues}));
     let count = || get(&client, "queues")["items"].as_array().unwrap().len();
     let text = interrupt(&broker, &format!("config apply {config}"), || count() > 1);
-    assert_has(&text, "of 30 changes were applied, and perhaps one more");
+    assert_contains(&text, "of 30 changes were applied, and perhaps one more");
     cli(broker.url(), &["config", "apply", &config]).unwrap();
     assert_eq!(count(), 30);
 
@@ -62,7 +62,7 @@ fn an_interrupted_command_says_how_to_finish() {
     let text = interrupt(&broker, &send, || counter(&client, "q", "ready") > 1_000);
     let done = text.split("the first ").nth(1).unwrap().split(' ').next();
     let done: u64 = done.unwrap().parse().unwrap();
-    assert_has(&text, &format!("--skip {done}"));
+    assert_contains(&text, &format!("--skip {done}"));
     assert!(
         (done..=done + 1_000).contains(&counter(&client, "q", "ready")),
         "{text}"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Answer, Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{gate_text, refused, said, topic, upload_version, wait_for_job};
+use crate::scene::{backtest_report, gate_text, refused, said, topic, upload_version};
 
 const TOPIC: &str = "/v1/topics/t";
 
@@ -47,16 +47,16 @@ fn end(client: &Client, verb: &str) -> Answer {
 }
 
 fn get(client: &Client, path: &str) -> Value {
-    client.get(&at(path)).with(200).json()
+    client.read(&at(path))
 }
 
 /// Publishes an event of this type, and returns the status.
 fn publish(client: &Client, kind: &str, id: u32) -> u16 {
     let event = json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": kind,
         "data": {"id": id}});
-    let headers = [("content-type", "application/cloudevents+json")];
-    let (path, body) = (format!("{TOPIC}/messages"), event.to_string());
-    client.send("POST", &path, &headers, body.as_bytes()).status
+    client
+        .post_event(&format!("{TOPIC}/messages"), &event)
+        .status
 }
 
 /// Waits until the deployment with this id satisfies `holds`.
@@ -70,10 +70,7 @@ fn score(client: &Client, id: u64, events: u64) -> Value {
 }
 
 fn backtest(client: &Client, request: &Value) -> Value {
-    let task = client.post(&at("backtests"), request).with(202).json();
-    let mut task = wait_for_job(client, &at(&format!("backtests/{}", task["id"])), PATIENCE);
-    assert_eq!(task["state"], "done", "{task}");
-    task["report"].take()
+    backtest_report(client, &at("backtests"), request, PATIENCE)
 }
 
 #[test]
@@ -81,7 +78,7 @@ fn every_change_is_in_the_history_and_can_be_rolled_back() {
     let (mut broker, client) = start();
     end(&client, "rollback").refused(404, "deployment_not_found");
     let config = json!({"admission": {"plugin": gate("1")}});
-    client.put(TOPIC, &config).expect(200);
+    client.update(TOPIC, &config);
     assert_eq!(publish(&client, "order", 1), 200);
     let second = json!({"plugin": gate("2"), "reason": "stricter"});
     let deployed = deploy(&client, &second).with(201).json();
@@ -108,7 +105,7 @@ fn every_change_is_in_the_history_and_can_be_rolled_back() {
     let first = client.post(&at("deployments/1/rollback"), &json!({}));
     assert!(first.with(200).json().get("to").is_none());
     assert_eq!(publish(&client, "refund", 4), 200);
-    let shown = client.get(TOPIC).with(200).json();
+    let shown = client.read(TOPIC);
     assert!(shown.get("admission").is_none(), "{shown}");
     let audit = client.get("/v1/audit").with(200).text();
     assert_eq!(audit.matches("topic:put").count(), 5, "{audit}");
@@ -142,7 +139,7 @@ fn a_guard_rolls_back_a_version_that_refuses_good_events() {
     }
     let ended = deployment(&client, 4, |it| it["state"] != "running");
     assert_eq!(ended["state"], "promoted", "{ended}");
-    let shown = client.get(TOPIC).with(200).json();
+    let shown = client.read(TOPIC);
     assert_eq!(shown["admission"]["plugin"], same, "{shown}");
 }
 
@@ -150,7 +147,7 @@ fn a_guard_rolls_back_a_version_that_refuses_good_events() {
 fn a_first_plugin_runs_as_a_shadow_and_as_a_canary() {
     let (broker, client) = start();
     let schema = json!({"schema": {"required": ["id"]}});
-    client.put(TOPIC, &schema).expect(200);
+    client.update(TOPIC, &schema);
     let guard = json!({"min_events": 1_000});
     let shadow = json!({"plugin": gate("1"), "mode": "shadow", "guard": guard});
     let id = deploy(&client, &shadow).with(201).json()["id"].take();
@@ -167,9 +164,8 @@ fn a_first_plugin_runs_as_a_shadow_and_as_a_canary() {
 
     // Other changes of the topic keep the trial and its score.
     said(&broker, &["topic", "update", "t", "--label", "team=shop"]);
-    let form = [("content-type", "application/x-www-form-urlencoded")];
     let cmq = b"Action=SetTopicAttributes&topicName=t&maxMsgSize=2048";
-    let changed = client.send("POST", "/v2/index.php", &form, cmq);
+    let changed = client.post_as("/v2/index.php", "application/x-www-form-urlencoded", cmq);
     assert_eq!(changed.json()["code"], 0, "{}", changed.text());
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("config.json");
@@ -196,7 +192,7 @@ fn a_first_plugin_runs_as_a_shadow_and_as_a_canary() {
     assert_eq!(publish(&client, "refund", 1), 422);
     assert_eq!(score(&client, id + 3, 1)["drifted"], 1);
     let config = json!({"admission": {"plugin": gate("1")}});
-    client.put(TOPIC, &config).expect(200);
+    client.update(TOPIC, &config);
     let ended = get(&client, &format!("deployments/{}", id + 3));
     assert_eq!(ended["state"], "rolled_back", "{ended}");
     assert_eq!(ended["score"]["events"], 1, "{ended}");
@@ -225,7 +221,7 @@ fn a_backtest_reports_refusals_failures_and_changes() {
     assert_eq!(get(&client, "deployments")["items"], json!([]));
 
     let schema = json!({"schema": {"required": ["id"]}});
-    client.put(TOPIC, &schema).expect(200);
+    client.update(TOPIC, &schema);
     let report = backtest(&client, &json!({"plugin": gate("1"), "last": 1}));
     let failing = json!([["schema_violation", [5]]]);
     assert_eq!(reasons(&report["newly_failing"]), failing);
@@ -256,7 +252,7 @@ fn an_account_has_its_own_admission_deployments() {
     let client = broker.client();
     let account = "123456789012";
     let path = format!("/v1/accounts/{account}");
-    client.put(&path, &json!({})).expect(201);
+    client.create(&path, &json!({}));
     let call = |method, path: &str, kind, body: &[u8]| {
         let headers = [("millrace-account", account), ("content-type", kind)];
         client.send(method, path, &headers, body)
@@ -304,7 +300,7 @@ fn format_1_keeps_no_history_and_its_plugin_can_be_restored_later() {
     let client = broker.client();
     prepare(&client);
     let config = json!({"admission": {"plugin": gate("1")}});
-    client.put(TOPIC, &config).expect(200);
+    client.update(TOPIC, &config);
     let second = json!({"plugin": gate("2")});
     deploy(&client, &second).refused(409, "upgrade_first");
     let canary = json!({"admission_canary": {"plugin": gate("2"), "share_percent": 5}});

@@ -6,13 +6,9 @@ use std::path::Path;
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{get, post_all, publish, queue_with, said, topic};
+use crate::scene::{STRUCTURED, get, jq, post_all, publish, queue_with, said, topic, words};
 
 const CARD: &str = "4111x1111x1111x1111";
-
-fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
-}
 
 fn admit(client: &Client, stages: &[Value]) -> Answer {
     let admission = json!({"plugin": stages[0], "then": stages[1..]});
@@ -45,7 +41,7 @@ fn a_pipeline_of_any_stateless_stages_changes_events_before_they_are_stored() {
         "topic create t --admission-jq del(.card) --admission attribute-filler@1.0.0 \
          --admission-config {filler} --admission-jq .+{{ok:true}}"
     );
-    said(&broker, &Vec::from_iter(line.split(' ')));
+    said(&broker, &words(&line));
     publish(&client, "t", &json!({"id": 7, "card": CARD}));
     let event = &stored(&client)[0];
     assert_eq!(event["data"], json!({"id": 7, "ok": true}));
@@ -122,19 +118,13 @@ fn what_a_transform_cannot_see_or_would_merge_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     admit(&client, &[jq("del(.user.card)")]).expect(201);
-    let structured = [("content-type", "application/cloudevents+json")];
     for (rest, code) in [
         (r#""data":{"user":{"card":1},"user":{}}"#, "repeated_name"),
         (r#""data":{},"messagetexts":"{}""#, "protocol_texts"),
         (r#""data":{"a":[{"b":"c:"},{"b":1e400}]}"#, ""),
     ] {
         let event = format!(r#"{{"specversion":"1.0","id":"1","source":"/","type":"t",{rest}}}"#);
-        let response = client.send(
-            "POST",
-            "/v1/topics/t/messages",
-            &structured,
-            event.as_bytes(),
-        );
+        let response = client.post_as("/v1/topics/t/messages", STRUCTURED, event.as_bytes());
         assert_eq!(
             response.json()["errors"][0]["code"].as_str().unwrap_or(""),
             code
@@ -146,7 +136,7 @@ fn what_a_transform_cannot_see_or_would_merge_is_refused() {
         .refused(422, "conflicting_settings");
 
     let shadow = json!({"admission_canary": {"plugin": jq("."), "share_percent": 0}});
-    client.put("/v1/topics/u", &shadow).expect(201);
+    client.create("/v1/topics/u", &shadow);
     queue_with(&client, "tx", &json!({"transactions": {}}));
     let event = json!({"specversion": "1.0", "id": "1", "source": "/", "type": "t"});
     let messages = json!({"messages": [{"to": {"topic": "u"}, "event": event}]});
@@ -162,7 +152,7 @@ fn a_pipeline_is_backtested_deployed_and_rolled_back() {
     admit(&client, &[jq("del(.a)"), jq("del(.b)")]).expect(201);
     let data = json!({"a": 1, "b": 2, "c": 3});
     publish(&client, "t", &data);
-    let run = |line: &str| said(&broker, &Vec::from_iter(line.split(' ')));
+    let run = |line: &str| said(&broker, &words(line));
     let version = "--jq del(.c) --jq . --on t/@admission";
     let report = run(&format!("plugin backtest {version}"));
     assert!(report.contains("1 changed"), "{report}");

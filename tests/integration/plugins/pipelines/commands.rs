@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, assert_contains_all};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -25,10 +25,7 @@ pub(super) fn commands_take_stages_in_order(broker: &Broker) {
     assert!(user.run("subscription list cli").contains(label));
     let shown = user.run("subscription show cli s");
     let config = redact["config"].to_string();
-    assert!(
-        shown.contains("stage 2") && shown.contains(&config),
-        "{shown}"
-    );
+    assert_contains_all(&shown, &["stage 2", &config]);
     user.run("subscription update cli s --on-failure skip");
     let deployed = user.run("plugin deploy field-redactor@1.0.0 splits@1 --on cli/s");
     assert!(deployed.contains("(field-redactor@1.0.0 | splits@1) is deployed"));

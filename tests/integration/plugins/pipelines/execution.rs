@@ -94,7 +94,7 @@ pub(super) fn a_failure_names_its_stage_and_fails_one_event(client: &Client) {
     assert_eq!(parked["event"]["id"], "2", "the published event is parked");
     assert_reason(parked, "stage 2 (field-redactor@1.0.0): ");
 
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     let inputs = |plugin: &str| {
         let start = format!("millrace_plugin_events_total{{plugin=\"{plugin}\",topic=\"failure\"");
         let line = metrics.lines().find(|line| line.starts_with(&start));

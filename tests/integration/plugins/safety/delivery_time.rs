@@ -16,8 +16,7 @@ const RESCHEDULES: &str = concat!(
 
 /// The state of each message of a queue.
 fn states(client: &Client, queue: &str) -> Vec<Value> {
-    let listed = client.get(&format!("/v1/queues/{queue}/messages"));
-    let listed = listed.with(200).json();
+    let listed = client.read(&format!("/v1/queues/{queue}/messages"));
     let items = listed["items"].as_array().expect("a list");
     items.iter().map(|item| item["state"].clone()).collect()
 }
@@ -59,7 +58,7 @@ fn a_plugin_sets_and_removes_the_delivery_time() {
     // The queue would drop the first output before its time.
     queue(&client, "brief");
     let config = json!({"plugin": plugin, "run": "from_events", "to": {"queue": "brief"}});
-    client.put(super::SUBSCRIPTION, &config).expect(200);
+    client.update(super::SUBSCRIPTION, &config);
     publish_events(&client, &json!([event("3")]));
     wait_for_cursor(&client);
     assert_eq!(get(&client, "parked")["items"][0]["code"], "out_of_range");

@@ -81,7 +81,7 @@ fn a_canary_that_names_an_unknown_destination_is_rolled_back() {
     let parked = parked.as_array().expect("a list").len();
     let failed = &deployment["score"]["failed"];
     assert_eq!(*failed, json!({"from": 0, "to": parked}));
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     let counted = format!("code=\"unknown_destination\"}} {parked}\n");
     assert!(metrics.contains(&counted), "{metrics}");
 }

@@ -117,6 +117,6 @@ fn a_stateless_shadow_is_scored_once_for_each_event() {
     publish_batch(&client, "order", 1..=15);
     assert_eq!(consume(&client, "id"), Vec::from_iter(1..=15));
     assert_eq!(score_of(&client, 15)["events"], 15);
-    let metrics = client.get("/metrics").with(200).text();
+    let metrics = client.metrics();
     assert!(metrics.contains("outcome=\"delivered\"} 15\n"), "{metrics}");
 }

@@ -28,12 +28,6 @@ fn routed(plugin: &Value, queue: &str, run: &str) -> Value {
     json!({"run": run, "plugin": plugin, "to": {"destinations": {"good": {"queue": queue}}}})
 }
 
-fn metric(client: &Client, name: &str) -> u64 {
-    let metrics = client.get("/metrics").with(200).text();
-    let value = metrics.lines().find_map(|line| line.strip_prefix(name));
-    value.expect("the metric").trim().parse().expect("a number")
-}
-
 #[test]
 fn a_throttled_cursor_advances_says_why_and_counts_each_event_once() {
     const EVENTS: u64 = 400;
@@ -68,13 +62,13 @@ fn a_throttled_cursor_advances_says_why_and_counts_each_event_once() {
         said(&broker, &["subscription", "cursor", "t", "s"]).contains("fuel_per_second")
     });
     eventually("the finding", PATIENCE, || {
-        let diagnosis = client.get("/v1/queues/q/diagnosis").with(200).json();
+        let diagnosis = client.read("/v1/queues/q/diagnosis");
         let mut findings = diagnosis["findings"].as_array().expect("a list").iter();
         findings.any(|it| it["code"] == "feed_stalled" && it["evidence"]["names"] == json!(["t/s"]))
     });
 
     config["fuel_per_second"] = Value::Null;
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     wait_for_cursor(&client);
     assert_eq!(get(&client, "cursor")["obstacle"], Value::Null);
     assert_eq!(counter(&client, "q", "ready"), EVENTS);
@@ -103,7 +97,7 @@ fn looping_cursors_stop_no_other_cursor() {
         &routed(&plugin, "calm", "from_events"),
     );
     let account = format!("/v1/accounts/{SHOP}");
-    client.put(&account, &json!({})).expect(201);
+    client.create(&account, &json!({}));
     let in_shop = |method, path: &str, body: Value| {
         let headers = [
             ("millrace-account", SHOP),
@@ -121,7 +115,7 @@ fn looping_cursors_stop_no_other_cursor() {
     let cursors = || {
         let paths = loopers.iter();
         let paths = paths.map(|name| format!("/v1/topics/t/subscriptions/{name}/cursor"));
-        paths.map(|path| client.get(&path).with(200).json())
+        paths.map(|path| client.read(&path))
     };
     eventually("a slow plugin is reported", PATIENCE, || {
         cursors().any(|cursor| cursor["obstacle"]["code"] == "plugin_slow")
@@ -171,7 +165,7 @@ fn a_looping_shadow_blinds_no_guard_and_breaks_its_own() {
     deploy(&client, json!({"plugin": failing, "guard": {}}));
     publish_batch(&client, "order", 1..=20);
     eventually("the other guard", PATIENCE, || is_rolled_back(2));
-    let shadow = client.get(&format!("{shadowed}/latest")).with(200).json();
+    let shadow = client.read(&format!("{shadowed}/latest"));
     assert!(shadow["score"]["events"].as_u64() < Some(300), "{shadow}");
 
     let shadow = json!({"plugin": looping, "mode": "shadow", "guard": {"min_events": 2}});
@@ -186,15 +180,7 @@ fn a_looping_shadow_blinds_no_guard_and_breaks_its_own() {
 #[test]
 fn plugins_that_need_more_than_the_memory_budget_take_turns() {
     const BUDGET: u64 = 128 << 20;
-    let broker = &mut Broker::idle(&[
-        "--listen",
-        "127.0.0.1:0",
-        "--peer-listen",
-        "127.0.0.1:0",
-        "--plugin-memory-bytes-max",
-        "128MiB",
-    ]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--plugin-memory-bytes-max", "128MiB"]);
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
@@ -210,21 +196,16 @@ fn plugins_that_need_more_than_the_memory_budget_take_turns() {
     }
     // These events take long enough for the calls to overlap.
     let event = json!([{"specversion": "1.0", "id": "1", "source": "/s", "type": "z"}]);
-    let headers = [("content-type", "application/cloudevents-batch+json")];
     eventually("a publish", PATIENCE, || {
-        let body = event.to_string();
-        let response = client.send("POST", "/v1/topics/t/messages", &headers, body.as_bytes());
+        let response = client.post_batch("/v1/topics/t/messages", &event);
         assert!([200, 429].contains(&response.status), "{}", response.text());
         response.status == 200
     });
     assert_eq!(counter(&client, "q", "ready"), 10);
     let held = ["running", "idle"].map(|state| format!("{{state=\"{state}\"}}"));
     let held = held.map(|state| format!("millrace_plugin_memory_bytes{state}"));
-    assert!(held.iter().all(|name| metric(&client, name) <= BUDGET));
-    let idle = metric(&client, "millrace_plugin_instances{state=\"idle\"}");
+    assert!(held.iter().all(|name| client.metric(name) <= BUDGET));
+    let idle = client.metric("millrace_plugin_instances{state=\"idle\"}");
     assert!(idle <= 4, "{idle} instances of 30 MiB");
-    assert_eq!(
-        metric(&client, "millrace_plugin_memory_limit_bytes"),
-        BUDGET
-    );
+    assert_eq!(client.metric("millrace_plugin_memory_limit_bytes"), BUDGET);
 }

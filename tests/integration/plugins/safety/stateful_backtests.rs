@@ -8,14 +8,11 @@ use serde_json::{Value, json};
 use super::counting::{consume, counter, deliver, once, prepare, start_over};
 use super::guards::upload_splits;
 use super::{PATIENCE, at, get, publish_batch, publish_events};
-use crate::scene::wait_for_job;
+use crate::scene::backtest_report;
 
 /// The report of a completed backtest.
 fn backtest(client: &Client, request: &Value) -> Value {
-    let task = client.post(&at("backtests"), request).with(202).json();
-    let mut task = wait_for_job(client, &at(&format!("backtests/{}", task["id"])), PATIENCE);
-    assert_eq!(task["state"], "done", "{task}");
-    task["report"].take()
+    backtest_report(client, &at("backtests"), request, PATIENCE)
 }
 
 #[test]

@@ -39,9 +39,7 @@ fn a_guarded_version_keeps_its_state(broker: &mut Broker) {
         score_of(&client, 20)["failed"],
         json!({"from": 20, "to": 0})
     );
-    broker.kill();
-    broker.restart();
-    let client = broker.client();
+    let client = broker.kill_and_restart();
     assert_eq!(deliver(&client, 1..=11).len(), 1);
     end(&client, "promote");
     assert_eq!(deliver(&client, 1..=12).len(), 1);

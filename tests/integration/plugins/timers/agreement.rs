@@ -6,8 +6,10 @@ use std::time::Duration;
 use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, backtest, event, jq, window};
-use crate::scene::{audit, drain, get, post_all, queue, relocate, subscribe, three_groups, topic};
+use super::{PATIENCE, backtest, event, window};
+use crate::scene::{
+    audit, drain, get, jq, post_all, queue, relocate, subscribe, three_groups, topic,
+};
 
 const STEPS: u64 = 200;
 
@@ -30,7 +32,7 @@ fn config(name: &str, plugin: &Value, paused: bool) -> Value {
 
 fn pause(client: &Client, (name, plugin): &(&str, Value), paused: bool) {
     let path = format!("/v1/topics/t/subscriptions/{name}");
-    client.put(&path, &config(name, plugin, paused)).expect(200);
+    client.update(&path, &config(name, plugin, paused));
 }
 
 /// Checks that the backtest has each live output once, and no other. All outputs differ.
@@ -81,9 +83,7 @@ fn live_outputs_equal_those_of_a_backtest() {
         post_all(&client, "topics/t", None, events);
         match rng.u32(..100) {
             0..2 => {
-                broker.kill();
-                broker.restart();
-                client = broker.client();
+                client = broker.kill_and_restart();
             }
             2..5 => relocate(&client, &json!({"topic": "t", "group": rng.u32(1..4)})),
             5..20 => pause(&client, &modes()[rng.usize(..3)], rng.u32(..3) == 0),

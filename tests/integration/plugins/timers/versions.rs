@@ -4,10 +4,10 @@ use millrace_tests::eventually;
 use serde_json::{Value, json};
 
 use super::{
-    LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, jq, publish, read, running,
-    start, start_with, wait_for_timers,
+    LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, publish, read, running, start,
+    start_with, wait_for_timers,
 };
-use crate::scene::{consume, get, queue, receive};
+use crate::scene::{consume, get, jq, queue, receive};
 
 #[test]
 fn a_backtest_compares_timers_and_reports_the_pending_ones() {
@@ -29,7 +29,7 @@ fn a_shadow_has_timers_of_its_own() {
         let mut config = running(&[debounce(0.2)]);
         let (_broker, client) = start(&config);
         config["canary"] = json!({"plugins": [debounce(seconds), jq(".")], "share_percent": 0});
-        client.put(SUBSCRIPTION, &config).expect(200);
+        client.update(SUBSCRIPTION, &config);
         publish(&client, &[("a", 1)]);
         assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
         let score = || read(&client, "deployments")["items"][0]["score"].take();
@@ -46,7 +46,7 @@ fn a_timer_that_fails_is_scored_once() {
     let mut config = running(&[debounce(0.2), picky.clone()]);
     let (_broker, client) = start(&config);
     config["canary"] = json!({"plugins": [debounce(0.2), picky, jq(".")], "share_percent": 0});
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     publish(&client, &[("a", 1), ("b", 2), ("c", 3)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
     let score = || read(&client, "deployments")["items"][0]["score"].take();
@@ -94,12 +94,12 @@ fn format_3_refuses_a_change_on_both_sides_of_the_timers() {
     // A version without timers holds them for the next one.
     publish(&client, &[("a", 1)]);
     wait_for_timers(&client, 1);
-    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    client.update(SUBSCRIPTION, &running(&[jq(".")]));
     client
         .put(SUBSCRIPTION, &running(&late))
         .refused(422, "conflicting_settings");
     for one_side in [&[redact.clone(), window, redact][..], &late] {
-        client.put(SUBSCRIPTION, &running(one_side)).expect(200);
+        client.update(SUBSCRIPTION, &running(one_side));
     }
 }
 
@@ -113,7 +113,7 @@ fn a_parked_timer_keeps_its_version_and_that_version_its_queue() {
     queue(&client, "other");
     let mut both_sides = running(&[jq("."), debounce(0.05)]);
     both_sides["to"] = json!({"queue": "other"});
-    client.put(SUBSCRIPTION, &both_sides).expect(200);
+    client.update(SUBSCRIPTION, &both_sides);
     let redrive = || {
         client
             .post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}))
@@ -144,7 +144,7 @@ fn a_version_is_released_when_its_last_timer_is_gone() {
     queue(&client, "other");
     let mut both_sides = running(&[jq("."), debounce(LONG_SECONDS)]);
     both_sides["to"] = json!({"queue": "other"});
-    client.put(SUBSCRIPTION, &both_sides).expect(200);
+    client.update(SUBSCRIPTION, &both_sides);
     assert_eq!(read(&client, "versions")["timers"]["behind"], 1);
     assert_eq!(client.delete("/v1/queues/q").code(), "in_use");
     let cancel = json!({"cancel_timers": [read(&client, "state?timers=true")["items"][0]["key"]]});
@@ -163,9 +163,7 @@ fn an_imported_timer_keeps_its_version_or_needs_one_that_fits() {
     publish(&client, &[("a", 1)]);
     wait_for_timers(&client, 1);
     let mut items = read(&client, "state?timers=true")["items"].take();
-    client
-        .put(SUBSCRIPTION, &running(&[redact, window]))
-        .expect(200);
+    client.update(SUBSCRIPTION, &running(&[redact, window]));
     let import = |items: &Value| {
         client.post(
             &format!("{SUBSCRIPTION}/state"),
@@ -199,7 +197,7 @@ fn imported_timers_wait_for_the_first_version_with_timers() {
         .post(&format!("{SUBSCRIPTION}/state"), &due)
         .expect(200);
     let first = running(&[jq("."), debounce(LONG_SECONDS)]);
-    client.put(SUBSCRIPTION, &first).expect(200);
+    client.update(SUBSCRIPTION, &first);
     wait_for_timers(&client, 1);
 }
 
@@ -211,7 +209,7 @@ fn a_timer_from_before_the_trial_promotes_nothing() {
     let guard = json!({"min_events": 1, "seconds": 1});
     let plugins = [jq("."), debounce(3)];
     config["canary"] = json!({"plugins": plugins, "share_percent": 100, "guard": guard});
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     client
         .post(&format!("{SUBSCRIPTION}/state"), &due)
         .expect(200);
@@ -229,7 +227,7 @@ fn a_guard_rolls_back_a_version_that_fails_on_its_few_timers() {
     let guard = json!({"failures_percent": 50, "min_events": 1, "seconds": 1});
     let plugins = [debounce(3), jq(r#"error("no")"#)];
     config["canary"] = json!({"plugins": plugins, "share_percent": 100, "guard": guard});
-    client.put(SUBSCRIPTION, &config).expect(200);
+    client.update(SUBSCRIPTION, &config);
     publish(&client, &[("a", 1), ("a", 2), ("a", 3)]);
     let reason = || read(&client, "deployments")["items"][0]["reason"].take();
     eventually("the end of the trial", PATIENCE, || reason().is_string());
@@ -241,7 +239,7 @@ fn a_redo_starts_after_the_version_with_timers() {
     let (_broker, client) = start(&running(&[debounce(0.1)]));
     publish(&client, &[("a", 1)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
-    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    client.update(SUBSCRIPTION, &running(&[jq(".")]));
     let redo = |from: u64| {
         client.post(
             &format!("{SUBSCRIPTION}/redo"),
@@ -263,7 +261,7 @@ fn a_version_without_timers_holds_them() {
     shared["canary"] = json!({"plugin": jq("."), "share_percent": 50});
     let response = client.put(SUBSCRIPTION, &shared);
     response.refused(422, "conflicting_settings");
-    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    client.update(SUBSCRIPTION, &running(&[jq(".")]));
     eventually("a finding for the held timers", PATIENCE, || {
         let diagnosis = get(&client, "diagnosis");
         let mut findings = diagnosis["findings"].as_array().unwrap().iter();
@@ -279,7 +277,7 @@ fn a_version_without_timers_holds_them() {
     let found = get(&client, "queues/q/diagnosis").to_string();
     assert!(found.contains("t/s is held up (timers_held)"), "{found}");
     let back = running(&[debounce(LONG_SECONDS)]);
-    client.put(SUBSCRIPTION, &back).expect(200);
+    client.update(SUBSCRIPTION, &back);
     wait_for_timers(&client, 1);
     assert!(receive(&client, "q", 1).is_empty());
 }

@@ -1,7 +1,7 @@
 //! A version includes its destinations.
 
 use super::*;
-use crate::scene::{counter, receive, settle};
+use crate::scene::{counter, jq, receive, settle};
 
 const BY_SIZE: &str = r#"to(if . > 100 then "large" else "small" end)"#;
 
@@ -66,7 +66,7 @@ fn a_new_queue_is_tried_and_rolled_back() {
         assert_eq!(route(&client, name), [0, 1]);
         for (to, routed) in [(json!({"queue": name}), [1, 0]), (both(name), [0, 1])] {
             end(&client, &path, "rollback");
-            assert_eq!(get(&client, &path)["to"], to);
+            assert_eq!(client.read(&path)["to"], to);
             assert_eq!(route(&client, name), routed);
         }
     }
@@ -122,9 +122,7 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
             "renamed" => json!({"destinations": {"new": {"queue": "renamed-large"}}}),
             _ => json!({"queue": "replaced-large"}),
         };
-        client
-            .put(&path, &json!({"plugin": version(2), "to": to}))
-            .expect(200);
+        client.update(&path, &json!({"plugin": version(2), "to": to}));
         if name != "added" {
             deploy(
                 client,
@@ -135,11 +133,11 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         client
             .post(&format!("{path}/deployments/2/rollback"), &json!({}))
             .expect(200);
-        assert_eq!(get(client, &path)["plugin"], version(1));
+        assert_eq!(client.read(&path)["plugin"], version(1));
         assert_eq!(route(client, name), routed, "{name}");
     }
     assert_eq!(
-        get(client, "/v1/topics/renamed/subscriptions/s")["to"],
+        client.read("/v1/topics/renamed/subscriptions/s")["to"],
         json!({"queue": "renamed-large"})
     );
 }
@@ -154,9 +152,7 @@ fn a_rollback_restores_a_removed_destination_only_if_needed(client: &Client) {
             (version(2), both(name)),
             (version(2), small),
         ] {
-            client
-                .put(&path, &json!({"plugin": plugin, "to": to}))
-                .expect(200);
+            client.update(&path, &json!({"plugin": plugin, "to": to}));
         }
         end(client, &path, "rollback");
         assert_eq!(route(client, name), routed, "{name}");
@@ -169,9 +165,7 @@ fn a_deployment_ends_a_redo_that_it_overtakes(client: &Client) {
         let (redo, large) = (format!("{path}/redo"), format!("{name}-large"));
         queue(client, &large);
         // A full queue keeps the redo running.
-        client
-            .put(&format!("/v1/queues/{name}"), &json!({"max_entries": 1}))
-            .expect(200);
+        client.update(&format!("/v1/queues/{name}"), &json!({"max_entries": 1}));
         (0..3).for_each(|it| _ = publish(client, name, &json!(it)));
         deploy(client, &path, &json!({"plugin": version(1)}));
         deploy(client, &path, &json!({"plugin": version(2)}));

@@ -1,6 +1,7 @@
 //! The commands while a subscription is paused, or its cursor has stopped at an event.
 
 use super::*;
+use crate::scene::jq;
 
 #[test]
 fn commands_work_while_nothing_is_delivered() {
@@ -15,7 +16,7 @@ fn commands_work_while_nothing_is_delivered() {
             publish(&client, &name, &json!({}));
             if state == "stopped" {
                 eventually("the stop", PATIENCE, || {
-                    get(&client, &format!("{path}/cursor"))["obstacle"].is_object()
+                    client.read(&format!("{path}/cursor"))["obstacle"].is_object()
                 });
             }
             assert_eq!(backtest(&client, &path, &version(2)), 1, "{name}");
@@ -33,9 +34,9 @@ fn commands_work_while_nothing_is_delivered() {
                     verb => vec!["plugin", verb, &on],
                 },
             );
-            assert_eq!(get(&client, &path)["plugin"], version(2), "{name}");
+            assert_eq!(client.read(&path)["plugin"], version(2), "{name}");
             if state == "paused" {
-                assert_eq!(get(&client, &path)["paused"], true);
+                assert_eq!(client.read(&path)["paused"], true);
                 assert!(drain(&client, &name).is_empty(), "{name}");
                 // A redo is an explicit order, so it delivers what the pause has parked.
                 said(&broker, &["plugin", "redo", "--on", &on, "--from", "1"]);

@@ -93,7 +93,7 @@ fn replays_and_redrives_continue_the_record() {
         let request = json!({"from": {"sequence": 1}});
         assert!(client.post(&scene.path("/replay"), &request).status < 300);
         wait();
-        let parked = client.get(&scene.path("/parked")).with(200).json();
+        let parked = client.read(&scene.path("/parked"));
         parked["items"].as_array().expect("a page").len()
     };
     subscribe("!");
@@ -132,7 +132,7 @@ fn explanations_show_skipped_events_and_configurations() {
         scene.subscribe(script, json!({}));
         scene.publish(&[(id, 0)]);
     }
-    let history = client.get(&scene.path("/deployments")).with(200).json();
+    let history = client.read(&scene.path("/deployments"));
     let deployed = [1, 0].map(|at| history["items"][at]["config_digest"].clone());
     assert!(
         deployed[0].is_string() && deployed[0] != deployed[1],

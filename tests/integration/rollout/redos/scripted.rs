@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually, repository};
+use millrace_tests::{Broker, Client, repository};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, queue, queue_with, topic, upload, wait_for_job};
+use crate::scene::{
+    BATCH, await_counter, await_move, queue, queue_with, topic, upload, wait_for_job,
+};
 
 /// How long a test waits before it takes the broker for stuck.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -62,9 +64,7 @@ impl Scene {
 
     pub(super) fn move_queue(&self, name: &str, group: u64) {
         let request = json!({"queue": self.queue(name), "group": group});
-        eventually("the end of the move", PATIENCE, || {
-            self.client.post("/v1/cluster/move", &request).json()["is_moving"] == false
-        });
+        await_move(&self.client, &request, PATIENCE);
     }
 
     pub(super) fn queue(&self, name: &str) -> String {
@@ -93,36 +93,33 @@ impl Scene {
             format!(r#"{{{head},"id":"{id}","subject":"{k}","data":{{"k":{k},"n":1}}}}"#)
         });
         let body = format!("[{}]", Vec::from_iter(events).join(","));
-        let headers = [("content-type", "application/cloudevents-batch+json")];
         let path = format!("/v1/topics/{}/messages", self.name);
-        let response = self.client.send("POST", &path, &headers, body.as_bytes());
+        let response = self.client.post_as(&path, BATCH, body.as_bytes());
         response.expect(200);
     }
 
     /// Calls an operation of a queue.
     pub(super) fn call(&self, queue: &str, operation: &str, body: &Value) -> Value {
         let path = format!("/v1/queues/{}/{operation}", self.queue(queue));
-        self.client.post(&path, body).with(200).json()
+        self.client.invoke(&path, body)
     }
 
     /// The messages of a queue that are in these states.
     pub(super) fn peek(&self, queue: &str, states: &str) -> Vec<Value> {
         let queue = self.queue(queue);
         let path = format!("/v1/queues/{queue}/messages?limit=1000&state={states}");
-        let page = self.client.get(&path).with(200).json();
+        let page = self.client.read(&path);
         page["items"].as_array().expect("a page").clone()
     }
 
     /// Waits until so many messages have arrived in a queue and are ready.
     pub(super) fn wait_for(&self, queue: &str, count: u64) {
-        eventually("the messages", PATIENCE, || {
-            counter(&self.client, &self.queue(queue), "ready") == count
-        });
+        await_counter(&self.client, &self.queue(queue), "ready", count, PATIENCE);
     }
 
     pub(super) fn explain(&self, sequence: u64) -> Value {
         let path = format!("/v1/topics/{}/events/{sequence}?explain=true", self.name);
-        self.client.get(&path).with(200).json()["subscriptions"][0].take()
+        self.client.read(&path)["subscriptions"][0].take()
     }
 
     pub(super) fn backtest(&self, script: &str) -> Value {

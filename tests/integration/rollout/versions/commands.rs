@@ -1,23 +1,15 @@
 //! What the commands say about versions, windows and consumed events.
 
-use millrace_tests::{Broker, Finished, eventually};
+use millrace_tests::{Broker, Finished, assert_contains, assert_contains_all, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, jq, publish, read, start, states};
-use crate::scene::{consume, numbers, queue, ready, receive, run};
+use super::{PATIENCE, publish, read, start, states};
+use crate::scene::{consume, jq, numbers, queue, ready, receive, run};
 
 /// Runs `millrace plugin` with the words of `line`, and then `more`.
 fn plugin(broker: &Broker, line: &str, more: &[&str]) -> Finished {
     let words = ["plugin"].into_iter().chain(line.split(' '));
     run(broker, &Vec::from_iter(words.chain(more.iter().copied())))
-}
-
-#[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
-    assert!(
-        parts.iter().all(|it| text.contains(it)),
-        "{parts:?}: {text}"
-    );
 }
 
 #[test]
@@ -27,7 +19,7 @@ fn versions_are_named_by_number_and_listed_with_their_expressions() {
     let edit = "{a: .} + if . < 19 then {b: 1} else {} end | .c = 2";
     let report = plugin(&broker, "backtest --on t/s --jq", &[edit]).ok();
     let heading = "a new version (jq@1.1.0) compared with version 1 (jq@1.1.0)";
-    assert_has(&report, &[heading, "add /data/c", "remove /data/b"]);
+    assert_contains_all(&report, &[heading, "add /data/c", "remove /data/b"]);
     let deployed = plugin(&broker, "deploy --on t/s --jq .", &[]).ok();
     assert_eq!(
         deployed,
@@ -36,7 +28,7 @@ fn versions_are_named_by_number_and_listed_with_their_expressions() {
     plugin(&broker, "deploy --on t/s --tags x", &[]).ok();
     assert_eq!(read(&client, "")["plugin"], jq("."));
     let listed = plugin(&broker, "versions t/s", &[]).ok();
-    assert_has(
+    assert_contains_all(
         &listed,
         &["'{a: ., b: 1}'", r#"{"tags":["x"]}"#, "in force"],
     );
@@ -55,20 +47,20 @@ fn a_backtest_fires_open_windows_and_a_new_key_gets_a_warning() {
     });
     let window = format!("--plugin window@1.0.0 --config {batch}");
     let line = format!("backtest --on t/s --fail-if changed>99% {window} --jq .page");
-    assert_has(
+    assert_contains_all(
         &plugin(&broker, &line, &[]).exits(3).stdout,
         &["newly failing", "timer 0/"],
     );
 
     let line = "backtest --on t/s --fail-if changed>99% --tags typo";
-    assert_has(
+    assert_contains(
         &plugin(&broker, line, &[]).exits(3).stdout,
-        &["rejects 160 events"],
+        "rejects 160 events",
     );
 
     let line = format!(r#"deploy --on t/s --jq set_attr("partitionkey";"k") {window} --jq length"#);
     let said = plugin(&broker, &line, &[]).exits(0).stderr;
-    assert_has(
+    assert_contains_all(
         &said,
         &["warning: ", "16 pending timers", "an earlier version keeps"],
     );
@@ -86,17 +78,17 @@ fn a_backtest_fires_open_windows_and_a_new_key_gets_a_warning() {
 fn a_redo_names_the_events_that_it_would_repeat_and_can_leave_them_out() {
     let (broker, client) = start(json!({}));
     let first = plugin(&broker, "deploy --on t/s --jq .", &[]).ok();
-    assert_has(&first, &["│ reads ", "memory 64 MiB"]);
+    assert_contains_all(&first, &["│ reads ", "memory 64 MiB"]);
     queue(&client, "right");
     publish(&client, 0..5);
     assert_eq!(numbers(&receive(&client, "q", 3)), [0, 1, 2]);
     plugin(&broker, "deploy --on t/s --to right", &[]).ok();
     let dry = plugin(&broker, "redo --on t/s --from 2h --dry-run", &[]).ok();
-    assert_has(&dry, &["3 would be sent again and processed a second time"]);
+    assert_contains(&dry, "3 would be sent again and processed a second time");
     let none = plugin(&broker, "redo --on t/s --from 2h --to 1h", &[]).failed();
-    assert_has(&none, &["accepted after this time"]);
+    assert_contains(&none, "accepted after this time");
     let done = plugin(&broker, "redo --on t/s --from 2h --waiting-only", &[]).ok();
-    assert_has(
+    assert_contains_all(
         &done,
         &["changed 2 of 5 events", "3 events, which the redo left out"],
     );

@@ -19,9 +19,9 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use self::windows::Windows;
-use super::{PATIENCE, jq};
+use super::PATIENCE;
 use crate::scene::{
-    audit, drain, get, numbered, numbers, post_all, queue, receive, settle, subscribe, topic,
+    audit, drain, get, jq, numbered, numbers, post_all, queue, receive, settle, subscribe, topic,
     wait_for_job,
 };
 
@@ -93,9 +93,7 @@ impl Run {
     }
 
     fn crash(&mut self) {
-        self.broker.kill();
-        self.broker.restart();
-        self.client = self.broker.client();
+        self.client = self.broker.kill_and_restart();
     }
 
     fn may_crash(&mut self) {
@@ -138,7 +136,7 @@ impl Run {
 
     /// Whether no message is on its way to another group.
     fn is_settled(&self) -> bool {
-        let metrics = self.client.get("/metrics").with(200).text();
+        let metrics = self.client.metrics();
         let mut outboxes = metrics
             .lines()
             .filter(|it| it.starts_with("millrace_outbox_deliveries"));

@@ -101,9 +101,8 @@ fn a_pause_is_a_note_but_does_not_hide_earlier_failures() {
     let rules = json!({"rules": [{"action": "remove", "paths": ["/card"]}]});
     let plugin = json!({"name": "field-redactor", "version": "1.0.0", "config": rules});
     subscribe(&client, "u", "s", &json!({"to": to, "plugin": plugin}));
-    let text = [("content-type", "text/plain")];
     client
-        .send("POST", "/v1/topics/u/messages", &text, b"{")
+        .post_as("/v1/topics/u/messages", "text/plain", b"{")
         .expect(200);
     broker.cli("subscription update u s --paused").ok();
     await_verdict(

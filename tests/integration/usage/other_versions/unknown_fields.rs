@@ -81,7 +81,7 @@ fn scene() -> Broker {
     let broker = Broker::start();
     let client = Client::patient(broker.url(), PATIENCE);
     for (path, config) in resources() {
-        client.put(&format!("/v1/{path}"), &config).expect(201);
+        client.create(&format!("/v1/{path}"), &config);
         if path.starts_with("accounts/") {
             broker.cli("user create bob --account 123456789012").ok();
         }
@@ -204,7 +204,7 @@ fn a_put_of_every_kind_accepts_the_response_of_its_get() {
     for (path, _) in resources() {
         kinds.insert(path.rsplit('/').nth(1).unwrap());
         let path = format!("/v1/{path}");
-        let shown = client.get(&path).with(200).json();
+        let shown = client.read(&path);
         let stored = client.put(&path, &shown).with(200).json();
         assert_eq!(stored["version"], shown["version"], "{path}");
     }

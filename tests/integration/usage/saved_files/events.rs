@@ -6,7 +6,7 @@ use millrace_tests::Client;
 use serde_json::{Value, json};
 
 use super::{FORMS, Folder, marked, powershell, start};
-use crate::scene::{counter, queue, receive};
+use crate::scene::{BATCH, counter, queue, receive};
 
 /// Receives the one event that the queue `q` must have ready.
 #[track_caller]
@@ -112,8 +112,7 @@ fn a_batch_is_lines_or_an_array_or_what_jq_prints() {
         folder.write("events", bytes);
         folder.ok(&format!("send q --batch-file {source}"));
     }
-    let batch = [("content-type", "application/cloudevents-batch+json")];
-    let post = |body: &[u8]| client.send("POST", "/v1/queues/q/messages", &batch, body);
+    let post = |body: &[u8]| client.post_as("/v1/queues/q/messages", BATCH, body);
     post(&powershell(&array)).expect(200);
     post(b"\xff\xfe[").refused(400, "malformed_json");
     let events = receive(&client, "q", 100);

@@ -2,11 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{ready, receive_with, settle};
+use super::{BATCH, ready, receive_with, settle};
 use crate::Client;
-
-/// The media type of the batched mode of CloudEvents.
-pub const BATCH: &str = "application/cloudevents-batch+json";
 
 /// An event with one of 16 keys.
 pub fn numbered(number: u64) -> Value {

@@ -37,6 +37,11 @@ pub fn file_of_tokens(text: &str) -> (TempDir, PathBuf) {
     (folder, file)
 }
 
+/// Splits a command line whose arguments are separated by single spaces.
+pub fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
 /// Runs `millrace` with this broker in `MILLRACE_SERVER`.
 #[track_caller]
 pub fn run(broker: &Broker, args: &[&str]) -> Finished {

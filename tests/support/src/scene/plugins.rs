@@ -61,6 +61,11 @@ pub fn padded(bytes: usize) -> Vec<u8> {
     component
 }
 
+/// A stage that runs the shipped `jq` plugin with this expression.
+pub fn jq(expression: &str) -> Value {
+    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
+}
+
 /// Rules that send orders of these countries to `eu`, and all others to `rest`.
 pub fn rules(countries: &[&str]) -> Value {
     let rule = |country: &&str| json!({"data": {"/country": country}, "to": ["eu"]});

@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, assert_contains, assert_contains_all};
 use serde_json::{Value, json};
 
-use super::{QUEUE, TOPIC, assert_contains, converted, import, names};
+use super::{QUEUE, TOPIC, converted, import, names};
 
 type Response = (u16, String);
 
@@ -75,16 +75,13 @@ fn sqs_is_read_through_throttling_and_empty_pages() {
         "queue orders, Novelty: Unknown Attribute",
         "failed:\n  queue closed: AccessDeniedException",
     ];
-    assert_contains(&findings, &expected);
+    assert_contains_all(&findings, &expected);
     assert!(!findings.contains('\u{1b}') && !findings.contains("hidden"));
     let posted = source.posted();
-    assert_contains(&posted[3].body, &["\"two\"", "MaxResults"]);
+    assert_contains_all(&posted[3].body, &["\"two\"", "MaxResults"]);
     assert!((posted[3].at - posted[1].at).as_millis() >= 300);
     assert_eq!(posted[0].headers["x-amz-security-token"], "hidden-token");
-    assert_contains(
-        &posted[0].headers["authorization"],
-        &["x-amz-security-token"],
-    );
+    assert_contains(&posted[0].headers["authorization"], "x-amz-security-token");
 }
 
 #[test]
@@ -122,8 +119,8 @@ fn sns_is_paged_and_a_rejected_filter_omits_its_subscription() {
     ]);
     let (file, findings) = converted(import("sns", &url), 0);
     assert_eq!(names(&file), ["topics"]);
-    assert_contains(&findings, &["protocol lambda", "FilterPolicy"]);
-    assert_contains(&source.posted()[2].body, &["NextToken=a%2Bb%26"]);
+    assert_contains_all(&findings, &["protocol lambda", "FilterPolicy"]);
+    assert_contains(&source.posted()[2].body, "NextToken=a%2Bb%26");
 }
 
 #[test]
@@ -146,7 +143,7 @@ fn tdmq_is_read_through_throttling_and_short_pages() {
     assert_eq!(file["queues"]["a"]["dead_letter"]["queue"], "b");
     assert!(!findings.contains("not imported"), "{findings}");
     let request = &source.posted()[2];
-    assert_contains(&request.body, &["\"Offset\":1"]);
+    assert_contains(&request.body, "\"Offset\":1");
     assert_eq!(request.headers["x-tc-token"], "hidden");
     assert_eq!(request.headers["x-tc-region"], "ap-guangzhou");
 }
@@ -169,7 +166,7 @@ fn a_bad_response_gives_an_error_and_no_file() {
         ),
     ] {
         let failed = import(cloud, &mock(vec![response]).1).run().exits(1);
-        assert_contains(&failed.stderr, &[error]);
+        assert_contains(&failed.stderr, error);
         assert_eq!(failed.stdout, "");
     }
 }
@@ -192,7 +189,7 @@ fn bad_arguments_are_refused_before_any_request() {
         (import("cmq", source.url()), "must not have a path"),
         (import(&url, &url), "require --from aws"),
     ] {
-        assert_contains(&command.run().exits(2).stderr, &[error]);
+        assert_contains(&command.run().exits(2).stderr, error);
     }
     assert!(source.posted().is_empty());
 }

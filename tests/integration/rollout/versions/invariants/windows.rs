@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_tests::eventually;
 use serde_json::{Value, json};
 
-use super::super::{PATIENCE, SUBSCRIPTION, jq, read};
+use super::super::{PATIENCE, SUBSCRIPTION, read};
 use super::Run;
-use crate::scene::{post_all, queue, receive, settle, subscribe, topic};
+use crate::scene::{jq, post_all, queue, receive, settle, subscribe, topic};
 
 const QUEUES: [&str; 2] = ["q0", "q1"];
 
