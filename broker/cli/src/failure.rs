@@ -1,4 +1,4 @@
-//! What can go wrong in a command, and how the user is told: a sentence, a code, and what to do.
+//! The errors of commands, how they are printed, and their exit codes.
 
 use std::process::ExitCode;
 
@@ -6,34 +6,34 @@ use serde::Deserialize;
 
 use crate::output;
 
-/// A command that was called wrongly: exit code 2.
+/// An error in the arguments of a command. Its exit code is 2.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Usage(String);
 
 impl Usage {
-    /// The sentence says what is wrong and, where it is not plain, what would be right.
+    /// Creates the error. `sentence` states the mistake and, unless it is obvious, the remedy.
     pub fn new(sentence: impl Into<String>) -> Self {
         Self(sentence.into())
     }
 }
 
-/// A command that ran to its end, with a result that counts as a failure: it has its own exit code.
+/// The negative result of a command that ran to its end, such as a rolled-back deployment.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{sentence}")]
-pub struct Judged {
+pub struct Verdict {
     code: u8,
     sentence: String,
 }
 
-impl Judged {
-    /// The command's help names the code.
+impl Verdict {
+    /// Creates a verdict with the exit code `code`, which the command's help must document.
     pub fn new(code: u8, sentence: String) -> Self {
         Self { code, sentence }
     }
 }
 
-/// The broker said no: a problem document (RFC 9457) as the contract describes it. Exit code 1.
+/// An error response of the broker: a problem document (RFC 9457). Its exit code is 1.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Problem {
@@ -41,11 +41,11 @@ pub struct Problem {
     pub status: u16,
     /// Stable code in snake_case.
     pub code: String,
-    /// What is wrong, for people.
+    /// A human-readable description.
     pub detail: String,
-    /// Which part of the request, when it is one part.
+    /// The JSON Pointer of the invalid part of the request, if there is exactly one.
     pub pointer: Option<String>,
-    /// Each single cause, when there are several.
+    /// The individual causes, if there are several.
     pub errors: Vec<Cause>,
     /// Advice for the user that depends on the command, and not only on the error code.
     #[serde(skip)]
@@ -56,15 +56,15 @@ pub struct Problem {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Cause {
-    /// What is wrong, for people.
+    /// A human-readable description.
     pub detail: String,
-    /// Which part of the request.
+    /// The JSON Pointer of the invalid part of the request.
     pub pointer: Option<String>,
 }
 
 impl Problem {
-    /// A problem that a command found by itself, without a broker.
-    pub fn found(code: &str, detail: impl Into<String>) -> Self {
+    /// Creates a problem that the command has detected itself. Its status is 0.
+    pub fn local(code: &str, detail: impl Into<String>) -> Self {
         Self {
             code: code.to_owned(),
             detail: detail.into(),
@@ -72,8 +72,8 @@ impl Problem {
         }
     }
 
-    /// Reads a problem from an answer's body. Any other body, such as a proxy's error page, is
-    /// quoted instead.
+    /// Parses a response body. If it is no problem document, such as a proxy's error page, its
+    /// start becomes the detail.
     pub fn read(status: u16, body: &[u8]) -> Self {
         let mut problem: Self = serde_json::from_slice(body).unwrap_or_default();
         problem.status = status;
@@ -92,7 +92,7 @@ impl Problem {
     }
 }
 
-/// How much of a foreign answer is worth showing.
+/// The most characters that are quoted from a body that is no problem document.
 const QUOTED_CHARS_MAX: usize = 300;
 
 impl std::error::Error for Problem {}
@@ -104,7 +104,7 @@ impl std::fmt::Display for Problem {
         write!(f, "{}", indented(&self.detail))?;
         match (self.code.as_str(), self.status) {
             ("", status) => write!(f, " (status {status})")?,
-            // No answer of a broker: the command itself found it.
+            // Status 0 marks a problem from `Problem::local`.
             (code, 0) => write!(f, " ({code})")?,
             (code, status) => write!(f, " ({code}, status {status})")?,
         }
@@ -123,7 +123,7 @@ impl std::fmt::Display for Problem {
 }
 
 /// Adds `advice` to the error if it is a problem with this `code`.
-pub(crate) fn advised(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
+pub(crate) fn with_advice(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
             problem.advice = Some(advice).filter(|_| problem.code == code);
@@ -133,33 +133,33 @@ pub(crate) fn advised(error: anyhow::Error, code: &str, advice: &'static str) ->
     }
 }
 
-/// Prints the error on standard error, and returns the exit code: 2 for wrong usage, the code of a
-/// `Judged`, else 1. `fix` gives the advice for an error code of the broker.
+/// Prints the error on standard error, and returns the exit code: 2 for [`Usage`], the code of a
+/// [`Verdict`], and otherwise 1. `fix` looks up the advice for an error code of the broker.
 pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> ExitCode {
     if is_closed_pipe(error) {
         return ExitCode::SUCCESS;
     }
     // Resource commands parse their arguments only when they run.
     if let Some(usage) = error.downcast_ref::<clap::Error>() {
-        output::tell(usage.to_string().trim_end());
+        output::eprint_line(usage.to_string().trim_end());
         return ExitCode::from(2);
     }
-    output::tell(&format!("millrace: {error:#}"));
+    output::eprint_line(&format!("millrace: {error:#}"));
     let problem = error.downcast_ref::<Problem>();
     let problem = problem.filter(|problem| problem.advice.is_none());
     if let Some(fix) = problem.and_then(|problem| fix(&problem.code)) {
-        let advice = advice(fix);
+        let advice = without_field_references(fix);
         if !advice.is_empty() {
-            output::tell(&output::wrapped(&advice, "  "));
+            output::eprint_line(&output::wrapped(&advice, "  "));
         }
     }
-    let verdict = error.downcast_ref::<Judged>().map(|judged| judged.code);
+    let verdict = error.downcast_ref::<Verdict>().map(|verdict| verdict.code);
     ExitCode::from(verdict.unwrap_or(if error.is::<Usage>() { 2 } else { 1 }))
 }
 
-/// The advice for an error code, without the clauses that refer to fields of the JSON answer: the
-/// command has already printed those fields.
-fn advice(fix: &str) -> String {
+/// Removes the clauses from `fix` that refer to fields of the JSON response, because the command
+/// has already printed those fields.
+fn without_field_references(fix: &str) -> String {
     let names_field = |sentence: &str| {
         let fields = ["`pointer` ", "`detail` ", "`errors` "];
         fields.iter().any(|field| sentence.starts_with(field))
@@ -177,42 +177,42 @@ fn advice(fix: &str) -> String {
     advice
 }
 
-/// Tells the user something beside the result, on standard error.
+/// Prints a note on standard error.
 pub fn note(sentence: &str) {
-    output::tell(&format!("note: {}", sentence.replace('\n', "\n  ")));
+    output::eprint_line(&format!("note: {}", sentence.replace('\n', "\n  ")));
 }
 
 /// Prints a warning about the effect of a command that has succeeded.
 pub(crate) fn warn(sentence: &str) {
-    output::tell(&format!("warning: {sentence}"));
+    output::eprint_line(&format!("warning: {sentence}"));
 }
 
-/// Whether the broker is too old for a field of the request.
-pub(crate) fn is_unknown(error: &anyhow::Error, pointer: &str) -> bool {
+/// Returns whether the broker is too old for a field of the request.
+pub(crate) fn is_unknown_field(error: &anyhow::Error, pointer: &str) -> bool {
     let problem = error.downcast_ref::<Problem>();
     problem.is_some_and(|it| it.code == "unknown_field" && it.pointer.as_deref() == Some(pointer))
 }
 
-/// Whether the broker refused a request with this code.
-pub(crate) fn is(error: &anyhow::Error, code: &str) -> bool {
+/// Returns whether the broker refused a request with this error code.
+pub(crate) fn has_code(error: &anyhow::Error, code: &str) -> bool {
     self::code(error) == code
 }
 
-/// The error code of a refused request; empty for other errors.
+/// Returns the error code of a refused request; empty for other errors.
 pub(crate) fn code(error: &anyhow::Error) -> &str {
     let problem = error.downcast_ref::<Problem>();
     problem.map_or("", |problem| &problem.code)
 }
 
-/// Whether the same request may succeed in a moment: the broker is away, or has too much to do.
-pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
+/// Returns whether a retry may succeed, because the broker is unavailable or overloaded.
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<Problem>() {
         Some(problem) => matches!(problem.status, 429 | 503 | 504),
-        None => !error.is::<Usage>() && !error.is::<Judged>() && !is_closed_pipe(error),
+        None => !error.is::<Usage>() && !error.is::<Verdict>() && !is_closed_pipe(error),
     }
 }
 
-/// Whether the reader of our output went away, as in `millrace … | head`. That is no failure.
+/// Returns whether the reader of standard output has exited, as in `millrace … | head`.
 pub(crate) fn is_closed_pipe(error: &anyhow::Error) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
@@ -237,8 +237,8 @@ mod tests {
     }
 
     #[test]
-    fn an_advice_names_no_field_that_the_command_has_shown() {
-        for (fix, said) in [
+    fn advice_omits_fields_that_were_already_printed() {
+        for (fix, expected) in [
             ("`pointer` names the field, and `detail` the range.", ""),
             (
                 "`detail` says where it ends. In a shell, quote it.",
@@ -254,12 +254,12 @@ mod tests {
             ),
             ("Start a broker: `serve`.", "Start a broker: `serve`."),
         ] {
-            assert_eq!(advice(fix), said);
+            assert_eq!(without_field_references(fix), expected);
         }
     }
 
     #[test]
-    fn a_foreign_answer_is_quoted() {
+    fn a_body_that_is_no_problem_document_is_quoted() {
         let text = Problem::read(502, b"<html>Bad gateway</html>").to_string();
         assert_eq!(text, "<html>Bad gateway</html> (status 502)");
     }

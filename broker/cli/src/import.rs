@@ -2,7 +2,7 @@
 //!
 //! [`source`] only reads, and returns the types of [`item`]. [`target`] only writes. [`plan`]
 //! decides what to create, and [`transfer`] copies one queue or parked list. [`cloud`] is
-//! separate: it turns the resources of SQS, SNS or CMQ into a configuration file.
+//! separate: it turns the resources of SQS, SNS or CMQ into a configuration file. May use `config`.
 
 mod cloud;
 mod item;
@@ -23,7 +23,7 @@ use crate::client::{ClientArgs, first_token, servers};
 use crate::failure::Usage;
 use crate::output;
 use cloud::{Cloud, CloudArgs};
-use item::Inventory;
+use item::{Inventory, PluginId};
 use plan::Plan;
 use report::Report;
 use source::Source;
@@ -78,7 +78,7 @@ pub struct ImportArgs {
 }
 
 impl ImportArgs {
-    /// The options for a cloud; `None` if the source is a broker.
+    /// Returns the options for a cloud; `None` if the source is a broker.
     fn cloud(&self) -> Result<Option<cloud::Options<'_>>> {
         let Some(cloud) = Cloud::named(&self.from) else {
             if self.cloud == CloudArgs::default() {
@@ -99,17 +99,17 @@ impl ImportArgs {
             let why = format!("{flag} applies only to an import from another Millrace");
             return Err(Usage::new(why).into());
         }
-        let (has_tls, nodes) = servers::parse(&self.client.over(self.client.saved()?)?.server)?;
-        let scheme = if has_tls { "https" } else { "http" };
+        let servers = servers::parse(&self.client.merge_with(self.client.saved()?)?.server)?;
+        let scheme = if servers.has_tls { "https" } else { "http" };
         Ok(Some(cloud::Options {
             cloud,
             args: &self.cloud,
             ca: self.from_ca.as_deref(),
-            broker_url: format!("{scheme}://{}", nodes[0]),
+            broker_url: format!("{scheme}://{}", servers.authorities[0]),
         }))
     }
 
-    /// The source with its credentials. Those of the target are never sent to it.
+    /// Returns the source's address and credentials. The target's credentials are never sent to it.
     fn source(&self) -> Result<Profile> {
         let mut saved = Profile::default();
         if let Some(name) = &self.from_profile {
@@ -150,15 +150,15 @@ impl Account {
     async fn survey(from: &Profile, to: &Profile, prefix: String) -> Result<Self> {
         let (mut source, mut target) = (Source::new(from)?, Target::new(to)?);
         let inventory = source.inventory().await?;
-        let present = target.inventory().await?;
+        let current = target.inventory().await?;
         let is_same_address = source.authority() == target.authority();
-        if (is_same_address && from.account == to.account) || inventory.is_same_as(&present) {
+        if (is_same_address && from.account == to.account) || inventory.is_same_as(&current) {
             let why = "the source is the target, or one was restored from a backup of the other: \
                        select the new broker with --server or --profile";
             return Err(Usage::new(why).into());
         }
         Ok(Self {
-            plan: Plan::new(&inventory, &present),
+            plan: Plan::new(&inventory, &current),
             prefix,
             source,
             target,
@@ -166,8 +166,8 @@ impl Account {
         })
     }
 
-    /// Whether an earlier import has copied something from this source.
-    async fn was_begun(&mut self) -> bool {
+    /// Returns whether an earlier import has copied something from this source.
+    async fn has_earlier_import(&mut self) -> bool {
         for list in &self.inventory.lists {
             let position = self.target.append(list, 0, &[]).await;
             if position.is_ok_and(|it| it.position > 0) {
@@ -178,9 +178,9 @@ impl Account {
     }
 
     async fn copy_plugins(&mut self, report: &mut Report) -> Result<()> {
-        for key @ (name, version) in &self.plan.plugins {
+        for key @ PluginId { name, version } in &self.plan.plugins {
             let resource = format!("plugin {}{name}@{version}", self.prefix);
-            output::tell(&format!("copying {resource}"));
+            output::eprint_line(&format!("copying {resource}"));
             let copied = async {
                 let component = self.source.component(name, version).await?;
                 self.target.put_plugin(name, version, component).await
@@ -195,7 +195,8 @@ impl Account {
                 continue;
             }
             report.fail(resource, error)?;
-            // Its users would get a shipped plugin of this name, whose first use blocks the upload.
+            // Skip its users. They would get a shipped plugin of the same name, which would then
+            // block the upload.
             let plugin = format!("{name}@{version}");
             for user in self.plan.changes.extract_if(.., |it| it.uses(&plugin)) {
                 let resource = item::resource(&user.kind, &self.prefix, &user.name);
@@ -206,18 +207,20 @@ impl Account {
     }
 }
 
-/// Runs the import.
 pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     if let Some(options) = args.cloud()? {
         return cloud::run(&options).await;
     }
-    let (from, to) = (args.source()?, args.client.over(args.client.saved()?)?);
+    let (from, to) = (
+        args.source()?,
+        args.client.merge_with(args.client.saved()?)?,
+    );
     let mut report = Report::default();
     let mut accounts = survey(&from, &to, &mut report).await?;
     check_conflicts(&mut accounts, args.keep_existing, &mut report).await?;
     let copied = copy(&mut accounts, &mut report).await;
     if let Err(error) = copied {
-        output::tell("the import is incomplete; run the same command to resume");
+        output::eprint_line("the import is incomplete; run the same command to resume");
         return Err(error);
     }
     let failures = report.failed.len();
@@ -231,27 +234,29 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     }
 }
 
-/// The accounts to copy: all that the source lists, unless the command names one on either side.
+/// Reads the accounts to copy: all that the source lists, unless the command names one on either
+/// side.
 async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec<Account>> {
     let mut first = Account::survey(from, to, String::new()).await?;
     let mut others = first.inventory.names("accounts");
     if from.account.is_some() || to.account.is_some() {
         first.plan.changes.retain(|it| it.kind != "accounts");
         for number in others.drain(..) {
-            let why = match from.account.as_ref() == Some(&number) {
-                true => "its own settings, such as limits; only its resources are copied",
-                false => "skipped because the command selects one account",
+            let why = if from.account.as_ref() == Some(&number) {
+                "its own settings, such as limits; only its resources are copied"
+            } else {
+                "skipped because the command selects one account"
             };
             report.omit(format!("account {number}"), why);
         }
     }
     let mut accounts = vec![first];
     for number in others {
-        let within = |profile: &Profile| Profile {
+        let in_account = |profile: &Profile| Profile {
             account: Some(number.clone()),
             ..profile.clone()
         };
-        match Account::survey(&within(from), &within(to), format!("{number}:")).await {
+        match Account::survey(&in_account(from), &in_account(to), format!("{number}:")).await {
             Ok(account) => accounts.push(account),
             Err(error) => report.fail(format!("account {number}"), error)?,
         }
@@ -267,14 +272,14 @@ async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Repo
         let own = account.plan.conflicts.iter();
         conflicts.extend(own.map(|it| (it.resource(&account.prefix), it.difference.clone())));
     }
-    let mut may_go_on = keep || conflicts.is_empty();
+    let mut may_continue = keep || conflicts.is_empty();
     for account in accounts {
-        may_go_on = may_go_on || account.was_begun().await;
+        may_continue = may_continue || account.has_earlier_import().await;
     }
-    if !may_go_on {
+    if !may_continue {
         let lines = conflicts
             .iter()
-            .map(|(name, how)| format!("  {name}: {how}\n"));
+            .map(|(name, difference)| format!("  {name}: {difference}\n"));
         bail!(
             "these resources exist in the target with different settings:\n{}Nothing was \
              imported. Update or delete them, or keep them with --keep-existing.",
@@ -288,20 +293,20 @@ async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Repo
 }
 
 async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
-    // The first account creates the others. Its subscriptions may lead to their queues, so what is
-    // refused gets a second attempt after all accounts had their first.
+    // Refused changes get a second attempt after all accounts have had their first, because the
+    // first account's subscriptions may lead to queues in the accounts that it creates.
     for is_last in [false, true] {
         for account in &mut *accounts {
             if !is_last {
                 account.copy_plugins(report).await?;
             }
             let mut refused = account.target.create(&account.plan.changes).await?;
-            for (at, change) in std::mem::take(&mut account.plan.changes)
+            for (index, change) in std::mem::take(&mut account.plan.changes)
                 .into_iter()
                 .enumerate()
             {
                 let resource = item::resource(&change.kind, &account.prefix, &change.name);
-                match refused.remove(&at) {
+                match refused.remove(&index) {
                     None => report.created.push(resource),
                     Some(error) if is_last => report.fail(resource, error)?,
                     Some(_) => account.plan.changes.push(change),

@@ -1,9 +1,9 @@
-//! The commands that speak to a broker: one file a noun, each of which turns its arguments into
-//! requests of the HTTP interface, and the answers into a table or JSON.
+//! The client commands of `millrace`. Each turns its arguments into requests to the HTTP API, and
+//! prints the responses as a table or as JSON.
 //!
-//! The commands know the broker by that interface alone: no room of the broker is linked here. Next
-//! to the commands stands what every command of the program uses: the [`client`], the [`output`],
-//! and how a [`failure`] is told.
+//! No crate of the broker is linked here, so the commands also work with older and newer brokers.
+//! Each folder's root file says what it owns and may use. The other commands of the program share
+//! the [`client`], the [`output`] and the errors in [`failure`].
 
 mod admin;
 mod auth;
@@ -40,7 +40,7 @@ use messaging::{parked, publish, receive, settle};
 use observe::{alarm, explain, notifier, silence, top};
 use resource::ResourceArgs;
 
-/// The API paths of the named resources that `config` and `import` cover. A kind follows those
+/// The API paths of the named resources that `config` and `import` cover. Each kind follows those
 /// that it refers to.
 const KINDS: [&str; 12] = [
     "accounts",
@@ -57,7 +57,7 @@ const KINDS: [&str; 12] = [
     "silences",
 ];
 
-/// A command that speaks to a broker. `plugin` has some that do not: those of a plugin's author.
+/// A client command. All but `test` and those for plugin authors talk to a broker.
 #[derive(Debug, Subcommand)]
 #[expect(private_interfaces, reason = "other crates only parse and run it")]
 pub enum Command {
@@ -143,7 +143,7 @@ impl Command {
     ///
     /// # Errors
     /// [`failure::Usage`] when the arguments are wrong, [`failure::Problem`] when the broker
-    /// refuses, else what kept the command from being done.
+    /// refuses, or any other error that stopped the command.
     pub fn run(self) -> Result<()> {
         start(self.dispatch())
     }
@@ -190,7 +190,7 @@ impl Command {
     }
 }
 
-/// Runs a command to its end, on one thread: a command does one thing at a time.
+/// Runs a command to completion. One thread is enough, since commands send one request at a time.
 ///
 /// # Errors
 /// Those of the command.

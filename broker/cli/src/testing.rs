@@ -1,4 +1,4 @@
-//! Parses command lines in unit tests, without the variables of the host.
+//! Parses command lines in unit tests, without the host's environment variables.
 
 use clap::{Args, Command};
 

@@ -72,8 +72,9 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
         }
         (None, Some(to)) if !args.data.is_empty() => {
             permissions::restrict_new_files();
-            let report = millrace_cluster::salvage(&args.data, &to, args.salvage, &output::tell)
-                .map_err(told)?;
+            let report =
+                millrace_cluster::salvage(&args.data, &to, args.salvage, &output::eprint_line)
+                    .map_err(told)?;
             return out.done(&report::text(&to, &report), &json!(report));
         }
         (None, to) => {
@@ -102,8 +103,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     show(Output::new(OutputForm::Table), &sentence, manifest)?;
     report::after_restore(&restored)
         .iter()
-        .for_each(|it| output::tell(it));
-    output::tell(&format!(
+        .for_each(|it| output::eprint_line(it));
+    output::eprint_line(&format!(
         "Start it with `millrace serve --data {data} --node {node}` and the original tokens, \
          certificates and shared secrets, which a backup does not include."
     ));
@@ -142,7 +143,7 @@ fn told(error: BackupError) -> Problem {
         && fault.is_damage()
     {
         let detail = format!("{fault}; `millrace backup --data … --salvage` saves what is left");
-        return Problem::found("data_unusable", detail);
+        return Problem::local("data_unusable", detail);
     }
     let code = match &error {
         BackupError::Damaged(_) => "backup_damaged",
@@ -151,5 +152,5 @@ fn told(error: BackupError) -> Problem {
         BackupError::NotEmpty(_) => "not_empty",
         BackupError::Io(..) | BackupError::Fault(_) => "disk_failed",
     };
-    Problem::found(code, error.to_string())
+    Problem::local(code, error.to_string())
 }

@@ -1,4 +1,4 @@
-//! `millrace cluster …`
+//! `millrace cluster`: shows the Raft groups, and changes their members.
 
 mod moves;
 mod placement;
@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use crate::client::address::member;
+use crate::client::address::{Member, member};
 use crate::client::job::{Progress, Wait, wait_for_job};
 use crate::client::response::{Cluster, decode};
 use crate::client::{Client, Endpoint, Group};
@@ -46,7 +46,7 @@ pub(crate) enum ClusterVerb {
     Add {
         /// Number and peer address of the node
         #[arg(value_name = "N=HOST:PORT", value_parser = member)]
-        member: (u64, String),
+        member: Member,
         /// Maximum time to wait for the node to catch up, in seconds; 0 returns immediately
         #[arg(long, value_name = "S", default_value_t = 600)]
         wait: u64,
@@ -81,7 +81,6 @@ pub(crate) enum ClusterVerb {
     EndHold,
 }
 
-/// Runs a `cluster` command.
 pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     match args.verb {
@@ -89,7 +88,7 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
         ClusterVerb::Plan { history } => return placement::plan(&mut client, out, history).await,
         ClusterVerb::Balance(args) => return placement::balance(&mut client, out, args).await,
         ClusterVerb::Drain(args) => return placement::drain(&mut client, out, args).await,
-        ClusterVerb::Add { member, wait } => add(&mut client, member, wait).await?,
+        ClusterVerb::Add { member, wait } => add(&mut client, &member, wait).await?,
         ClusterVerb::Remove { node } => {
             let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string()]);
             client.delete(endpoint).await?;
@@ -114,16 +113,16 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
     status(&mut client, out).await
 }
 
-async fn show(client: &mut Client) -> Result<Value> {
+async fn fetch(client: &mut Client) -> Result<Value> {
     client.get(Endpoint::of(["v1", "cluster"])).await
 }
 
 async fn status(client: &mut Client, out: Output) -> Result<()> {
-    let answer = show(client).await?;
+    let response = fetch(client).await?;
     if out.is_json() {
-        return out.object(&answer);
+        return out.object(&response);
     }
-    let cluster: Cluster = decode(&answer)?;
+    let cluster: Cluster = decode(&response)?;
     cluster
         .groups
         .iter()
@@ -132,7 +131,7 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
     if cluster.on_hold {
         crate::failure::note("the cluster is on hold until `millrace cluster end-hold`");
     }
-    let rows = members(&cluster);
+    let rows = member_rows(&cluster);
     let columns = [
         "group",
         "leader",
@@ -148,25 +147,26 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
     out.items(&json!({ "items": rows }), &columns, empty)
 }
 
-async fn add(client: &mut Client, member: (u64, String), wait: u64) -> Result<()> {
-    take_in(client, &member).await?;
-    match wait {
-        0 => Ok(()),
-        wait => join(client, member.0, Instant::now() + Duration::from_secs(wait)).await,
+async fn add(client: &mut Client, member: &Member, wait: u64) -> Result<()> {
+    add_member(client, member).await?;
+    if wait == 0 {
+        return Ok(());
     }
+    let deadline = Instant::now() + Duration::from_secs(wait);
+    wait_until_voter(client, member.node, deadline).await
 }
 
 /// Adds a waiting node as a member. The node then begins to catch up.
-async fn take_in(client: &mut Client, (node, address): &(u64, String)) -> Result<()> {
-    let body = json!({ "node": node, "address": address });
+async fn add_member(client: &mut Client, member: &Member) -> Result<()> {
+    let body = json!({ "node": member.node, "address": member.address });
     let endpoint = Endpoint::of(["v1", "cluster", "members"]);
     client.post(endpoint, &body).await.map(drop)
 }
 
 /// Waits until a new member votes in every group that needs it.
-async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
+async fn wait_until_voter(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     let poll = async || {
-        let cluster: Cluster = decode(&show(client).await?)?;
+        let cluster: Cluster = decode(&fetch(client).await?)?;
         let (mut progress, mut is_member, mut is_learner) = (Progress::default(), false, false);
         for group in &cluster.groups {
             for member in &group.members {
@@ -181,8 +181,8 @@ async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
                 }
             }
         }
-        let votes = is_member && !is_learner && placement::is_replicated(client).await?;
-        Ok((votes, (!votes).then_some(progress)))
+        let is_voter = is_member && !is_learner && placement::is_replicated(client).await?;
+        Ok((is_voter, (!is_voter).then_some(progress)))
     };
     let wait = Wait {
         label: Some("catching up"),
@@ -195,8 +195,8 @@ async fn join(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     Ok(())
 }
 
-/// One row for each member of each group.
-fn members(cluster: &Cluster) -> Vec<Value> {
+/// Builds a row for each member of each group.
+fn member_rows(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for group in &cluster.groups {
         for member in &group.members {

@@ -1,4 +1,7 @@
-//! `millrace doctor …`: what is wrong with a cluster, and what to do about it.
+//! `millrace doctor`: diagnoses a cluster, and suggests fixes.
+//!
+//! The broker diagnoses its own resources. The command adds the checks that need a view from
+//! outside, such as clock offsets, or that older releases lack.
 
 mod broker;
 mod bundle;
@@ -16,9 +19,9 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::client::{Client, ClientArgs};
-use crate::failure::Judged;
+use crate::failure::{self, Verdict};
 use crate::output::Output;
-use finding::Finding;
+use finding::{Finding, Severity};
 
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
@@ -41,7 +44,6 @@ enum DoctorVerb {
     Bundle(bundle::BundleArgs),
 }
 
-/// Runs a `doctor` command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     client.keep_node().await?;
@@ -53,81 +55,76 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
     }
 }
 
-/// Looks at everything.
+/// The codes of the broker's findings that concern the whole cluster.
+const CLUSTER_CODES: [&str; 6] = [
+    "group_halted",
+    "disk_stalled",
+    "certificate_ends",
+    "no_leader",
+    "disk_full",
+    "node_away",
+];
+
+/// Merges the broker's findings with those of the command's own checks, and prints them.
 async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Result<()> {
-    let own = cluster::look(&mut client).await;
-    // Without a majority, a node cannot confirm that a right is missing.
+    let own = cluster::check(&mut client).await;
+    // Without a quorum, a node cannot confirm that a permission is missing.
     let is_forbidden = own
         .as_ref()
-        .is_err_and(|it| ["forbidden", "no_quorum"].contains(&crate::failure::code(it)));
+        .is_err_and(|it| ["forbidden", "no_quorum"].contains(&failure::code(it)));
     let mut own = if is_forbidden { Vec::new() } else { own? };
-    let mut findings = broker::look(&mut client).await;
+    let mut findings = broker::check(&mut client).await;
     if is_forbidden {
         let text = "the nodes were not checked: that needs `cluster:get`";
-        findings.push(Finding::new(finding::Severity::Info, "partial", text, ""));
-        return tell(out, findings);
+        findings.push(Finding::new(Severity::Info, "partial", text, ""));
+        return report(out, findings);
     }
-    let is_down = findings
-        .iter()
-        .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()));
-    // These would wait for the missing nodes, only to repeat their failure.
-    if !findings.iter().any(|it| it.code == "node_away") && !is_down {
-        own.extend(placement::look(&mut client).await);
+    let has_code = |code: &str| findings.iter().any(|it| it.code == code);
+    let is_down = has_code("no_leader") || has_code("group_halted");
+    // These checks would only time out on the missing nodes.
+    if !has_code("node_away") && !is_down {
+        own.extend(placement::check(&mut client).await);
     }
     if !is_down {
-        own.extend(plugins::look(&mut client).await);
+        own.extend(plugins::check(&mut client).await);
     }
     nodes.insert(0, client);
-    let mut seen = Vec::new();
+    let mut reports = Vec::new();
     for node in &mut nodes {
-        match node::look(node).await {
-            Ok(view) => seen.push(view),
+        match node::fetch(node).await {
+            Ok(report) => reports.push(report),
             Err(error) => own.push(node::silent(node, &error)),
         }
     }
-    own.extend(node::judge(&seen, &nodes[0].hints));
-    own.retain(|it| {
-        let is_listed = findings.iter().any(|listed| listed.code == it.code);
-        match it.code.as_str() {
+    own.extend(node::evaluate(&reports, &nodes[0].hints));
+    // Drop the findings that the broker has already reported.
+    own.retain(|finding| {
+        let is_listed = has_code(&finding.code);
+        match finding.code.as_str() {
             "push_fails" | "disk_slow" => !is_listed,
-            "placement" | "too_few_replicas" => !(is_listed && it.asks()),
-            "versions_differ" => !(is_listed && it.text.starts_with("some nodes")),
+            "placement" | "too_few_replicas" => !(is_listed && finding.needs_action()),
+            "versions_differ" => !(is_listed && finding.text.starts_with("some nodes")),
             "disk_full" | "certificate_ends" => {
-                !(is_listed && it.text.starts_with(nodes[0].authority()))
+                !(is_listed && finding.text.starts_with(nodes[0].authority()))
             }
-            // Scripts may still look for this code.
-            "not_ready" => out.is_json() || !(is_down && it.text.contains("group ")),
+            // Scripts may depend on this code, so JSON output keeps it.
+            "not_ready" => out.is_json() || !(is_down && finding.text.contains("group ")),
             _ => true,
         }
     });
-    // A sick node explains more than a sick queue does.
-    let cluster_codes = [
-        "group_halted",
-        "disk_stalled",
-        "certificate_ends",
-        "no_leader",
-        "disk_full",
-        "node_away",
-    ];
-    let after_cluster = findings
-        .iter()
-        .take_while(|it| cluster_codes.contains(&it.code.as_str()))
-        .count();
+    // The problems of nodes go before those of queues, which they may have caused.
+    let is_about_cluster = |it: &&Finding| CLUSTER_CODES.contains(&it.code.as_str());
+    let after_cluster = findings.iter().take_while(is_about_cluster).count();
     findings.splice(after_cluster..after_cluster, own);
     if is_down && out.is_json() {
         let text = "cannot check the queues of a group without a leader";
-        findings.push(Finding::new(
-            finding::Severity::Bad,
-            "queues_unseen",
-            text,
-            "",
-        ));
+        findings.push(Finding::new(Severity::Bad, "queues_unseen", text, ""));
     }
-    tell(out, findings)
+    report(out, findings)
 }
 
-/// Prints the findings, the worst first. With any that asks for action, the command fails.
-fn tell(out: Output, mut findings: Vec<Finding>) -> Result<()> {
+/// Prints the findings, the most severe first, and fails if any of them needs action.
+fn report(out: Output, mut findings: Vec<Finding>) -> Result<()> {
     findings.sort_by_key(|finding| finding.severity);
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     let text = match lines.as_slice() {
@@ -135,9 +132,13 @@ fn tell(out: Output, mut findings: Vec<Finding>) -> Result<()> {
         lines => lines.join("\n"),
     };
     out.done(&text, &json!({ "findings": findings }))?;
-    match findings.iter().filter(|finding| finding.asks()).count() {
+    match findings
+        .iter()
+        .filter(|finding| finding.needs_action())
+        .count()
+    {
         0 => Ok(()),
-        1 => Err(Judged::new(1, "1 problem needs attention".to_owned()).into()),
-        some => Err(Judged::new(1, format!("{some} problems need attention")).into()),
+        1 => Err(Verdict::new(1, "1 problem needs attention".to_owned()).into()),
+        count => Err(Verdict::new(1, format!("{count} problems need attention")).into()),
     }
 }

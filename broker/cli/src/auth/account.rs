@@ -1,11 +1,11 @@
-//! `millrace account …`
+//! `millrace account`: manages accounts and their limits.
 
 use clap::Args;
 use serde_json::Value;
 
 use super::limits::RequestLimits;
 use crate::failure::Usage;
-use crate::resource::{Fields, Kind, Resource};
+use crate::resource::{ArgHelp, Fields, Kind, Resource};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -57,12 +57,12 @@ impl Resource for AccountConfig {
             ("update", "Change the limits of an account, or disable it"),
             ("delete", DELETE),
         ],
-        unset: Some(("SETTING", UNSET)),
-        name: Some(("NUMBER", "Account number (12 digits)")),
+        unset: Some(ArgHelp::new("SETTING", UNSET)),
+        name: Some(ArgHelp::new("NUMBER", "Account number (12 digits)")),
         ..Kind::new("account", "accounts")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         let resources = Fields::default()
             .with("topics", self.topics)
             .with("queues", self.queues)
@@ -71,6 +71,6 @@ impl Resource for AccountConfig {
         Ok(Fields::default()
             .with("display_name", self.display_name.as_ref())
             .with("disabled", self.disabled)
-            .with("limits", self.requests.over(resources, present)))
+            .with("limits", self.requests.merge(resources, current)))
     }
 }

@@ -1,4 +1,4 @@
-//! `millrace audit`
+//! `millrace audit`: lists the audit log, or appends it to a file.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -33,12 +33,15 @@ pub struct AuditArgs {
 
 #[derive(Deserialize)]
 struct Record {
-    sequence: u64,
     operator: bool,
     subject: Option<String>,
 }
 
-/// Runs `audit`.
+#[derive(Deserialize)]
+struct Position {
+    sequence: u64,
+}
+
 pub(crate) async fn run(args: AuditArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     if let Some(file) = &args.save {
@@ -47,18 +50,18 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
         return out.done(&sentence, &json!({ "saved": saved }));
     }
     let endpoint = Endpoint::of(["v1", "audit"]).query("limit", args.limit);
-    let mut answer = client.get(endpoint.query("after", args.after)).await?;
-    let rows = answer["items"].as_array_mut().into_iter().flatten();
+    let mut response = client.get(endpoint.query("after", args.after)).await?;
+    let rows = response["items"].as_array_mut().into_iter().flatten();
     for row in rows.filter(|_| !out.is_json()) {
         let record: Record = decode(row)?;
-        // An operator is no user, and has no name.
+        // An operator is not a user, and has no name.
         if record.operator {
             row["user"] = "(operator)".into();
         } else if let Some(subject) = record.subject {
             row["user"] = subject.into();
         }
     }
-    out.items(&answer, &COLUMNS, "the audit log is empty")
+    out.items(&response, &COLUMNS, "the audit log is empty")
 }
 
 const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
@@ -67,15 +70,16 @@ const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
 /// writing if the broker does not have the last record of the file, or has a different one.
 async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
-    let last = last_of(file).with_context(|| format!("cannot read the last record of {name}"))?;
-    let number = last["sequence"].as_u64().unwrap_or(0);
+    let last =
+        read_last_record(file).with_context(|| format!("cannot read the last record of {name}"))?;
+    let last_sequence = decode::<Position>(&last).map_or(0, |it| it.sequence);
     let mut pages = Pages::new(Endpoint::of(["v1", "audit"]));
     let (mut lines, mut known) = (Vec::new(), Value::Null);
     while known.is_null()
         && let Some(records) = pages.next(client).await?
     {
         for record in records {
-            if decode::<Record>(&record)?.sequence <= number {
+            if decode::<Position>(&record)?.sequence <= last_sequence {
                 known = record;
                 break;
             }
@@ -84,8 +88,8 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     }
     ensure!(
         known == last,
-        "change {number} in {name} does not match the broker's audit log: it was modified, or is \
-         too old. Save to another file and compare"
+        "change {last_sequence} in {name} does not match the broker's audit log: it was \
+         modified, or is too old. Save to another file and compare"
     );
     let saved = lines.len();
     lines.reverse();
@@ -95,8 +99,8 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     Ok(saved)
 }
 
-/// The last record of a file; null if the file is missing or empty.
-fn last_of(file: &Path) -> Result<Value> {
+/// Reads the last record of a file. Returns `null` if the file is missing or empty.
+fn read_last_record(file: &Path) -> Result<Value> {
     let bytes = match text::read_bytes(file) {
         Err(error) if error.is_not_found() => return Ok(Value::Null),
         bytes => bytes?,

@@ -1,11 +1,11 @@
-//! `millrace collaborator …`
+//! `millrace collaborator`: grants users of other accounts access to this one.
 
 use clap::Args;
 use serde_json::Value;
 
 use super::user::UserConfig;
 use crate::failure::Usage;
-use crate::resource::{Fields, Kind, Resource};
+use crate::resource::{ArgHelp, Fields, Kind, Resource};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -26,7 +26,10 @@ impl Resource for CollaboratorConfig {
     const KIND: Kind = Kind {
         noun: "collaborator",
         path: "collaborators",
-        name: Some(("USER", "Account and user name, such as 123456789012:ann")),
+        name: Some(ArgHelp::new(
+            "USER",
+            "Account and user name, such as 123456789012:ann",
+        )),
         examples: Some(EXAMPLES),
         help: &[
             ("create", CREATE),
@@ -35,7 +38,7 @@ impl Resource for CollaboratorConfig {
         ..UserConfig::KIND
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
-        self.user.fields(present)
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
+        self.user.fields(current)
     }
 }

@@ -1,4 +1,4 @@
-//! `millrace key …`
+//! `millrace key`: creates, lists and deletes the tokens and access keys of users.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -55,7 +55,6 @@ struct NewKey {
     token: Option<String>,
 }
 
-/// Runs a `key` command.
 pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let client = &mut client;
@@ -66,11 +65,15 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
             access_key,
             restriction,
         } => {
-            let restriction = restriction.given()?.map(|it| {
-                // What is only denied leaves the rest as it is.
-                let rest = json!({ "actions": ["*"], "resources": ["*"] });
-                let denies = it["effect"] == "deny";
-                json!({ "statements": if denies { vec![rest, it] } else { vec![it] } })
+            let restriction = restriction.given()?.map(|statement| {
+                // A key that only denies some actions keeps all other permissions of its user.
+                let allow_all = json!({ "actions": ["*"], "resources": ["*"] });
+                let statements = if statement["effect"] == "deny" {
+                    vec![allow_all, statement]
+                } else {
+                    vec![statement]
+                };
+                json!({ "statements": statements })
             });
             let body = Fields::default()
                 .with(
@@ -83,7 +86,7 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
             let key = client.post(endpoint, &body).await?;
             let NewKey { id, token } = decode(&key)?;
             match &token {
-                // Alone on standard output, so that `>FILE` makes a file for --token-file.
+                // Standard output has only the token, so that `>FILE` creates a token file.
                 Some(token) => {
                     if !out.is_json() {
                         failure::note(&format!("the token of key {id} is shown only once"));
@@ -95,7 +98,7 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
         }
         KeyVerb::List { user } => {
             let create = client.hints.command("key create", &[&user]);
-            let answer = client.get(Endpoint::of(["v1", "users", &user, "keys"]));
+            let response = client.get(Endpoint::of(["v1", "users", &user, "keys"]));
             let columns = [
                 "id",
                 "access_key_id",
@@ -104,7 +107,7 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
                 "restriction/statements",
             ];
             let empty = format!("{user} has no keys; create one with `{create}`");
-            out.items(&answer.await?, &columns, &empty)
+            out.items(&response.await?, &columns, &empty)
         }
         KeyVerb::Delete { user, key } => {
             let key = key.to_string();

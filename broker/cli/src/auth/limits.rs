@@ -1,4 +1,4 @@
-//! The flags that limit how much a user, or all users of an account, may ask of a node.
+//! The flags for the request limits of a user or an account.
 
 use clap::Args;
 use serde_json::{Map, Value};
@@ -22,15 +22,15 @@ pub(crate) struct RequestLimits {
 }
 
 impl RequestLimits {
-    /// The field `limits` with these flags and with `others`, if any is given. The remaining
-    /// limits stay as the configuration `present` has them.
-    pub(crate) fn over(&self, others: Fields, present: &Value) -> Option<Map<String, Value>> {
+    /// Builds the field `limits` from these flags and `others`, if any is given. The remaining
+    /// limits are kept from the `current` configuration.
+    pub(crate) fn merge(&self, others: Fields, current: &Value) -> Option<Map<String, Value>> {
         let Fields(given) = others
             .with("requests_per_second", self.requests_per_second)
             .with("bytes_per_second", self.bytes_per_second)
             .with("requests_in_flight", self.requests_in_flight)
             .with("connections", self.connections);
-        let kept = present["limits"].as_object().cloned().unwrap_or_default();
+        let kept = current["limits"].as_object().cloned().unwrap_or_default();
         (!given.is_empty()).then(|| kept.into_iter().chain(given).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! `millrace login`, `logout` and `whoami`
+//! `millrace login`, `logout` and `whoami`: manage the saved profiles.
 
 use std::io::{IsTerminal as _, stdin};
 use std::path::PathBuf;
@@ -39,18 +39,18 @@ pub(crate) async fn login(args: LoginArgs) -> Result<()> {
     // A new token for a known broker needs no other flags.
     let known = profiles.0.get(name).filter(|it| args.is_for(it));
     let known = known.cloned().map(|it| Profile { token: None, ..it });
-    let mut profile = args.over(known)?;
-    let me = prove(&mut profile).await?;
+    let mut profile = args.merge_with(known)?;
+    let me = authenticate(&mut profile).await?;
     profile.ca = absolute(profile.ca)?;
     profile.cert = absolute(profile.cert)?;
-    let (sentence, json) = described(&me, &profile, Some(name))?;
+    let (sentence, json) = describe(&me, &profile, Some(name))?;
     profiles.0.insert(name.to_owned(), profile);
     let file = profiles.write()?;
     let sentence = format!("{sentence}; saved in {}", file.display());
     args.output().done(&sentence, &json)
 }
 
-/// Forgets a profile. Its key stays good at the broker.
+/// Deletes a profile. Its key remains valid in the broker.
 pub(crate) fn logout(args: &LoginArgs) -> Result<()> {
     let (args, name) = (&args.client, args.client.profile_name());
     let mut profiles = Profiles::read()?;
@@ -61,46 +61,46 @@ pub(crate) fn logout(args: &LoginArgs) -> Result<()> {
     args.output().done(&sentence, &json!({ "deleted": name }))
 }
 
-/// Shows which broker the commands ask, and as whom.
+/// Shows the broker and the identity that commands use.
 pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
     let (args, saved) = (&args.client, args.client.saved()?);
     let name = saved.is_some().then(|| args.profile_name());
-    let profile = args.over(saved)?;
-    let (sentence, json) = described(&me(&profile).await?, &profile, name)?;
+    let profile = args.merge_with(saved)?;
+    let (sentence, json) = describe(&fetch_identity(&profile).await?, &profile, name)?;
     args.output().done(&sentence, &json)
 }
 
-/// Checks the credentials with `GET /v1/me`. A missing token is read from a pipe, or is asked for
-/// on the terminal when the broker wants one.
-async fn prove(profile: &mut Profile) -> Result<Value> {
-    let shows_nothing = profile.token.is_none() && profile.cert.is_none();
-    let is_typed = stdin().is_terminal();
-    if shows_nothing && !is_typed {
+/// Checks the credentials with `GET /v1/me`. A missing token is read from a pipe, or from the
+/// terminal if the broker requires one.
+async fn authenticate(profile: &mut Profile) -> Result<Value> {
+    let lacks_credentials = profile.token.is_none() && profile.cert.is_none();
+    let is_terminal = stdin().is_terminal();
+    if lacks_credentials && !is_terminal {
         profile.token = read_token()?;
     }
-    match me(profile).await {
-        Err(error) if is_typed && failure::is(&error, "unauthenticated") => {
-            profile.token = ask_for_token(&profile.server)?;
-            me(profile).await
+    match fetch_identity(profile).await {
+        Err(error) if is_terminal && failure::has_code(&error, "unauthenticated") => {
+            profile.token = prompt_for_token(&profile.server)?;
+            fetch_identity(profile).await
         }
-        answer => answer,
+        response => response,
     }
 }
 
-async fn me(profile: &Profile) -> Result<Value> {
+async fn fetch_identity(profile: &Profile) -> Result<Value> {
     profile.client()?.get(Endpoint::of(["v1", "me"])).await
 }
 
 /// Reads a token from the terminal without showing it.
-fn ask_for_token(server: &str) -> Result<Option<String>> {
-    let shown = tcgetattr(stdin())?;
-    let mut hidden = shown.clone();
+fn prompt_for_token(server: &str) -> Result<Option<String>> {
+    let original = tcgetattr(stdin())?;
+    let mut hidden = original.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     hidden.local_modes.insert(LocalModes::ECHONL);
     tcsetattr(stdin(), OptionalActions::Now, &hidden)?;
     eprint!("Token for {server}: ");
     let token = read_token();
-    tcsetattr(stdin(), OptionalActions::Now, &shown)?;
+    tcsetattr(stdin(), OptionalActions::Now, &original)?;
     token
 }
 
@@ -114,10 +114,10 @@ fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
     Ok(file.map(std::path::absolute).transpose()?)
 }
 
-/// The answer of `GET /v1/me` with the broker and the profile: as a sentence, and as JSON.
-fn described(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String, Value)> {
+/// Describes the response of `GET /v1/me` with its broker and profile, as a sentence and as JSON.
+fn describe(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String, Value)> {
     let Me::<Named> { user, subject } = decode(me)?;
-    let who = match (user, subject) {
+    let identity = match (user, subject) {
         (Some(user), _) => format!("you are user {}", harmless(&user.name)),
         (_, Some(subject)) => format!("you are {}", harmless(&subject.name)),
         _ => "you have full access".to_owned(),
@@ -125,5 +125,5 @@ fn described(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(Strin
     let named = name.filter(|name| *name != profile::DEFAULT);
     let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));
     let json = json!({ "server": profile.server, "profile": name, "me": me });
-    Ok((format!("{who} at {}{named}", profile.server), json))
+    Ok((format!("{identity} at {}{named}", profile.server), json))
 }

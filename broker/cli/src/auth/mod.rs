@@ -1,7 +1,7 @@
 //! Commands for identities and access: accounts, users, teams, keys, policies, logins and the audit
 //! log.
 //!
-//! May use `resource` and the folders below it, but no other commands.
+//! May use `resource`, `input` and `client`, but no other commands.
 
 pub(crate) mod account;
 pub(crate) mod audit;

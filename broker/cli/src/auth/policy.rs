@@ -1,4 +1,4 @@
-//! `millrace policy …`
+//! `millrace policy`: manages access policies, and converts those of other clouds.
 
 use std::net::IpAddr;
 
@@ -83,7 +83,7 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// The statement, if one was given.
+    /// Returns the statement, if one was given.
     ///
     /// # Errors
     /// [`Usage`] when the actions are missing.
@@ -97,7 +97,8 @@ impl Statement {
     }
 }
 
-/// The part of a statement that user and resource policies share; `None` without actions.
+/// Builds the part of a statement that user and resource policies share. Returns `None` without
+/// actions.
 pub(crate) fn statement(allow: &[String], deny: &[String], from: &[String]) -> Option<Value> {
     let (effect, actions) = match (allow, deny) {
         ([], []) => return None,
@@ -112,7 +113,7 @@ pub(crate) fn trimmed(items: &[String]) -> Vec<&str> {
     items.iter().map(|it| it.trim()).collect()
 }
 
-/// A network; a single address is one of its own.
+/// Converts a single address to CIDR notation, and leaves a network unchanged.
 fn network(text: &str) -> String {
     match text.trim().parse::<IpAddr>() {
         Ok(address @ IpAddr::V4(_)) => format!("{address}/32"),
@@ -132,16 +133,20 @@ impl Resource for PolicyConfig {
         ],
         examples: Some(EXAMPLES),
         update_examples: Some(EXAMPLES),
-        delete_advice: Some(("in_use", USERS)),
+        delete_advice: Some(("in_use", IN_USE_ADVICE)),
         ..Kind::new("policy", "policies")
     };
 
     fn fields(&self, _: &Value) -> Result<Fields, Usage> {
-        let one = self.statement.given()?.map(|it| json!([it]));
-        let statements = self.statements.as_ref().map(|it| it.0.clone()).or(one);
+        let from_options = self.statement.given()?.map(|it| json!([it]));
+        let statements = self
+            .statements
+            .as_ref()
+            .map(|it| it.0.clone())
+            .or(from_options);
         if statements.is_none() {
-            let what = "a statement is required, such as --allow queue:receive --on queue/orders";
-            return Err(Usage::new(what));
+            let why = "a statement is required, such as --allow queue:receive --on queue/orders";
+            return Err(Usage::new(why));
         }
         Ok(Fields::default().with("statements", statements))
     }
@@ -167,8 +172,8 @@ impl Verbs for PolicyVerb {
     }
 }
 
-/// What can be done about the users of a policy.
-const USERS: &str = "`millrace user update NAME --policy OTHER` assigns a different policy.";
+const IN_USE_ADVICE: &str =
+    "`millrace user update NAME --policy OTHER` assigns a different policy.";
 
 #[cfg(test)]
 mod tests {
@@ -177,7 +182,7 @@ mod tests {
     use crate::testing::parse;
 
     #[test]
-    fn a_statement_has_all_that_was_said() {
+    fn options_become_a_statement() {
         let line = "--allow queue:get,queue:ack --on queue/a* --from 10.0.0.0/8,::1";
         let statement: Statement = parse(&Vec::from_iter(line.split(' ')));
         let expected = json!({

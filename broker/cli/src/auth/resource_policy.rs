@@ -1,4 +1,4 @@
-//! `millrace queue policy …` and `millrace topic policy …`
+//! `millrace queue policy` and `millrace topic policy`: manage the policy of one resource.
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -11,7 +11,7 @@ use crate::input::values::JsonArg;
 use crate::output::Output;
 use crate::resource;
 
-/// Who may do what with a queue or topic, beside what the policies of users say.
+/// The commands for the policy of a queue or topic, which applies in addition to user policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ResourcePolicyVerb {
     /// Show the policy
@@ -85,9 +85,9 @@ impl ResourcePolicyConfig {
 }
 
 impl ResourcePolicyVerb {
-    /// Runs the command; `things` is the part of the path before the name, as in `queues`.
-    pub(crate) async fn run(self, client: &mut Client, out: Output, things: &str) -> Result<()> {
-        let endpoint = |name: &str| Endpoint::of(["v1", things, name, "policy"]);
+    /// Runs the command. `kind` is `queues` or `topics`.
+    pub(crate) async fn run(self, client: &mut Client, out: Output, kind: &str) -> Result<()> {
+        let endpoint = |name: &str| Endpoint::of(["v1", kind, name, "policy"]);
         match self {
             Self::Show { name } => out.object(&client.get(endpoint(&name)).await?),
             Self::Set { name, config } => {
@@ -96,8 +96,8 @@ impl ResourcePolicyVerb {
                 out.object(&put.json()?)
             }
             Self::Delete { name } => {
-                let what = format!("the policy of {name}");
-                resource::delete(client, out, endpoint(&name), &what).await
+                let description = format!("the policy of {name}");
+                resource::delete(client, out, endpoint(&name), &description).await
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `millrace team …`
+//! `millrace team`: manages teams, which share policies among users.
 
 use clap::Args;
 use serde_json::Value;
@@ -32,7 +32,7 @@ impl Resource for TeamConfig {
             ("update", UPDATE),
             ("delete", "Delete a team that has no users"),
         ],
-        delete_advice: Some(("in_use", USERS)),
+        delete_advice: Some(("in_use", IN_USE_ADVICE)),
         ..Kind::new("team", "teams")
     };
 
@@ -41,5 +41,4 @@ impl Resource for TeamConfig {
     }
 }
 
-/// What can be done about the users of a team.
-const USERS: &str = "`millrace user update NAME --team OTHER` assigns a different team.";
+const IN_USE_ADVICE: &str = "`millrace user update NAME --team OTHER` assigns a different team.";

@@ -1,4 +1,4 @@
-//! `millrace user …`
+//! `millrace user`: manages users, and checks their permissions.
 
 use std::net::IpAddr;
 
@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::limits::RequestLimits;
 use crate::client::response::{Me, decode};
 use crate::client::{Client, Endpoint};
-use crate::failure::{Judged, Usage};
+use crate::failure::{Usage, Verdict};
 use crate::output::Output;
-use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
+use crate::resource::{ArgHelp, Collection, Fields, Kind, Resource, Verbs};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -78,16 +78,16 @@ impl Resource for UserConfig {
             ("update", UPDATE),
             ("delete", "Delete a user and their keys"),
         ],
-        unset: Some(("SETTING", UNSET)),
+        unset: Some(ArgHelp::new("SETTING", UNSET)),
         ..Kind::new("user", "users")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         Ok(Fields::default()
             .with("policies", self.policies.as_ref())
             .with("teams", self.teams.as_ref())
             .with("disabled", self.disabled)
-            .with("limits", self.limits.over(Fields::default(), present)))
+            .with("limits", self.limits.merge(Fields::default(), current)))
     }
 }
 
@@ -100,7 +100,7 @@ impl Verbs for UserVerb {
     async fn run(self, users: &mut Collection) -> Result<()> {
         match self {
             Self::Show { name: Some(name) } => users.show(&name).await,
-            Self::Show { name: None } => show_own(&mut users.client, users.out).await,
+            Self::Show { name: None } => show_current_user(&mut users.client, users.out).await,
             Self::Can {
                 name,
                 action,
@@ -120,18 +120,18 @@ impl Verbs for UserVerb {
                 if out.is_json() {
                     out.object(&json)?;
                 }
-                Err(Judged::new(3, format!("{name} may not {action} on {resource}")).into())
+                Err(Verdict::new(3, format!("{name} may not {action} on {resource}")).into())
             }
         }
     }
 }
 
-/// Shows whose token the commands send.
-async fn show_own(client: &mut Client, out: Output) -> Result<()> {
+/// Shows the user that the command is authenticated as.
+async fn show_current_user(client: &mut Client, out: Output) -> Result<()> {
     let me = client.get(Endpoint::of(["v1", "me"])).await?;
     let Me::<Value> { user, subject } = decode(&me)?;
     match user.or(subject) {
-        Some(own) => out.object(&own),
+        Some(identity) => out.object(&identity),
         None => out.done("you have full access and are not signed in as a user", &me),
     }
 }

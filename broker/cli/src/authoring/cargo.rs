@@ -1,4 +1,4 @@
-//! From a crate to a component. cargo does the work.
+//! Builds a Rust plugin into a component with cargo.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -16,13 +16,12 @@ pub(crate) const WASI: &str = "wasm32-wasip2";
 /// The target of crates that name none. It has no system interface.
 const BARE: &str = "wasm32-unknown-unknown";
 
-/// The linker that turns a module into a component. rustup's toolchains bring it
-/// along.
+/// The linker that turns a module into a component. rustup's toolchains include it.
 const LINKER: &str = "wasm-component-ld";
 const LINKER_VARIABLE: &str = "CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER";
 
-/// Compiles the crate in this directory, and gives the path of its component.
-pub(crate) fn built(dir: &Path) -> Result<PathBuf> {
+/// Compiles the crate in `dir`, and returns the path of its component.
+pub(crate) fn compile(dir: &Path) -> Result<PathBuf> {
     let (target, tools) = usable_target(dir)?;
     let mut cargo = cargo_build(dir, target, &tools)?;
     let mut child = cargo.spawn().context(NO_RUST)?;
@@ -34,8 +33,8 @@ pub(crate) fn built(dir: &Path) -> Result<PathBuf> {
     component.context("cargo built no .wasm file; a plugin crate needs `crate-type = [\"cdylib\"]`")
 }
 
-/// The crate's target and the folder of the tools. [`BARE`] stands in for a missing [`WASI`], since
-/// most plugins need nothing that it lacks.
+/// Returns the target to build for, and the directory of the toolchain's tools. Falls back from
+/// [`WASI`] to [`BARE`], which is enough for most plugins.
 fn usable_target(dir: &Path) -> Result<(&'static str, PathBuf)> {
     let wanted = wanted_target(dir)?;
     let missing = match find_target(dir, wanted) {
@@ -51,7 +50,7 @@ fn usable_target(dir: &Path) -> Result<(&'static str, PathBuf)> {
     Ok((BARE, tools))
 }
 
-/// The `target` in the crate's `[package.metadata.millrace]`.
+/// Reads the `target` in the crate's `[package.metadata.millrace]`.
 fn wanted_target(dir: &Path) -> Result<&'static str> {
     let mut cargo = Command::new("cargo");
     cargo.args(["metadata", "--no-deps", "--format-version", "1"]);
@@ -78,7 +77,7 @@ fn named_target(metadata: &Value) -> Result<&'static str> {
     })
 }
 
-/// The output of `cargo metadata`, as far as it matters here.
+/// The output of `cargo metadata`.
 #[derive(Debug, Deserialize)]
 struct Workspace {
     packages: Vec<Package>,
@@ -90,7 +89,7 @@ struct Package {
     metadata: Value,
 }
 
-/// What keeps a plugin from being compiled.
+/// A missing part of the Rust toolchain.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Missing {
     #[error("{}", NO_RUST)]
@@ -104,7 +103,7 @@ pub(crate) enum Missing {
 const NO_RUST: &str = "cannot run rustc and cargo";
 
 impl Missing {
-    /// The one command that mends it.
+    /// Returns the command that installs the missing part.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
             Self::Rust => "curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh",
@@ -115,16 +114,13 @@ impl Missing {
     }
 }
 
-/// The folder of the toolchain's own tools, once it is sure that the toolchain can compile plugins.
-/// Compiling would find out as well, but only after the dependencies.
-///
-/// # Errors
-/// What is missing.
+/// Checks that the toolchain can compile for `target`, and returns the directory of its tools. A
+/// build would fail too, but only after compiling the dependencies.
 pub(crate) fn find_target(dir: &Path, target: &'static str) -> Result<PathBuf, Missing> {
     let sysroot = rustc(dir, &["--print", "sysroot"])?;
     let host = rustc(dir, &["--print", "host-tuple"])?;
     let libraries = Path::new(&sysroot).join("lib/rustlib");
-    // Authors who build the standard library with the plugin need no installed one.
+    // With `build-std`, the target's standard library need not be installed.
     let builds_std = target == BARE && std::env::var_os("CARGO_UNSTABLE_BUILD_STD").is_some();
     if !builds_std && !libraries.join(target).join("lib").is_dir() {
         return Err(Missing::Target(sysroot, target));
@@ -132,8 +128,8 @@ pub(crate) fn find_target(dir: &Path, target: &'static str) -> Result<PathBuf, M
     let tools = libraries.join(host).join("bin");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders = std::env::split_paths(&path).chain([tools.clone()]);
-    let is_there = |folder: PathBuf| folder.join(LINKER).is_file();
-    if std::env::var_os(LINKER_VARIABLE).is_none() && !folders.any(is_there) {
+    let has_linker = |folder: PathBuf| folder.join(LINKER).is_file();
+    if std::env::var_os(LINKER_VARIABLE).is_none() && !folders.any(has_linker) {
         return Err(Missing::Linker(tools.display().to_string()));
     }
     Ok(tools)
@@ -161,7 +157,7 @@ fn cargo_build(dir: &Path, target: &str, tools: &Path) -> Result<Command> {
     Ok(cargo)
 }
 
-/// The answer of the compiler that cargo uses in this directory.
+/// Runs the compiler that cargo uses in `dir`, and returns its output.
 fn rustc(dir: &Path, args: &[&str]) -> Result<String, Missing> {
     let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let output = Command::new(compiler).args(args).current_dir(dir).output();
@@ -169,7 +165,7 @@ fn rustc(dir: &Path, args: &[&str]) -> Result<String, Missing> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// One of cargo's messages, as far as it matters here.
+/// A JSON message of `cargo build`.
 #[derive(Debug, Deserialize)]
 struct Message {
     reason: String,
@@ -177,7 +173,7 @@ struct Message {
     filenames: Vec<PathBuf>,
 }
 
-/// The `.wasm` that cargo named last: dependencies come before what depends on them.
+/// Returns the last `.wasm` artifact. cargo reports the dependencies before the plugin itself.
 fn last_component(messages: impl BufRead) -> Result<Option<PathBuf>> {
     let mut component = None;
     for line in messages.lines() {
@@ -200,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_said_with_the_command_that_mends_it() {
+    fn a_missing_tool_comes_with_its_install_command() {
         let missing = Missing::Target("/toolchain".to_owned(), BARE);
         assert!(
             missing

@@ -1,5 +1,4 @@
-//! `millrace plugin new`: a plugin that compiles, with tests, to be changed into what its author
-//! wants.
+//! `millrace plugin new`: creates a plugin project that compiles and has tests.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -38,17 +37,17 @@ pub(crate) struct NewArgs {
     sdk: Option<PathBuf>,
 }
 
-/// The tools of languages that bring none along, as Debian has them.
+/// The command that installs the C toolchain on Debian.
 const C_TOOLS: &str = "sudo apt install clang make dpkg-dev wasi-libc libclang-rt-dev-wasm32";
 
-/// An environment, since Debian's Python installs no packages outside of one.
+/// Uses a virtual environment, because Debian's Python installs no packages outside of one.
 const PYTHON_TOOLS: &str =
     "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt";
 
-/// Writes the plugin below the current directory, and says what to do next.
+/// Creates the project below the current directory, and prints the next steps.
 ///
 /// # Errors
-/// When something of that name exists, the name cannot be a crate's, or a file cannot be written.
+/// When the directory exists, the name is invalid, or a file cannot be written.
 pub(crate) fn run(args: &NewArgs) -> Result<()> {
     write(Path::new("."), args)?;
     let (name, source) = (&args.name, args.language.source());
@@ -67,7 +66,7 @@ pub(crate) fn run(args: &NewArgs) -> Result<()> {
     output::write(next.as_bytes())
 }
 
-/// The command that installs what the language needs.
+/// Returns the command that installs what the language needs.
 fn missing_tools(language: Language) -> Option<&'static str> {
     match language {
         Language::Rust => {
@@ -86,19 +85,19 @@ fn write(parent: &Path, args: &NewArgs) -> Result<()> {
     if root.exists() {
         bail!("{} already exists", root.display());
     }
-    let own_sdk = args
+    let external_sdk = args
         .sdk
         .as_deref()
         .map(|dir| sdk_path(dir, args.language))
         .transpose()?;
     for (file, template) in args.language.files(args.world) {
         let mut text = fill_in(template, &args.name, args.world);
-        if let Some(path) = &own_sdk {
+        if let Some(path) = &external_sdk {
             text = text.replace(&format!("\"{SDK}/rust\""), path);
         }
         sdk::write_file(&root.join(file), text.as_bytes())?;
     }
-    if own_sdk.is_some() {
+    if external_sdk.is_some() {
         return Ok(());
     }
     if args.language == Language::Python {
@@ -109,7 +108,7 @@ fn write(parent: &Path, args: &NewArgs) -> Result<()> {
     sdk::write(&root.join(SDK), args.language)
 }
 
-/// The directory of `--sdk` as a quoted string for `Cargo.toml`.
+/// Returns the directory of `--sdk` as a quoted string for `Cargo.toml`.
 fn sdk_path(dir: &Path, language: Language) -> Result<String> {
     if language != Language::Rust || !dir.join("Cargo.toml").is_file() {
         let why = "must be the directory of the Rust SDK, for a plugin in Rust";
@@ -119,14 +118,14 @@ fn sdk_path(dir: &Path, language: Language) -> Result<String> {
     Ok(serde_json::to_string(&dir.canonicalize()?)?)
 }
 
-/// A crate's name that is also a plugin's: letters, digits, `-` and `_`, a letter first.
+/// Checks that `name` is valid for both a crate and a plugin.
 fn check_name(name: &str) -> Result<(), Usage> {
-    let right = name.starts_with(|first: char| first.is_ascii_alphabetic())
+    let is_valid = name.starts_with(|first: char| first.is_ascii_alphabetic())
         && name.len() <= 64
         && name
             .chars()
-            .all(|one| one.is_ascii_alphanumeric() || one == '-' || one == '_');
-    if right {
+            .all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_');
+    if is_valid {
         return Ok(());
     }
     Err(Usage::new(format!(

@@ -1,4 +1,4 @@
-//! The directory of a plugin: the tools of its language build it, and run its tests.
+//! Builds and tests a plugin project with the tools of its language.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,24 +10,24 @@ use clap::Args;
 use super::cargo;
 use crate::output;
 
-/// Where the tools of all languages but Rust put the component.
+/// The file to which all languages except Rust write the component.
 const COMPONENT: &str = "plugin.wasm";
 
-/// The tools of a plugin.
+/// The build system of a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Tools {
+enum BuildSystem {
     Cargo,
     Make,
     Npm,
     Python,
 }
 
-/// The files by which the tools of a directory are recognized.
-const MARKS: [(&str, Tools); 4] = [
-    ("Cargo.toml", Tools::Cargo),
-    ("Makefile", Tools::Make),
-    ("package.json", Tools::Npm),
-    ("plugin.py", Tools::Python),
+/// The file that identifies each build system.
+const MARKERS: [(&str, BuildSystem); 4] = [
+    ("Cargo.toml", BuildSystem::Cargo),
+    ("Makefile", BuildSystem::Make),
+    ("package.json", BuildSystem::Npm),
+    ("plugin.py", BuildSystem::Python),
 ];
 
 #[derive(Debug, Args)]
@@ -37,22 +37,22 @@ pub(crate) struct BuildArgs {
     dir: PathBuf,
 }
 
-/// Compiles the plugin, and prints where the component is.
+/// Compiles the plugin, and prints the path of its component.
 pub(crate) fn build(args: &BuildArgs) -> Result<()> {
-    let component = built(&args.dir)?;
+    let component = compile(&args.dir)?;
     output::write(format!("{}\n", component.display()).as_bytes())
 }
 
-/// Compiles the plugin in this directory, and gives the path of its component.
+/// Compiles the plugin in `dir`, and returns the path of its component.
 ///
 /// # Errors
 /// When the directory has no plugin, a tool is missing, or the plugin does not compile.
-pub(crate) fn built(dir: &Path) -> Result<PathBuf> {
-    let line: &[&str] = match tools(dir)? {
-        Tools::Cargo => return cargo::built(dir),
-        Tools::Make => &["make", "--silent"],
-        Tools::Npm => &["npm", "run", "--silent", "build"],
-        Tools::Python => &["python3", "-m", "millrace_plugin"],
+pub(crate) fn compile(dir: &Path) -> Result<PathBuf> {
+    let line: &[&str] = match build_system(dir)? {
+        BuildSystem::Cargo => return cargo::compile(dir),
+        BuildSystem::Make => &["make", "--silent"],
+        BuildSystem::Npm => &["npm", "run", "--silent", "build"],
+        BuildSystem::Python => &["python3", "-m", "millrace_plugin"],
     };
     run(dir, line, &[])?;
     let component = dir.join(COMPONENT);
@@ -63,37 +63,40 @@ pub(crate) fn built(dir: &Path) -> Result<PathBuf> {
     Ok(component)
 }
 
-/// Runs the tests that the plugin has in its own language. In C, it has none.
+/// Runs the plugin's native tests. A plugin in C has none.
 ///
 /// # Errors
 /// When the directory has no plugin, a tool is missing, or a test fails.
 pub(crate) fn test(dir: &Path, arguments: &[String]) -> Result<()> {
-    let line: &[&str] = match tools(dir)? {
-        Tools::Cargo => &["cargo", "test"],
-        Tools::Make => return Ok(()),
-        Tools::Npm => &["npm", "test", "--silent", "--"],
-        Tools::Python => &["python3", "-m", "unittest"],
+    let line: &[&str] = match build_system(dir)? {
+        BuildSystem::Cargo => &["cargo", "test"],
+        BuildSystem::Make => return Ok(()),
+        BuildSystem::Npm => &["npm", "test", "--silent", "--"],
+        BuildSystem::Python => &["python3", "-m", "unittest"],
     };
     run(dir, line, arguments)
 }
 
-fn tools(dir: &Path) -> Result<Tools> {
-    let found = MARKS.iter().find(|(mark, _)| dir.join(mark).is_file());
-    let Some((_, tools)) = found else {
-        let marks = MARKS.map(|(mark, _)| mark).join(", ");
+fn build_system(dir: &Path) -> Result<BuildSystem> {
+    let found = MARKERS
+        .iter()
+        .find(|(marker, _)| dir.join(marker).is_file());
+    let Some((_, build_system)) = found else {
+        let markers = MARKERS.map(|(marker, _)| marker).join(", ");
         bail!(
-            "{} has none of {marks}; create a plugin with `millrace plugin new NAME`",
+            "{} has none of {markers}; create a plugin with `millrace plugin new NAME`",
             dir.display()
         );
     };
-    if *tools == Tools::Npm && !dir.join("node_modules").is_dir() {
+    if *build_system == BuildSystem::Npm && !dir.join("node_modules").is_dir() {
         let dir = dir.display();
         bail!("the plugin's dependencies in {dir} are not installed\n  npm install");
     }
-    Ok(*tools)
+    Ok(*build_system)
 }
 
-/// Runs a tool in this directory. What the tool prints is no output of this program.
+/// Runs a tool in `dir`. Its output goes to standard error, which keeps standard output for
+/// results.
 fn run(dir: &Path, line: &[&str], arguments: &[String]) -> Result<()> {
     let (tool, options) = line.split_first().context("a tool")?;
     let mut command = Command::new(tool);
@@ -113,9 +116,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_directory_lacks_is_told() {
+    fn errors_name_what_a_directory_lacks() {
         let folder = tempfile::tempdir().expect("a directory");
-        let error = built(folder.path()).expect_err("nothing is there");
+        let error = compile(folder.path()).expect_err("nothing is there");
         let error = error.to_string();
         assert!(
             error.contains("has none of Cargo.toml, Makefile"),
@@ -123,7 +126,7 @@ mod tests {
         );
         assert!(error.contains("millrace plugin new"), "{error}");
         fs::write(folder.path().join("package.json"), "{}").expect("written");
-        let error = built(folder.path()).expect_err("no packages").to_string();
+        let error = compile(folder.path()).expect_err("no packages").to_string();
         assert!(error.ends_with("npm install"), "{error}");
     }
 
@@ -132,10 +135,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a directory");
         let makefile = folder.path().join("Makefile");
         fs::write(&makefile, "all:\n\t@echo component > plugin.wasm\n").expect("written");
-        let component = built(folder.path()).expect("made");
+        let component = compile(folder.path()).expect("made");
         assert_eq!(component, folder.path().join(COMPONENT));
         fs::write(&makefile, "all:\n\t@false\n").expect("written");
-        let error = built(folder.path()).expect_err("it fails").to_string();
+        let error = compile(folder.path()).expect_err("it fails").to_string();
         assert!(error.starts_with("`make --silent` failed in "), "{error}");
     }
 }

@@ -1,5 +1,4 @@
-//! The SDKs for plugins, packed into this program: `plugin new` writes one beside the plugin that
-//! uses it.
+//! Embeds the plugin SDKs, so that `plugin new` can copy one into the new project.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +8,7 @@ use clap::ValueEnum as _;
 
 use super::template::{Language, name_of};
 
-/// A file of `sdk-wit`: its path there, and its content.
+/// Embeds files of `sdk-wit`, each with its path there.
 macro_rules! packed {
     ($($path:literal),* $(,)?) => {
         &[$(($path, include_bytes!(concat!("../../../../sdk-wit/", $path)).as_slice())),*]
@@ -107,7 +106,7 @@ const FILES: &[(&str, &[u8])] = packed![
     "rust/src/wishes.rs",
 ];
 
-/// Writes what a plugin in this language needs into a directory.
+/// Writes the WIT contract and the SDK of `language` into `dir`.
 ///
 /// # Errors
 /// When a file cannot be written.
@@ -123,10 +122,7 @@ pub(crate) fn write(dir: &Path, language: Language) -> Result<()> {
     Ok(())
 }
 
-/// Writes a file, and the directories above it.
-///
-/// # Errors
-/// When that cannot be done.
+/// Writes a file, and creates its parent directories.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<()> {
     let dir = path.parent().unwrap_or(path);
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -140,8 +136,8 @@ mod tests {
 
     use super::*;
 
-    /// The folders whose files all belong to an SDK. Beside them are examples and tests.
-    const WHOLE: [&str; 5] = [
+    /// The directories that must be embedded completely. Examples and tests are outside of them.
+    const SDK_DIRECTORIES: [&str; 5] = [
         "c/src",
         "javascript/src",
         "python/millrace_plugin",
@@ -149,8 +145,8 @@ mod tests {
         "wit",
     ];
 
-    /// Every file below a directory of the repository's `sdk-wit`, by its path there.
-    fn below(dir: &str) -> Vec<String> {
+    /// Lists all files below a directory of `sdk-wit`, recursively.
+    fn files_below(dir: &str) -> Vec<String> {
         let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../sdk-wit");
         let mut found = Vec::new();
         for entry in fs::read_dir(root.join(dir)).expect("the SDK") {
@@ -160,7 +156,7 @@ mod tests {
                 continue;
             }
             if entry.path().is_dir() {
-                found.extend(below(&path));
+                found.extend(files_below(&path));
             } else {
                 found.push(path);
             }
@@ -171,9 +167,16 @@ mod tests {
     #[test]
     fn each_sdk_is_packed_whole() {
         let packed = FILES.iter().map(|(path, _)| (*path).to_owned());
-        let is_below = |path: &String| WHOLE.iter().any(|dir| Path::new(path).starts_with(dir));
+        let is_below = |path: &String| {
+            SDK_DIRECTORIES
+                .iter()
+                .any(|dir| Path::new(path).starts_with(dir))
+        };
         let packed: BTreeSet<_> = packed.filter(is_below).collect();
-        let there: BTreeSet<_> = WHOLE.iter().flat_map(|dir| below(dir)).collect();
-        assert_eq!(packed, there);
+        let on_disk: BTreeSet<_> = SDK_DIRECTORIES
+            .iter()
+            .flat_map(|dir| files_below(dir))
+            .collect();
+        assert_eq!(packed, on_disk);
     }
 }

@@ -1,8 +1,8 @@
-//! What `millrace plugin new` writes: the files of a plugin, in each language and of each kind.
+//! The project templates of `millrace plugin new`, for each language and kind of plugin.
 
 use clap::ValueEnum;
 
-/// What a plugin does.
+/// The kind of a plugin, which is a world of the WIT contract.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum World {
     /// Keeps or drops each event
@@ -32,20 +32,20 @@ pub(crate) enum Language {
     Python,
 }
 
-/// Where the SDK goes below the directory of the plugin; templates name it, too.
+/// The directory of the SDK inside a plugin project.
 pub(crate) const SDK: &str = "sdk-wit";
 
 /// A file of a plugin: its path, and its text.
 pub(crate) type File = (&'static str, &'static str);
 
-/// The text of a template.
+/// Embeds a template that all kinds of plugin share.
 macro_rules! text {
     ($name:literal) => {
         include_str!(concat!("template/", $name, ".in"))
     };
 }
 
-/// The text of a template that each kind of plugin has of its own.
+/// Embeds the template for the kind `$world`.
 macro_rules! text_of {
     ($world:expr, $name:literal) => {
         match $world {
@@ -58,14 +58,14 @@ macro_rules! text_of {
     };
 }
 
-/// The name of a world in the contract, or of a language's folder below [`SDK`].
+/// Returns the name of a world in the contract, or of a language's folder below [`SDK`].
 pub(crate) fn name_of(choice: &impl ValueEnum) -> String {
     let value = choice.to_possible_value().expect("no choice is skipped");
     value.get_name().to_owned()
 }
 
 impl Language {
-    /// The files of a plugin. All languages have the same cases.
+    /// Returns the files of a project. All languages share the same test cases.
     pub(crate) fn files(self, world: World) -> Vec<File> {
         let mut files = match self {
             Self::Rust => vec![
@@ -97,7 +97,7 @@ impl Language {
         files
     }
 
-    /// The file that is the plugin.
+    /// Returns the path of the plugin's main source file.
     pub(crate) fn source(self) -> &'static str {
         match self {
             Self::Rust => "src/lib.rs",

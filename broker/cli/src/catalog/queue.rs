@@ -1,4 +1,4 @@
-//! `millrace queue …`
+//! `millrace queue`: manages queues, and inspects the events in them.
 
 mod config;
 mod dead_letters;
@@ -18,7 +18,7 @@ use super::search::SearchArgs;
 use crate::auth::resource_policy::ResourcePolicyVerb;
 use crate::client::response::{Counters, Queue, decode};
 use crate::client::{Client, Endpoint};
-use crate::failure::advised;
+use crate::failure::with_advice;
 use crate::output::{self, Output, Verbatim};
 use crate::resource::{Collection, Fields, ListArgs, Resource, Verbs};
 use kind::QueueKind;
@@ -125,7 +125,7 @@ impl Verbs for QueueVerb {
         match self {
             Self::Create { name, kind, config } => {
                 let fields = config.fields(&Value::Null)?;
-                kind::look_at_name(&name, kind);
+                kind::note_fifo_suffix(&name, kind);
                 queues.create(&name, fields.with("kind", kind)).await
             }
             Self::List(list) => {
@@ -134,9 +134,9 @@ impl Verbs for QueueVerb {
             }
             Self::Show { name } => {
                 let json = queues.get(&name).await?;
-                let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
-                let state = pause::state(&json);
-                out.headed_object(&(counts(&name, &counters) + state), &json)
+                let queue: Queue = decode(&json)?;
+                let counts = counts(&name, &queue.counters.unwrap_or_default());
+                out.headed_object(&(counts + pause::heading_suffix(&queue)), &json)
             }
             Self::Diagnose { name } => diagnosis::run(client, out, &name).await,
             Self::Pause { name } => pause::set(queues, &name, true).await,
@@ -186,11 +186,11 @@ async fn purge(client: &mut Client, out: Output, name: &str, sequence: Option<u6
         let deleted = format!("event {sequence} deleted from {name}");
         return out.done(&deleted, &json!({ "purged": 1 }));
     }
-    let answer = client
+    let response = client
         .post(endpoint(name).then("purge"), &json!({}))
         .await?;
-    let deleted = output::count(decode::<Purged>(&answer)?.purged, "event");
-    out.done(&format!("{deleted} deleted from {name}"), &answer)
+    let deleted = output::count(decode::<Purged>(&response)?.purged, "event");
+    out.done(&format!("{deleted} deleted from {name}"), &response)
 }
 
 async fn rewind(
@@ -202,11 +202,11 @@ async fn rewind(
 ) -> Result<()> {
     let body = Fields::default().with("to", to).with("sequence", sequence);
 
-    let answer = client.post(endpoint(name).then("rewind"), &body).await;
+    let response = client.post(endpoint(name).then("rewind"), &body).await;
     let advice = "Each run of this command is a new rewind: raise the limit before the next one.";
-    let answer = answer.map_err(|it| advised(it, "queue_full", advice))?;
-    let back = output::count(decode::<Rewound>(&answer)?.rewound, "event");
-    out.done(&format!("{back} restored to {name}"), &answer)
+    let response = response.map_err(|it| with_advice(it, "queue_full", advice))?;
+    let restored = output::count(decode::<Rewound>(&response)?.rewound, "event");
+    out.done(&format!("{restored} restored to {name}"), &response)
 }
 
 impl PeekArgs {
@@ -217,16 +217,16 @@ impl PeekArgs {
             .query("state", states)
             .query("limit", self.limit)
             .query("after", self.after.as_ref());
-        let answer = client.get_events(endpoint).await?;
+        let response = client.get_events(endpoint).await?;
         let empty = match (&self.after, self.state.as_slice()) {
             (None, []) => format!("{} is empty", self.name),
             _ => format!("{} has no matching events", self.name),
         };
-        out.event_rows(&answer, "items", message_columns(&answer), &empty)
+        out.event_rows(&response, "items", message_columns(&response), &empty)
     }
 }
 
-/// The columns for a page of messages, which differ if it has dead letters.
+/// Returns the columns for a page of messages, which differ if it has dead letters.
 fn message_columns(page: &Verbatim) -> &'static [&'static str] {
     match page.member("items") {
         Some(Verbatim::Array(items))
@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_counts_are_told_in_words() {
+    fn counts_are_formatted() {
         let counters = Counters {
             ready: 2,
             leased: 1,

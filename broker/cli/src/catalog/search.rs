@@ -1,4 +1,4 @@
-//! `millrace topic search` and `millrace queue search`
+//! `millrace topic search` and `millrace queue search`: scan events page by page.
 
 use anyhow::{Result, anyhow};
 use clap::Args;
@@ -80,7 +80,7 @@ impl Scan {
         }
     }
 
-    /// The next response; `None` after the last.
+    /// Fetches the next page, or returns `None` after the last.
     pub(crate) async fn next(
         &mut self,
         client: &mut Client,
@@ -89,13 +89,9 @@ impl Scan {
         if self.has_ended {
             return Ok(None);
         }
-        let response = client
-            .post_json(
-                self.endpoint.clone(),
-                &body.with("after", self.total.next.as_ref()),
-            )
-            .await?
-            .verbatim()?;
+        let body = body.with("after", self.total.next.as_ref());
+        let response = client.post_json(self.endpoint.clone(), &body).await?;
+        let response = response.verbatim()?;
         let step: Progress = decode(&response.view())?;
         self.total = Progress {
             scanned: self.total.scanned + step.scanned,
@@ -138,7 +134,8 @@ pub(crate) struct SearchArgs {
 }
 
 impl SearchArgs {
-    /// Searches one of the `topics` or `queues`. Prints its matches even if it fails midway.
+    /// Searches a resource of `kind`, `topics` or `queues`. Prints the matches even if it fails
+    /// midway.
     pub(crate) async fn run(
         self,
         client: &mut Client,

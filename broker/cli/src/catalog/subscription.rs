@@ -1,4 +1,4 @@
-//! `millrace subscription …`
+//! `millrace subscription`: manages subscriptions, with their filters, plugins and destinations.
 
 mod cursor;
 mod pause;
@@ -16,7 +16,7 @@ use crate::input::destination::{self, destination};
 use crate::input::stages::{PluginOptions, bypass, timers};
 use crate::input::values::{JsonArg, Pair, Subscription, labels, topic};
 use crate::messaging::parked;
-use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
+use crate::resource::{ArgHelp, Collection, Fields, Kind, ListArgs, Resource, Verbs};
 
 pub(crate) use crate::input::destination::Destination;
 
@@ -126,24 +126,25 @@ pub(crate) struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// The ids of the options.
+    /// The clap ids of the options.
     pub(crate) const IDS: [&str; 5] = ["tags", "keys", "policy", "scope", "absence"];
 
-    /// Whether any option is given.
+    /// Returns whether any option is given.
     pub(crate) fn is_given(&self) -> bool {
         let has_policy = self.policy.is_some() || self.scope.is_some() || self.absence.is_some();
         has_policy || !self.tags.is_empty() || !self.keys.is_empty()
     }
 
-    /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
-    pub(crate) fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
+    /// Builds the filter. If only the policy or only its scope is given, the other is kept from
+    /// `current`.
+    pub(crate) fn filter(&self, current: &Value) -> Result<Option<Value>, Usage> {
         if self.policy.is_none() && self.scope.is_none() && self.absence.is_none() {
             let lists = [("tags", &self.tags), ("keys", &self.keys)];
             let given = lists.into_iter().find(|(_, list)| !list.is_empty());
-            return Ok(given.map(|(form, list)| filter_with(present, form, json!(list)).0.into()));
+            return Ok(given.map(|(form, list)| filter_with(current, form, json!(list)).0.into()));
         }
         let policy = self.policy.as_ref().map(|policy| &policy.0);
-        let Some(policy) = policy.or_else(|| present.get("match")) else {
+        let Some(policy) = policy.or_else(|| current.get("match")) else {
             let option = if self.scope.is_some() {
                 "scope"
             } else {
@@ -152,13 +153,13 @@ impl FilterArgs {
             let sentence = format!("--{option} requires --match: there is no filter policy");
             return Err(Usage::new(sentence));
         };
-        let mut filter = filter_with(present, "match", policy.clone()).with("scope", self.scope);
-        // `absence` belongs to the stored filter, and a changed one starts anew.
-        if present.as_object() != Some(&filter.0) {
+        let mut filter = filter_with(current, "match", policy.clone()).with("scope", self.scope);
+        // `absence` applies to the stored filter, so a changed filter gets the default.
+        if current.as_object() != Some(&filter.0) {
             filter.0.remove("absence");
         }
         let filter = Value::Object(filter.with("absence", self.absence).0);
-        if becomes_strict(present, &filter) {
+        if becomes_strict(current, &filter) {
             crate::failure::note(&format!(
                 "{BECOMES_STRICT}; add --absence lenient to keep that"
             ));
@@ -170,17 +171,17 @@ impl FilterArgs {
 pub(crate) const BECOMES_STRICT: &str =
     "the changed filter stops matching events without message attributes";
 
-/// Whether the filter `wanted` would replace a lenient one with a strict one, without saying so.
-pub(crate) fn becomes_strict(present: &Value, wanted: &Value) -> bool {
-    present["absence"] == "lenient"
+/// Returns whether `wanted` would implicitly replace a lenient filter with a strict one.
+pub(crate) fn becomes_strict(current: &Value, wanted: &Value) -> bool {
+    current["absence"] == "lenient"
         && wanted["absence"].is_null()
         && wanted["scope"] == "message"
-        && wanted["match"] != present["match"]
+        && wanted["match"] != current["match"]
 }
 
-/// A filter with this field. The rest of `present` stays, unless that is a filter of another form.
-fn filter_with(present: &Value, form: &str, value: Value) -> Fields {
-    let kept = present.get(form).map(|_| Fields::kept(present));
+/// Sets the field `form` of a filter. Keeps the rest of `current`, unless that has another form.
+fn filter_with(current: &Value, form: &str, value: Value) -> Fields {
+    let kept = current.get(form).map(|_| Fields::from_stored(current));
     kept.unwrap_or_default().with(form, Some(value))
 }
 
@@ -251,23 +252,26 @@ impl Resource for SubscriptionConfig {
         is_per_topic: true,
         help: &[("create", CREATE)],
         examples: Some(EXAMPLES),
-        unset: Some(("FIELD", "Setting to remove, such as filter or plugin")),
+        unset: Some(ArgHelp::new(
+            "FIELD",
+            "Setting to remove, such as filter or plugin",
+        )),
         ..Kind::new("subscription", "subscriptions")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
-        self.run.check(present)?;
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
+        self.run.check(current)?;
         Ok(self
             .run
-            .add_to(Fields(self.plugins.fields(present)?))
-            .with("filter", self.filter.filter(&present["filter"])?)
+            .add_to(Fields(self.plugins.fields(current)?))
+            .with("filter", self.filter.filter(&current["filter"])?)
             .with("unmatched", self.unmatched)
             .with("to", self.to()?)
             .with("on_failure", self.on_failure)
             .with("fuel_per_second", self.fuel_per_second)
             .with("labels", labels(&self.label))
             .with("paused", self.paused)
-            .with("notification", self.notification(&present["notification"])))
+            .with("notification", self.notification(&current["notification"])))
     }
 
     async fn note(&self, client: &mut Client, topic: Option<&String>, name: &str) {
@@ -278,11 +282,10 @@ impl Resource for SubscriptionConfig {
         if self.filter.is_given() || self.plugins.is_given() {
             timers::warn(client, &on).await;
         }
-        let mut all = self
-            .to
-            .iter()
-            .chain(self.destination.iter().map(|it| &it.1));
-        if self.to_topic.is_some() || all.any(|it| matches!(it, Destination::Topic(_))) {
+        let named = self.destination.iter().map(|(_, to)| to);
+        let mut destinations = self.to.iter().chain(named);
+        let goes_to_topic = destinations.any(|it| matches!(it, Destination::Topic(_)));
+        if self.to_topic.is_some() || goes_to_topic {
             bypass::note(client, &format!("{}/{name}", on.topic)).await;
         }
     }
@@ -295,8 +298,11 @@ impl Resource for SubscriptionConfig {
         let created = subscriptions.create(name, fields).await;
         created.map_err(|error| {
             let codes = ["topic_not_found", "queue_not_found"];
-            match codes.into_iter().find(|code| failure::is(&error, code)) {
-                Some(code) => failure::advised(error, code, CREATE_MISSING),
+            match codes
+                .into_iter()
+                .find(|code| failure::has_code(&error, code))
+            {
+                Some(code) => failure::with_advice(error, code, CREATE_MISSING),
                 None => error,
             }
         })
@@ -304,11 +310,12 @@ impl Resource for SubscriptionConfig {
 }
 
 impl SubscriptionConfig {
-    /// The `notification` setting. Fields that only the SNS API sets are kept from `present`.
-    fn notification(&self, present: &Value) -> Option<Value> {
-        let mut notification = match present {
+    /// Returns the `notification` setting. Fields that only the SNS API sets are kept from
+    /// `current`.
+    fn notification(&self, current: &Value) -> Option<Value> {
+        let mut notification = match current {
             Value::Null => json!({}),
-            present => present.clone(),
+            current => current.clone(),
         };
         notification["topic_arn"] = json!(self.notification.as_ref()?);
         Some(notification)
@@ -325,25 +332,39 @@ impl SubscriptionConfig {
 }
 
 impl Verbs for SubscriptionVerb {
-    async fn run(self, all: &mut Collection) -> Result<()> {
+    async fn run(self, subscriptions: &mut Collection) -> Result<()> {
         match self {
             Self::List { topic, list } => {
                 let Some(topic) = topic else {
-                    return all.list(&list).await;
+                    return subscriptions.list(&list).await;
                 };
                 let empty = format!(
                     "{topic} has no subscriptions; create one with `millrace subscription create \
                      {topic} NAME --to QUEUE`"
                 );
-                let (endpoint, columns) =
-                    (all.of_topic(&topic), &SubscriptionConfig::KIND.columns[1..]);
-                list.run(&mut all.client, all.out, endpoint, columns, &empty)
+                let (endpoint, columns) = (
+                    subscriptions.topic_endpoint(&topic),
+                    &SubscriptionConfig::KIND.columns[1..],
+                );
+                list.run(
+                    &mut subscriptions.client,
+                    subscriptions.out,
+                    endpoint,
+                    columns,
+                    &empty,
+                )
+                .await
+            }
+            Self::Pause(name) => pause::set(subscriptions, &name, true).await,
+            Self::Resume(name) => pause::set(subscriptions, &name, false).await,
+            Self::Cursor(name) => {
+                cursor::show(&mut subscriptions.client, subscriptions.out, &name).await
+            }
+            Self::Replay(replay) => {
+                replay
+                    .run(&mut subscriptions.client, subscriptions.out)
                     .await
             }
-            Self::Pause(name) => pause::set(all, &name, true).await,
-            Self::Resume(name) => pause::set(all, &name, false).await,
-            Self::Cursor(name) => cursor::show(&mut all.client, all.out, &name).await,
-            Self::Replay(replay) => replay.run(&mut all.client, all.out).await,
         }
     }
 }

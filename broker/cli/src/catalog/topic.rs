@@ -1,4 +1,4 @@
-//! `millrace topic …`
+//! `millrace topic`: manages topics, and inspects their retained events.
 
 mod events;
 mod webhook;
@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::failure::Usage;
 use crate::input::stages::{AdmissionOptions, bypass};
 use crate::input::values::{JsonArg, Pair, SecondsOrUnlimited, labels};
-use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
+use crate::resource::{ArgHelp, Collection, Fields, Kind, Resource, Verbs};
 use webhook::WebhookOptions;
 
 #[derive(Debug, Subcommand)]
@@ -108,25 +108,25 @@ impl Resource for TopicConfig {
             "schema_mode",
         ],
         empty: Some("there are no topics; create one with `millrace topic create NAME`"),
-        unset: Some((
+        unset: Some(ArgHelp::new(
             "FIELD",
             "Reset a setting to its default, such as schema or admission",
         )),
-        delete_flag: Some(("cascade", "Also delete its subscriptions")),
-        delete_advice: Some(("in_use", USERS)),
+        delete_flag: Some(ArgHelp::new("cascade", "Also delete its subscriptions")),
+        delete_advice: Some(("in_use", IN_USE_ADVICE)),
         ..Kind::new("topic", "topics")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
-        let admission = self.admission.setting(&present["admission"])?;
-        let window = present["deduplication_seconds"].as_u64();
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
+        let admission = self.admission.setting(&current["admission"])?;
+        let window = current["deduplication_seconds"].as_u64();
         self.webhook
             .check_window(self.deduplication_seconds.or(window));
-        Ok(Fields::of(self)
+        Ok(Fields::non_null(self)
             .with("retention_seconds", self.retention_seconds)
             .with("schema", self.schema.as_ref())
             .with("admission", admission)
-            .with("webhook", self.webhook.setting(&present["webhook"])?)
+            .with("webhook", self.webhook.setting(&current["webhook"])?)
             .with("labels", labels(&self.label)))
     }
 
@@ -152,8 +152,7 @@ impl Verbs for TopicVerb {
     }
 }
 
-/// What can be done about the users of a topic.
-const USERS: &str = "\
+const IN_USE_ADVICE: &str = "\
 `millrace topic delete NAME --cascade` also deletes the topic's subscriptions;
   `millrace subscription delete TOPIC NAME` deletes a subscription that publishes to it;
   `millrace link delete NAME` deletes a link that uses it;

@@ -1,16 +1,16 @@
-//! Addresses as people write them: `HOST:PORT`, and `N=HOST:PORT` for a node of a cluster.
+//! Parses addresses: `HOST:PORT`, and `N=HOST:PORT` for a node of a cluster.
 
-/// Splits `HOST:PORT`; the host loses the brackets of an IPv6 address and may be empty.
+/// Splits `HOST:PORT`. The host may be empty, and an IPv6 address is returned without brackets.
 ///
 /// # Errors
-/// A sentence that says what is wrong and what would be right.
+/// A message that states the mistake and the expected form.
 pub fn host_and_port(text: &str) -> Result<(&str, u16), String> {
     if let Some((_, rest)) = text.split_once("://") {
         let rest = rest.trim_end_matches('/');
         return Err(format!("expected HOST:PORT, not a URL; use {rest}"));
     }
     let Some((host, port)) = text.rsplit_once(':') else {
-        return Err(without_colon(text));
+        return Err(missing_colon_error(text));
     };
     let port = port
         .parse()
@@ -28,7 +28,7 @@ pub fn host_and_port(text: &str) -> Result<(&str, u16), String> {
     Ok((inner.unwrap_or(host), port))
 }
 
-fn without_colon(text: &str) -> String {
+fn missing_colon_error(text: &str) -> String {
     if text.parse::<u16>().is_ok() {
         return format!(
             "use :{text} for all interfaces, or localhost:{text} for local connections only"
@@ -37,27 +37,39 @@ fn without_colon(text: &str) -> String {
     "the port is missing; use HOST:PORT, such as localhost:7440".to_owned()
 }
 
-/// One member, written `N=HOST:PORT`.
+/// A node of a cluster, with the address at which the other nodes reach it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The node's number, from 1.
+    pub node: u64,
+    /// The peer address, `HOST:PORT`.
+    pub address: String,
+}
+
+/// Parses `N=HOST:PORT` into a node's number and address.
 ///
 /// # Errors
-/// A sentence that says what is wrong with it.
-pub fn member(part: &str) -> Result<(u64, String), String> {
-    let wrong = |why: &str| format!("`{part}` is not N=HOST:PORT: {why}");
+/// A message that states the mistake.
+pub fn member(part: &str) -> Result<Member, String> {
+    let invalid = |why: &str| format!("`{part}` is not N=HOST:PORT: {why}");
     let (node, address) = part
         .split_once('=')
-        .ok_or_else(|| wrong("start with the node number and `=`, such as 1=localhost:7441"))?;
+        .ok_or_else(|| invalid("start with the node number and `=`, such as 1=localhost:7441"))?;
     let node: u64 = node.trim().parse().unwrap_or(0);
     if node == 0 {
-        return Err(wrong("nodes are numbered from 1"));
+        return Err(invalid("nodes are numbered from 1"));
     }
     let address = address.trim();
-    let (host, port) = host_and_port(address).map_err(|why| wrong(&why))?;
+    let (host, port) = host_and_port(address).map_err(|why| invalid(&why))?;
     if host.is_empty() || port == 0 {
-        return Err(wrong(
+        return Err(invalid(
             "the other nodes need a host and a port to connect to",
         ));
     }
-    Ok((node, address.to_owned()))
+    Ok(Member {
+        node,
+        address: address.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -66,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_member_is_a_number_and_an_address_to_connect_to() {
-        assert_eq!(member("1= [::1]:1"), Ok((1, "[::1]:1".to_owned())));
+        let (node, address) = (1, "[::1]:1".to_owned());
+        assert_eq!(member("1= [::1]:1"), Ok(Member { node, address }));
         for text in [
             "a:1",
             "0=a:1",

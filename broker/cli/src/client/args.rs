@@ -1,5 +1,5 @@
-//! Which broker a command asks, and as whom: by its flags, else by the environment, else by a
-//! profile.
+//! The options that select a broker and credentials. Flags take precedence over environment
+//! variables, and those over the saved profile.
 
 use std::path::{Path, PathBuf};
 
@@ -12,9 +12,9 @@ use crate::failure::Usage;
 use crate::output::{Output, OutputForm};
 
 /// Where `millrace serve` listens by default.
-const LOCAL: &str = "http://127.0.0.1:7440";
+const DEFAULT_SERVER: &str = "http://127.0.0.1:7440";
 
-/// The arguments that every command takes that speaks to a broker.
+/// The arguments that all client commands share.
 #[derive(Debug, Clone, Args)]
 pub struct ClientArgs {
     /// Broker URLs, comma-separated [default: the profile's, or http://127.0.0.1:7440]
@@ -47,17 +47,17 @@ pub struct ClientArgs {
 }
 
 /// Heading of the flags that all client commands have.
-const CLIENT: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, \
+const HEADING: &str = "Broker and output (also MILLRACE_SERVER, _PROFILE, _CA, _CERT, \
                       _TOKEN_FILE, _ACCOUNT, _OUTPUT)";
 
-trait Shared {
-    /// Makes this a flag of all subcommands, listed under [`CLIENT`].
+trait SharedFlag {
+    /// Makes this a flag of all subcommands, listed under [`HEADING`].
     fn shared(self) -> Self;
 }
 
-impl Shared for Arg {
+impl SharedFlag for Arg {
     fn shared(self) -> Self {
-        self.global(true).hide_env(true).help_heading(CLIENT)
+        self.global(true).hide_env(true).help_heading(HEADING)
     }
 }
 
@@ -71,18 +71,18 @@ pub(crate) struct Group<V: Subcommand> {
 }
 
 impl ClientArgs {
-    /// The client and the output that these arguments ask for.
+    /// Creates the client and the printer that these arguments select.
     ///
     /// # Errors
     /// When the URL is not that of a broker, or the profile cannot be used.
     pub fn open(&self) -> Result<(Client, Output)> {
-        let mut client = self.over(self.saved()?)?.client()?;
+        let mut client = self.merge_with(self.saved()?)?.client()?;
         client.hints = self.hints();
         Ok((client, self.output()))
     }
 
-    /// The connection flags that a later command in the same shell does not get from its
-    /// environment.
+    /// Collects the connection flags that a later command in the same shell would not inherit from
+    /// the environment.
     fn hints(&self) -> Hints {
         let path = |file: &Option<PathBuf>| file.as_ref().map(|it| it.display().to_string());
         let inherited = [
@@ -100,14 +100,14 @@ impl ClientArgs {
         Hints(flags.chain(token_file).collect())
     }
 
-    /// A client of another node of the same cluster, with the same credentials.
+    /// Creates a client for another node of the same cluster, with the same credentials.
     pub(crate) fn open_node(&self, url: &str) -> Result<Client> {
-        let mut profile = self.over(self.saved()?)?;
+        let mut profile = self.merge_with(self.saved()?)?;
         url.clone_into(&mut profile.server);
         Ok(profile.client()?)
     }
 
-    /// The output that these arguments ask for.
+    /// Returns the printer for the selected output format.
     #[must_use]
     pub fn output(&self) -> Output {
         Output::new(self.output)
@@ -117,35 +117,38 @@ impl ClientArgs {
         self.profile.as_deref().unwrap_or(profile::DEFAULT)
     }
 
-    /// The saved profile that applies. A profile is never used with another broker than its own:
-    /// that broker would learn the token.
+    /// Returns the saved profile that applies. A profile is used only with its own broker, because
+    /// any other would learn its token.
     pub(crate) fn saved(&self) -> Result<Option<Profile>> {
         let profiles = Profiles::read()?;
-        let found = profiles.0.get(self.profile_name());
+        let profile = profiles.0.get(self.profile_name());
         let Some(name) = &self.profile else {
-            return Ok(found.filter(|it| self.is_for(it)).cloned());
+            return Ok(profile.filter(|it| self.is_for(it)).cloned());
         };
-        let found = found.ok_or_else(|| profiles.unknown(name))?;
-        if self.is_for(found) {
-            return Ok(Some(found.clone()));
+        let profile = profile.ok_or_else(|| profiles.unknown(name))?;
+        if self.is_for(profile) {
+            return Ok(Some(profile.clone()));
         }
-        let own = &found.server;
+        let saved_server = &profile.server;
         let why = format!(
-            "profile {name} is for {own}: omit --server and unset MILLRACE_SERVER, or save \
-             all its nodes with `millrace login --server URL,URL`"
+            "profile {name} is for {saved_server}: omit --server and unset MILLRACE_SERVER, or \
+             save all its nodes with `millrace login --server URL,URL`"
         );
         Err(Usage::new(why).into())
     }
 
-    /// Whether these arguments name the broker of the profile, or no broker.
+    /// Returns whether these arguments name the profile's broker, or no broker at all.
     pub(crate) fn is_for(&self, profile: &Profile) -> bool {
         let server = self.server.as_deref();
         server.is_none_or(|server| servers::includes(&profile.server, server))
     }
 
-    /// The profile with these arguments in place of its own values.
-    pub(crate) fn over(&self, saved: Option<Profile>) -> Result<Profile> {
-        let server = saved.as_ref().map_or(LOCAL, |it| &it.server).to_owned();
+    /// Merges these arguments with the `saved` profile. The arguments take precedence.
+    pub(crate) fn merge_with(&self, saved: Option<Profile>) -> Result<Profile> {
+        let server = saved
+            .as_ref()
+            .map_or(DEFAULT_SERVER, |it| &it.server)
+            .to_owned();
         let saved = saved.unwrap_or_default();
         // Drop the saved token: it would take precedence over the certificate of `--cert`.
         let token = saved.token.filter(|_| self.cert.is_none());
@@ -158,15 +161,15 @@ impl ClientArgs {
         })
     }
 
-    /// The token for the broker: that of the flag, of `MILLRACE_TOKEN`, or of the file that
-    /// `MILLRACE_TOKEN_FILE` names.
+    /// Reads the token from `--token-file`, `MILLRACE_TOKEN` or `MILLRACE_TOKEN_FILE`, in that
+    /// order.
     fn token(&self) -> Result<Option<String>> {
-        let own = std::env::var("MILLRACE_TOKEN").ok();
-        if let (None, Some(token)) = (&self.token_file, own) {
+        let from_variable = std::env::var("MILLRACE_TOKEN").ok();
+        if let (None, Some(token)) = (&self.token_file, from_variable) {
             return Ok(Some(token));
         }
-        let named = std::env::var_os("MILLRACE_TOKEN_FILE").map(PathBuf::from);
-        let Some(file) = self.token_file.clone().or(named) else {
+        let file_from_variable = std::env::var_os("MILLRACE_TOKEN_FILE").map(PathBuf::from);
+        let Some(file) = self.token_file.clone().or(file_from_variable) else {
             return Ok(None);
         };
         let token = first_token("--token-file", &file)?;
@@ -177,7 +180,8 @@ impl ClientArgs {
     }
 }
 
-/// The first token in the file that `flag` names.
+/// Reads the first line of `file` that is neither blank nor a comment. `flag` names the option in
+/// errors.
 pub(crate) fn first_token(flag: &str, file: &Path) -> Result<Option<String>> {
     let text = millrace_trust::text::read(file).with_context(|| flag.to_owned())?;
     let lines = text.lines().map(str::trim);

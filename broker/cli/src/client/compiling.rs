@@ -1,4 +1,4 @@
-//! Waits for a broker that compiles a plugin, which can take minutes, and shows that it does.
+//! Waits while the broker compiles a plugin, which can take minutes, and shows progress.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use hyper::{Method, StatusCode};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::{Instant, sleep};
 
-use super::{Answer, Endpoint};
+use super::{Endpoint, HttpResponse};
 use crate::failure::{self, Problem};
 use crate::output;
 
 /// The timeout of a request that may compile. The broker responds within 20 minutes.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(25 * 60);
 
-/// The pause before a request is repeated that found its plugin still being compiled.
+/// The pause before repeating a request whose plugin is still being compiled.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 const WAITING: &str = "compiling and checking the plugin";
@@ -23,11 +23,11 @@ const WAITING: &str = "compiling and checking the plugin";
 const SPINNER_AFTER: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
 
-/// Without a terminal, the first line comes after this time, and more at the interval.
+/// Without a terminal, a progress line is printed after this time, and then at the interval.
 const LINE_AFTER: Duration = Duration::from_secs(5);
 const LINE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Whether the broker may compile a plugin before it responds to this request.
+/// Returns whether the broker may compile a plugin before it responds to this request.
 pub(super) fn may_compile(method: &Method, endpoint: &Endpoint, body: &[u8]) -> bool {
     if method != Method::PUT && method != Method::POST {
         return false;
@@ -46,13 +46,14 @@ pub(super) fn may_compile(method: &Method, endpoint: &Endpoint, body: &[u8]) -> 
     }
 }
 
-/// Whether the broker refused a request, without any effect, only because it is still compiling.
-pub(super) fn is_unfinished(answer: &Answer) -> bool {
-    if answer.status != StatusCode::SERVICE_UNAVAILABLE {
+/// Returns whether the broker refused a request, without any effect, only because it is still
+/// compiling.
+pub(super) fn is_still_compiling(response: &HttpResponse) -> bool {
+    if response.status != StatusCode::SERVICE_UNAVAILABLE {
         return false;
     }
-    // The code also stands for failures that do not pass, such as a lack of memory.
-    let problem = Problem::read(answer.status.as_u16(), &answer.body);
+    // The same code reports permanent failures, such as a lack of memory.
+    let problem = Problem::read(response.status.as_u16(), &response.body);
     problem.code == "plugin_unavailable" && problem.detail.contains("still being compiled")
 }
 
@@ -65,13 +66,13 @@ pub(super) async fn with_progress<T>(
     let bar = upload.unwrap_or_else(|| output::progress(0, "bytes", ""));
     let response = tokio::select! {
         response = response => response,
-        never = show(&bar) => match never {},
+        never = show_progress(&bar) => match never {},
     };
     bar.finish_and_clear();
     response
 }
 
-async fn show(bar: &ProgressBar) -> Infallible {
+async fn show_progress(bar: &ProgressBar) -> Infallible {
     if bar.is_hidden() {
         let began = Instant::now();
         sleep(LINE_AFTER).await;

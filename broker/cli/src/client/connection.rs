@@ -15,7 +15,7 @@ use super::{Client, Payload};
 use crate::failure::Usage;
 
 /// The timeout for opening a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Makes the client use the proxy of `MILLRACE_PROXY`, except for `MILLRACE_NO_PROXY`.
@@ -30,18 +30,18 @@ impl Client {
     async fn open(&self) -> Result<TcpStream> {
         let url: Uri = self.url().parse()?;
         if self.proxy.is_used_for(&url) {
-            let stream = timeout(CONNECT_MAX, self.proxy.connect(&url)).await;
+            let stream = timeout(CONNECT_TIMEOUT, self.proxy.connect(&url)).await;
             let stream = stream.map_err(|_| anyhow!("the proxy timed out connecting to {url}"))?;
             return stream.map_err(|error| anyhow!("{}: {error}; see MILLRACE_PROXY", self.url()));
         }
-        match timeout(CONNECT_MAX, TcpStream::connect(&self.authority)).await {
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.authority)).await {
             Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(error)) => Err(self.unreachable(&error)),
-            Err(elapsed) => Err(self.unreachable(&elapsed)),
+            Ok(Err(error)) => Err(self.connect_error(&error)),
+            Err(elapsed) => Err(self.connect_error(&elapsed)),
         }
     }
 
-    /// The open connection, or a new one: the broker may have closed an idle one.
+    /// Takes the open connection, or opens a new one if the broker has closed it.
     pub(super) async fn connected(&mut self) -> Result<SendRequest<Payload>> {
         if let Some(mut connection) = self.connection.take()
             && connection.ready().await.is_ok()
@@ -57,15 +57,15 @@ impl Client {
         };
         let (host, _) = self.authority.rsplit_once(':').unwrap_or_default();
         let stream = tls.connect(host.trim_matches(['[', ']']), stream);
-        let stream = timeout(CONNECT_MAX, stream).await?;
-        let stream = stream.map_err(|error| self.untrusted(&error))?;
+        let stream = timeout(CONNECT_TIMEOUT, stream).await?;
+        let stream = stream.map_err(|error| self.tls_error(&error))?;
         let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(driver);
         Ok(connection)
     }
 
-    /// Says why there is no encrypted connection, and what may help.
-    fn untrusted(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
+    /// Builds the error for a failed TLS handshake, with advice.
+    fn tls_error(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
         let (url, cause) = (self.url(), cause.to_string());
         if cause.contains("certificate expired") {
             return anyhow!(
@@ -81,8 +81,8 @@ impl Client {
         )
     }
 
-    /// Says that no broker was found, and how to get to one.
-    fn unreachable(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
+    /// Builds the error for a failed connection, with advice.
+    fn connect_error(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
         let url = self.url();
         let proxy = if Proxy::is_in_environment() {
             "\n  To use the proxy of HTTPS_PROXY or HTTP_PROXY: set MILLRACE_PROXY=env"

@@ -1,4 +1,4 @@
-//! An answer that is too long for the memory.
+//! Streams a response that may not fit into memory.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use tokio::time::timeout;
 
 use super::Payload;
 
-/// How long the next piece may take.
-const PIECE_MAX: Duration = Duration::from_secs(120);
+/// The longest wait for the next chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An answer that is read piece by piece.
+/// A response body that is read chunk by chunk.
 #[derive(Debug)]
 pub struct Download {
     body: Incoming,
@@ -30,13 +30,13 @@ impl Download {
         }
     }
 
-    /// The next piece; `None` after the last one.
+    /// Returns the next chunk, or `None` after the last.
     ///
     /// # Errors
-    /// The connection broke, or nothing comes any more.
+    /// When the connection is lost or times out.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
-            let frame = timeout(PIECE_MAX, self.body.frame()).await;
+            let frame = timeout(CHUNK_TIMEOUT, self.body.frame()).await;
             let frame = frame.context("the download timed out")?;
             let Some(frame) = frame else {
                 return Ok(None);

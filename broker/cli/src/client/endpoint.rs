@@ -1,4 +1,4 @@
-//! Paths and queries, with what users type percent-encoded.
+//! Builds request paths and queries, and percent-encodes their parts.
 
 use std::fmt::Write as _;
 
@@ -16,8 +16,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
 pub struct Endpoint(String);
 
 impl Endpoint {
-    /// The path of these segments; a name with a slash stays one segment, and is refused by the
-    /// broker, not misread.
+    /// Builds a path from segments. A slash in a name is encoded, so the name cannot select another
+    /// route.
     pub fn of<const N: usize>(segments: [&str; N]) -> Self {
         let mut path = String::new();
         for segment in segments {
@@ -26,14 +26,14 @@ impl Endpoint {
         Self(path)
     }
 
-    /// The path with one more segment.
+    /// Appends a segment.
     pub fn then(mut self, segment: &str) -> Self {
         debug_assert!(!self.0.contains('?'), "segments come before the query");
         let _ = write!(self.0, "/{}", utf8_percent_encode(segment, ENCODED));
         self
     }
 
-    /// The path with one more query parameter, if it has a value.
+    /// Appends a query parameter, unless `value` is `None`.
     pub fn query(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
             let sign = if self.0.contains('?') { '&' } else { '?' };
@@ -46,7 +46,7 @@ impl Endpoint {
         self
     }
 
-    /// As it stands in the request line.
+    /// Returns the path and query for the request line.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_users_type_cannot_leave_its_place() {
+    fn segments_and_parameters_are_encoded() {
         let endpoint = Endpoint::of(["v1", "topics", "a/b?c"])
             .then("messages")
             .query("after", Some("x&y"))

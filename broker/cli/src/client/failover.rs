@@ -3,57 +3,45 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use hyper::{Method, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Answer, Client, Endpoint, Payload};
+use super::{Client, Endpoint, HttpResponse, Payload};
 use crate::failure::{Problem, Usage};
 
 /// How long a node may take to report its readiness. A frozen one still accepts connections.
-const PROBE_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a request is retried after its first failure. This covers several elections.
 const RETRY_MAX: Duration = Duration::from_secs(6);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Client {
+    /// Sends a request, and repeats it on the next node if that cannot apply it twice.
     pub(super) async fn exchange_with_failover(
         &mut self,
         method: Method,
         endpoint: Endpoint,
         headers: &[(&str, &str)],
         mut body: Payload,
-    ) -> Result<Answer> {
-        let (bytes, mut deadline) = (body.parts().0, None);
+    ) -> Result<HttpResponse> {
+        let mut deadline = None;
+        let bytes = body.remaining_bytes();
         let has_key = headers
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("idempotency-key"));
         loop {
             self.select_node().await?;
-            // A key protects only within the deduplication window, so its retries end soon.
+            // An idempotency key protects only within the deduplication window, so its deadline
+            // starts with the first attempt.
             deadline = deadline.or(has_key.then(|| Instant::now() + RETRY_MAX));
             let result = self
                 .exchange_once(method.clone(), endpoint.clone(), headers, body)
                 .await;
             let is_safe = has_key || is_read(&method, &endpoint);
             let may_retry = match &result {
-                Ok(response)
-                    if !response.status.is_server_error() || endpoint.as_str() == "/readyz" =>
-                {
-                    false
-                }
-                Ok(response) => match Problem::read(response.status.as_u16(), &response.body)
-                    .code
-                    .as_str()
-                {
-                    "no_quorum" | "not_ready" => is_safe || !has_steps(&endpoint),
-                    _ => {
-                        is_safe
-                            && [StatusCode::BAD_GATEWAY, StatusCode::GATEWAY_TIMEOUT]
-                                .contains(&response.status)
-                    }
-                },
+                Ok(response) => may_retry_after(response, &endpoint, is_safe),
                 Err(error) if error.is::<Usage>() => false,
                 Err(error) if !is_safe => {
                     bail!("{error:#}\n  The request may have taken effect, so it was not repeated")
@@ -80,29 +68,24 @@ impl Client {
             return Ok(());
         }
         let (mut unready, mut failures) = (None, Vec::new());
-        for place in 0..=self.alternatives.len() {
-            let probe = self.request(
-                Method::GET,
-                &Endpoint::of(["readyz"]),
-                &[],
-                Payload::empty(),
-            )?;
-            match self.round_trip(probe, PROBE_MAX).await {
+        for position in 0..=self.alternatives.len() {
+            let probe = self.readiness_request()?;
+            match self.round_trip(probe, PROBE_TIMEOUT).await {
                 Ok(response) if response.status.is_success() => return Ok(()),
-                Ok(_) => unready = unready.or(Some(place)),
+                Ok(_) => unready = unready.or(Some(position)),
                 Err(error) => failures.extend(error.to_string().lines().next().map(str::to_owned)),
             }
             self.rotate();
         }
-        let Some(place) = unready else {
+        let Some(position) = unready else {
             bail!("no node responds:\n  {}", failures.join("\n  "))
         };
-        (0..place).for_each(|_| self.rotate());
+        (0..position).for_each(|_| self.rotate());
         Ok(())
     }
 
-    /// Selects a node, and sends all later requests to it. A diagnosis describes one node's view,
-    /// and must not wait for an election on every request.
+    /// Selects a node, and turns failover off. A diagnosis describes one node's view, and must not
+    /// wait for an election on every request.
     pub(crate) async fn keep_node(&mut self) -> Result<()> {
         if let Some(authority) = self.probe_all().await? {
             self.authority = authority;
@@ -113,13 +96,14 @@ impl Client {
         Ok(())
     }
 
-    /// Probes all nodes at once. Returns the first in the list that is ready, or else responds.
+    /// Probes all nodes concurrently. Returns the first one in the list that is ready, or else the
+    /// first that responds.
     async fn probe_all(&self) -> Result<Option<String>> {
         if self.alternatives.is_empty() {
             return Ok(Some(self.authority.clone()));
         }
         let mut probes = JoinSet::new();
-        for (place, authority) in [&self.authority]
+        for (position, authority) in [&self.authority]
             .into_iter()
             .chain(&self.alternatives)
             .enumerate()
@@ -129,18 +113,14 @@ impl Client {
                 proxy: self.proxy.clone(),
                 ..Self::new(authority)?
             };
-            let probe = node.request(
-                Method::GET,
-                &Endpoint::of(["readyz"]),
-                &[],
-                Payload::empty(),
-            )?;
+            let probe = node.readiness_request()?;
             probes.spawn(async move {
-                let response = node.round_trip(probe, PROBE_MAX).await.ok()?;
-                Some((!response.status.is_success(), place, node.authority))
+                let response = node.round_trip(probe, PROBE_TIMEOUT).await.ok()?;
+                let is_unready = !response.status.is_success();
+                Some((is_unready, position, node.authority))
             });
         }
-        let (mut responses, mut deadline) = (Vec::new(), Instant::now() + PROBE_MAX);
+        let (mut responses, mut deadline) = (Vec::new(), Instant::now() + PROBE_TIMEOUT);
         while let Ok(Some(response)) = timeout_at(deadline, probes.join_next()).await {
             if let Ok(Some(response)) = response {
                 responses.push(response);
@@ -150,6 +130,12 @@ impl Client {
         Ok(responses.into_iter().min().map(|(.., authority)| authority))
     }
 
+    fn readiness_request(&self) -> Result<Request<Payload>> {
+        let endpoint = Endpoint::of(["readyz"]);
+        self.request(Method::GET, &endpoint, &[], Payload::empty())
+    }
+
+    /// Moves on to the next node.
     fn rotate(&mut self) {
         if let Some(next) = self.alternatives.pop_front() {
             self.alternatives
@@ -159,15 +145,31 @@ impl Client {
     }
 }
 
-/// Receives count as reads: lost leases expire, and their acks can be repeated.
+/// Returns whether another node should get the request. `is_safe` means that repeating it has no
+/// second effect.
+fn may_retry_after(response: &HttpResponse, endpoint: &Endpoint, is_safe: bool) -> bool {
+    if !response.status.is_server_error() || endpoint.as_str() == "/readyz" {
+        return false;
+    }
+    let is_gateway_error =
+        [StatusCode::BAD_GATEWAY, StatusCode::GATEWAY_TIMEOUT].contains(&response.status);
+    let problem = Problem::read(response.status.as_u16(), &response.body);
+    match problem.code.as_str() {
+        "no_quorum" | "not_ready" => is_safe || !commits_in_steps(endpoint),
+        _ => is_safe && is_gateway_error,
+    }
+}
+
+/// Returns whether a request only reads. A receive counts as a read, because lost leases expire and
+/// its acks can be repeated.
 fn is_read(method: &Method, endpoint: &Endpoint) -> bool {
     let reads = ["/search", "/dead-letters/count", "/receive"];
     method == Method::GET
         || (method == Method::POST && reads.iter().any(|it| endpoint.as_str().ends_with(it)))
 }
 
-/// Whether a request commits several times, and so can fail after it has had an effect.
-fn has_steps(endpoint: &Endpoint) -> bool {
+/// Returns whether a request commits several times, and so can fail after it has had an effect.
+fn commits_in_steps(endpoint: &Endpoint) -> bool {
     ["/purge", "/redrive", "/rewind"]
         .iter()
         .any(|it| endpoint.as_str().ends_with(it))

@@ -6,7 +6,7 @@
 pub(crate) struct Hints(pub(crate) Vec<(&'static str, String)>);
 
 impl Hints {
-    /// The shell command `millrace COMMAND FLAGS OPERANDS`.
+    /// Formats the shell command `millrace COMMAND FLAGS OPERANDS`.
     pub(crate) fn command(&self, command: &str, operands: &[&str]) -> String {
         let mut line = format!("millrace {command}{}", self.flags_missing_in(command));
         if operands.iter().any(|operand| operand.starts_with('-')) {
@@ -46,7 +46,7 @@ impl Hints {
     }
 }
 
-/// One word for a POSIX shell.
+/// Quotes `word` for a POSIX shell, if necessary.
 fn quoted(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,:/@+".contains(it);
     if !word.is_empty() && word.chars().all(is_plain) {

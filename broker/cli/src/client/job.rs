@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressFinish};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::response::decode;
+use super::response::{Obstacle, decode};
 use super::{Client, Endpoint};
 use crate::{failure, output};
 
@@ -15,7 +15,7 @@ use crate::{failure, output};
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Most jobs end sooner, and need no hint on how to cancel them.
+/// The delay before [`Wait::hint`] is printed. Most jobs end sooner.
 const HINT_AFTER: Duration = Duration::from_secs(5);
 
 /// Options of [`wait_for_job`].
@@ -73,7 +73,7 @@ pub(crate) struct Task {
     pub(crate) state: TaskState,
     pub(crate) processed: u64,
     pub(crate) total: u64,
-    obstacle: Option<Obstacle>,
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 #[derive(PartialEq, Deserialize)]
@@ -85,13 +85,8 @@ pub(crate) enum TaskState {
     Failed,
 }
 
-#[derive(Deserialize)]
-pub(crate) struct Obstacle {
-    pub(crate) detail: String,
-}
-
 impl Task {
-    /// The reason why the task failed; empty if there is none.
+    /// Returns the reason why the task failed, or an empty string.
     pub(crate) fn failure(&self) -> &str {
         self.obstacle.as_ref().map_or("", |it| &it.detail)
     }

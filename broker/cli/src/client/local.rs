@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::{Request, Response};
 
-use super::{Answer, Client, Payload};
+use super::{Client, HttpResponse, Payload};
 
 /// Handles a request without a connection.
 pub type LocalHandler = Box<
@@ -14,7 +14,7 @@ pub type LocalHandler = Box<
 >;
 
 impl Client {
-    /// A client that passes its requests to `handler`. It cannot [`Client::download`].
+    /// Creates a client that passes its requests to `handler`. It cannot [`Client::download`].
     #[must_use]
     pub fn local(handler: LocalHandler) -> Self {
         let mut client = Self::new("localhost").expect("a valid address");
@@ -23,10 +23,10 @@ impl Client {
     }
 }
 
-pub(super) async fn exchange(handler: &LocalHandler, request: Request<Payload>) -> Answer {
+pub(super) async fn exchange(handler: &LocalHandler, request: Request<Payload>) -> HttpResponse {
     let (head, body) = request.into_parts();
     let Ok(body) = body.collect().await;
     let response = handler(Request::from_parts(head, body.to_bytes())).await;
     let (head, body) = response.into_parts();
-    Answer::new(&head, body)
+    HttpResponse::new(&head, body)
 }

@@ -1,7 +1,10 @@
-//! The HTTP client of the command line: one keep-alive connection to one broker.
+//! The HTTP client, and everything that commands need to talk to a broker: connection options,
+//! profiles, typed responses and waiting for jobs.
+//!
+//! A client keeps one connection open, and fails over to another node only if that cannot apply a
+//! request twice. May use `output` and `failure`.
 
 pub mod address;
-mod answer;
 mod args;
 mod compiling;
 mod connection;
@@ -9,6 +12,7 @@ mod download;
 mod endpoint;
 mod failover;
 pub(crate) mod hints;
+mod http_response;
 pub mod job;
 mod local;
 mod payload;
@@ -32,48 +36,49 @@ use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, Request, Uri};
 use millrace_trust::{ClientTls, Proxy};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-pub use answer::Answer;
 pub use args::ClientArgs;
 pub(crate) use args::{Group, first_token};
 pub use download::Download;
 pub use endpoint::Endpoint;
 pub(crate) use hints::Hints;
+pub use http_response::HttpResponse;
 pub use local::LocalHandler;
 pub use payload::Payload;
+use servers::Servers;
 
 use crate::failure::{Problem, Usage};
 use crate::output::Verbatim;
 
 /// How long a response may take, unless a plugin is compiled: the longest long poll is 30 seconds.
-const ANSWER_MAX: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A client of one broker. Requests go one after the other over one connection, which is made at
-/// the first.
+/// A client of one broker. It connects at the first request, and sends one request at a time.
 pub struct Client {
     /// `host:port`, for the connection and the `host` header.
     authority: String,
-    /// The other nodes, in the order in which they are tried if that one fails.
+    /// The other nodes, in the order in which they are tried if the current one fails.
     alternatives: VecDeque<String>,
-    /// For `https`.
+    /// Set for `https`.
     tls: Option<ClientTls>,
     proxy: Proxy,
-    /// The token, as the `Authorization` header has it.
+    /// The value of the `Authorization` header.
     authorization: Option<String>,
     /// The account to work in, if that is not the client's own.
     account: Option<String>,
     connection: Option<SendRequest<Payload>>,
-    /// Takes the requests in place of a connection.
+    /// Handles the requests in process, instead of a connection.
     local: Option<LocalHandler>,
-    /// Writes commands that reach the same broker as this client.
+    /// Formats commands that reach the same broker as this client.
     pub(crate) hints: Hints,
 }
 
 impl Client {
-    /// A client for `http://HOST[:PORT]`, `https://HOST[:PORT]` or `HOST:PORT`, or a
-    /// comma-separated list of them; nothing is connected yet.
+    /// Creates a client for `http://HOST[:PORT]`, `https://HOST[:PORT]` or `HOST:PORT`, or a
+    /// comma-separated list of them. It does not connect yet.
     ///
     /// # Errors
     /// [`Usage`] for another form of URL.
@@ -84,7 +89,7 @@ impl Client {
     /// Makes the client present a certificate. The PEM `file` holds the certificate and its key.
     ///
     /// # Errors
-    /// [`Usage`] when the file cannot be used, or nothing is encrypted.
+    /// [`Usage`] when the file cannot be used, or the server's URL is not `https`.
     pub fn with_certificate(mut self, file: &Path) -> Result<Self, Usage> {
         let Some(tls) = self.tls.take() else {
             let why = "--cert: client certificates require an https:// server";
@@ -104,7 +109,7 @@ impl Client {
 
     /// Makes the client work in this account.
     #[must_use]
-    pub fn within(mut self, account: Option<&str>) -> Self {
+    pub fn with_account(mut self, account: Option<&str>) -> Self {
         self.account = account.map(str::to_owned);
         self
     }
@@ -114,18 +119,21 @@ impl Client {
         std::mem::replace(&mut self.account, account)
     }
 
-    /// A client as [`Client::new`] makes it. With `authority`, a PEM file, it trusts the
-    /// certificates of this file, and not those of the system.
+    /// Like [`Client::new`], but trusts the certificates in the PEM file `ca` instead of the
+    /// system's.
     ///
     /// # Errors
     /// [`Usage`] for another form of URL, or a file that cannot be used.
-    pub fn trusting(server: &str, authority: Option<&Path>) -> Result<Self, Usage> {
-        let (has_tls, mut alternatives) = servers::parse(server)?;
-        let tls = has_tls.then(|| ClientTls::new(authority)).transpose();
+    pub fn trusting(server: &str, ca: Option<&Path>) -> Result<Self, Usage> {
+        let Servers {
+            has_tls,
+            mut authorities,
+        } = servers::parse(server)?;
+        let tls = has_tls.then(|| ClientTls::new(ca)).transpose();
         let tls = tls.map_err(|why| Usage::new(format!("--ca {why}")))?;
         Ok(Self {
-            authority: alternatives.pop_front().expect("a list has an item"),
-            alternatives,
+            authority: authorities.pop_front().expect("a split yields an item"),
+            alternatives: authorities,
             tls,
             proxy: Proxy::default(),
             authorization: None,
@@ -136,39 +144,44 @@ impl Client {
         })
     }
 
-    /// Where the broker is.
+    /// Returns the URL of the current node.
     pub(crate) fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.authority)
     }
 
-    /// `host:port` of the broker.
+    /// Returns the `host:port` of the current node.
     pub fn authority(&self) -> &str {
         &self.authority
     }
 
-    /// `GET`, and the JSON that comes back.
+    /// Sends a `GET`, and returns the JSON body.
     ///
     /// # Errors
-    /// [`Problem`] when the broker refuses; else when it cannot be reached or answers no JSON.
+    /// [`Problem`] when the broker refuses. Other errors when it is unreachable or sends no JSON.
     pub async fn get(&mut self, endpoint: Endpoint) -> Result<Value> {
         self.fetch(endpoint).await?.json()
     }
 
-    /// As [`Client::get`], but returns the whole response.
-    pub(crate) async fn fetch(&mut self, endpoint: Endpoint) -> Result<Answer> {
+    /// Like [`Client::get`], but decodes the body as `T`.
+    pub(crate) async fn get_as<T: DeserializeOwned>(&mut self, endpoint: Endpoint) -> Result<T> {
+        response::decode(&self.get(endpoint).await?)
+    }
+
+    /// Like [`Client::get`], but returns the whole response.
+    pub(crate) async fn fetch(&mut self, endpoint: Endpoint) -> Result<HttpResponse> {
         self.send(Method::GET, endpoint, &[], Payload::empty())
             .await
     }
 
-    /// `GET` of a top-level path such as `readyz`; no status is an error.
-    pub(crate) async fn probe(&mut self, path: &str) -> Result<Answer> {
+    /// Sends a `GET` for a top-level path such as `readyz`, and accepts any status.
+    pub(crate) async fn probe(&mut self, path: &str) -> Result<HttpResponse> {
         let endpoint = Endpoint::of([path]);
         self.exchange(Method::GET, endpoint, &[], Payload::empty())
             .await
     }
 
-    /// `GET`, and the text that comes back.
+    /// Sends a `GET`, and returns the body as text.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -176,12 +189,12 @@ impl Client {
         Ok(String::from_utf8_lossy(&self.fetch(endpoint).await?.body).into_owned())
     }
 
-    /// As [`Client::get`], for a response that contains event data.
+    /// Like [`Client::get`], for a response that contains event data.
     pub(crate) async fn get_events(&mut self, endpoint: Endpoint) -> Result<Verbatim> {
         self.fetch(endpoint).await?.verbatim()
     }
 
-    /// `POST` of JSON, and the JSON that comes back.
+    /// Posts `body` as JSON, and returns the JSON response.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -189,17 +202,17 @@ impl Client {
         self.post_json(to, body).await?.json()
     }
 
-    /// As [`Client::post`], but returns the whole response.
+    /// Like [`Client::post`], but returns the whole response.
     pub(crate) async fn post_json(
         &mut self,
         to: Endpoint,
         body: &impl Serialize,
-    ) -> Result<Answer> {
+    ) -> Result<HttpResponse> {
         let body = Payload::bytes(serde_json::to_vec(body)?);
         self.send(Method::POST, to, &JSON, body).await
     }
 
-    /// `PUT` of JSON, only over the version `if_match` when one is given.
+    /// Puts `body` as JSON. With `if_match`, the resource must still have that entity tag.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -208,34 +221,38 @@ impl Client {
         endpoint: Endpoint,
         body: &Value,
         if_match: Option<&str>,
-    ) -> Result<Answer> {
+    ) -> Result<HttpResponse> {
         let mut headers = JSON.to_vec();
         headers.extend(if_match.map(|etag| ("if-match", etag)));
         self.send(Method::PUT, endpoint, &headers, Payload::json(body))
             .await
     }
 
-    /// `PUT` of JSON that creates a thing; `None` when there is one already, which stays as it is.
+    /// Creates a resource with a `PUT`. Returns `None`, and changes nothing, if it already exists.
     ///
     /// # Errors
     /// As [`Client::get`].
-    pub async fn create(&mut self, endpoint: Endpoint, body: &Value) -> Result<Option<Answer>> {
+    pub async fn create(
+        &mut self,
+        endpoint: Endpoint,
+        body: &Value,
+    ) -> Result<Option<HttpResponse>> {
         let mut headers = JSON.to_vec();
         headers.push(("if-none-match", "*"));
         let body = Payload::json(body);
-        let answer = self.exchange(Method::PUT, endpoint, &headers, body).await?;
-        match answer.status.as_u16() {
+        let response = self.exchange(Method::PUT, endpoint, &headers, body).await?;
+        match response.status.as_u16() {
             412 => Ok(None),
-            200..=299 => Ok(Some(answer)),
-            status => Err(Problem::read(status, &answer.body).into()),
+            200..=299 => Ok(Some(response)),
+            status => Err(Problem::read(status, &response.body).into()),
         }
     }
 
-    /// `DELETE`.
+    /// Sends a `DELETE`.
     ///
     /// # Errors
     /// As [`Client::get`].
-    pub async fn delete(&mut self, endpoint: Endpoint) -> Result<Answer> {
+    pub async fn delete(&mut self, endpoint: Endpoint) -> Result<HttpResponse> {
         self.send(Method::DELETE, endpoint, &[], Payload::empty())
             .await
     }
@@ -250,15 +267,15 @@ impl Client {
         endpoint: Endpoint,
         headers: &[(&str, &str)],
         body: Payload,
-    ) -> Result<Answer> {
-        let answer = self.exchange(method, endpoint, headers, body).await?;
-        if answer.status.is_success() {
-            return Ok(answer);
+    ) -> Result<HttpResponse> {
+        let response = self.exchange(method, endpoint, headers, body).await?;
+        if response.status.is_success() {
+            return Ok(response);
         }
-        Err(Problem::read(answer.status.as_u16(), &answer.body).into())
+        Err(Problem::read(response.status.as_u16(), &response.body).into())
     }
 
-    /// Any request, and the answer whatever its status. Waits while the broker compiles a plugin.
+    /// Sends any request, and accepts any status. Waits while the broker compiles a plugin.
     ///
     /// # Errors
     /// When the broker cannot be reached, or a header is malformed.
@@ -268,7 +285,7 @@ impl Client {
         endpoint: Endpoint,
         headers: &[(&str, &str)],
         body: Payload,
-    ) -> Result<Answer> {
+    ) -> Result<HttpResponse> {
         if self.alternatives.is_empty() {
             return self.exchange_once(method, endpoint, headers, body).await;
         }
@@ -281,42 +298,46 @@ impl Client {
         endpoint: Endpoint,
         headers: &[(&str, &str)],
         body: Payload,
-    ) -> Result<Answer> {
-        let (bytes, upload) = body.parts();
+    ) -> Result<HttpResponse> {
+        let (bytes, upload) = (body.remaining_bytes(), body.progress_bar());
         let request = self.request(method.clone(), &endpoint, headers, body)?;
         if let Some(handler) = &self.local {
             return Ok(local::exchange(handler, request).await);
         }
-        let answer = if compiling::may_compile(&method, &endpoint, &bytes) {
+        let response = if compiling::may_compile(&method, &endpoint, &bytes) {
             compiling::with_progress(upload, self.round_trip(request, compiling::TIMEOUT)).await?
         } else {
-            self.round_trip(request, ANSWER_MAX).await?
+            self.round_trip(request, RESPONSE_TIMEOUT).await?
         };
-        if !compiling::is_unfinished(&answer) {
-            return Ok(answer);
+        if !compiling::is_still_compiling(&response) {
+            return Ok(response);
         }
         let repeated = async {
             loop {
                 sleep(compiling::RETRY_INTERVAL).await;
                 let body = Payload::bytes(bytes.clone());
                 let request = self.request(method.clone(), &endpoint, headers, body)?;
-                let answer = self.round_trip(request, compiling::TIMEOUT).await?;
-                if !compiling::is_unfinished(&answer) {
-                    return Ok(answer);
+                let response = self.round_trip(request, compiling::TIMEOUT).await?;
+                if !compiling::is_still_compiling(&response) {
+                    return Ok(response);
                 }
             }
         };
         compiling::with_progress(None, repeated).await
     }
 
-    async fn round_trip(&mut self, request: Request<Payload>, limit: Duration) -> Result<Answer> {
+    async fn round_trip(
+        &mut self,
+        request: Request<Payload>,
+        limit: Duration,
+    ) -> Result<HttpResponse> {
         let mut connection = self.connected().await?;
-        let talk = async {
+        let exchange = async {
             let response = connection.send_request(request).await?;
             let (head, body) = response.into_parts();
-            Ok::<_, hyper::Error>(Answer::new(&head, body.collect().await?.to_bytes()))
+            Ok::<_, hyper::Error>(HttpResponse::new(&head, body.collect().await?.to_bytes()))
         };
-        let answer = timeout(limit, talk).await.with_context(|| {
+        let response = timeout(limit, exchange).await.with_context(|| {
             format!(
                 "{} did not respond within {} seconds",
                 self.url(),
@@ -324,7 +345,7 @@ impl Client {
             )
         })?;
         self.connection = Some(connection);
-        answer.with_context(|| {
+        response.with_context(|| {
             let advice = match self.tls {
                 None => "; if the broker uses TLS, use https://",
                 Some(_) => "",
@@ -333,7 +354,7 @@ impl Client {
         })
     }
 
-    /// `POST` with an answer of any length, which is read piece by piece.
+    /// Sends a `POST`, and streams the response.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -341,7 +362,7 @@ impl Client {
         self.select_node().await?;
         let request = self.request(Method::POST, &endpoint, &[], Payload::empty())?;
         let mut connection = self.connected().await?;
-        let response = timeout(ANSWER_MAX, connection.send_request(request)).await;
+        let response = timeout(RESPONSE_TIMEOUT, connection.send_request(request)).await;
         let response = response.with_context(|| format!("{} did not respond", self.url()))??;
         let (head, body) = response.into_parts();
         if head.status.is_success() {
@@ -405,7 +426,7 @@ mod tests {
             client
                 .get(Endpoint::of(["livez"]))
                 .await
-                .expect("an answer");
+                .expect("the script has a response");
         }
         assert_eq!(server.requests().len(), 3);
         assert_eq!(server.connections(), 2);
@@ -428,7 +449,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_that_is_not_there_is_named() {
+    async fn a_connection_error_names_the_url_and_a_remedy() {
         // Bound and not listening, so the port is ours and refuses connections.
         let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
         closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -437,7 +458,7 @@ mod tests {
         let error = client
             .get(Endpoint::of(["livez"]))
             .await
-            .expect_err("nobody listens");
+            .expect_err("the port is closed");
         for part in [&url, "millrace serve", "MILLRACE_SERVER"] {
             assert!(format!("{error:#}").contains(part), "{part}: {error:#}");
         }

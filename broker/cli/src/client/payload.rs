@@ -9,10 +9,10 @@ use hyper::body::{Body, Frame, SizeHint};
 use indicatif::ProgressBar;
 use serde_json::Value;
 
-/// How much of a body goes out between two moves of its progress bar.
-const PIECE_BYTES: usize = 64 * 1024;
+/// The bytes that are sent between two updates of the progress bar.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// A request body of known length, which can move a progress bar while it goes out.
+/// A request body of known length, with an optional progress bar.
 #[derive(Debug)]
 pub struct Payload {
     rest: Bytes,
@@ -20,12 +20,12 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// No body.
+    /// Creates an empty body.
     pub fn empty() -> Self {
         Self::bytes(Bytes::new())
     }
 
-    /// These bytes.
+    /// Creates a body from raw bytes.
     pub fn bytes(bytes: impl Into<Bytes>) -> Self {
         Self {
             rest: bytes.into(),
@@ -33,7 +33,7 @@ impl Payload {
         }
     }
 
-    /// This JSON.
+    /// Creates a body with the compact JSON of `value`.
     pub fn json(value: &Value) -> Self {
         Self::bytes(value.to_string())
     }
@@ -44,9 +44,12 @@ impl Payload {
         self
     }
 
-    /// The bytes that are still to be sent, and the progress bar.
-    pub(super) fn parts(&self) -> (Bytes, Option<ProgressBar>) {
-        (self.rest.clone(), self.progress.clone())
+    pub(super) fn remaining_bytes(&self) -> Bytes {
+        self.rest.clone()
+    }
+
+    pub(super) fn progress_bar(&self) -> Option<ProgressBar> {
+        self.progress.clone()
     }
 }
 
@@ -62,15 +65,15 @@ impl Body for Payload {
             return Poll::Ready(None);
         }
         let length = if self.progress.is_some() {
-            PIECE_BYTES.min(self.rest.len())
+            CHUNK_BYTES.min(self.rest.len())
         } else {
             self.rest.len()
         };
-        let piece = self.rest.split_to(length);
+        let chunk = self.rest.split_to(length);
         if let Some(progress) = &self.progress {
             progress.inc(length as u64);
         }
-        Poll::Ready(Some(Ok(Frame::data(piece))))
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,4 +1,4 @@
-//! A server that a command starts for itself: this same program in a process of its own.
+//! Runs this executable as a temporary server in a child process.
 
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -17,18 +17,18 @@ use tokio::time::timeout;
 
 use super::Client;
 
-/// What a server prints before its URL when it is ready.
+/// The text that precedes the URL in the line that a server prints when it is ready.
 const READY: &str = "listening on ";
-/// How long a server may take to be ready: it replays its log first.
-const START_MAX: Duration = Duration::from_secs(120);
-/// How long a broker may take to be ready after a crash.
-const RECOVERY_MAX: Duration = Duration::from_secs(300);
-/// How long a server may take to stop.
-const STOP_MAX: Duration = Duration::from_secs(30);
-/// Lines of a server's output that are shown when it fails.
+/// The timeout for starting a server, which replays its log first.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout for a broker to become ready after a crash.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The timeout for stopping a server.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of last output lines that an error quotes.
 const SHOWN_LINES: usize = 20;
 
-/// A running server. Dropping it kills it.
+/// A running server, which is killed when this is dropped.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -37,15 +37,15 @@ pub struct Process {
 }
 
 impl Process {
-    /// A broker that keeps its data in this directory, with default settings, on a free port.
+    /// Starts a broker with default settings on a free port, with its data in `data`.
     ///
     /// # Errors
-    /// When it ends, or is not ready in time.
+    /// When the broker exits, or is not ready in time.
     pub async fn broker(data: &Path) -> Result<Self> {
         Self::broker_with(data, &[]).await
     }
 
-    /// As [`Process::broker`], with further flags of `serve`.
+    /// Like [`Process::broker`], with further flags of `serve`.
     pub(crate) async fn broker_with(data: &Path, flags: &[&str]) -> Result<Self> {
         let flags = Vec::from_iter(flags.iter().map(OsStr::new));
         let free = OsStr::new("127.0.0.1:0");
@@ -54,7 +54,7 @@ impl Process {
         Self::start(&[&["serve".as_ref()], &ports[..], &data, &flags].concat()).await
     }
 
-    /// This program with these arguments, which make it a server.
+    /// Starts this executable with `arguments`, and waits until it prints its URL.
     ///
     /// # Errors
     /// As [`Process::broker`].
@@ -64,43 +64,43 @@ impl Process {
             .spawn()
             .context("cannot start a temporary server")?;
         let last_lines = Arc::new(Mutex::new(VecDeque::new()));
-        let (found, mut urls) = mpsc::unbounded_channel();
+        let (url_sender, mut urls) = mpsc::unbounded_channel();
         if let Some(stdout) = child.stdout.take() {
-            tokio::spawn(follow(stdout, found.clone(), last_lines.clone()));
+            tokio::spawn(drain_output(stdout, url_sender.clone(), last_lines.clone()));
         }
         if let Some(stderr) = child.stderr.take() {
-            tokio::spawn(follow(stderr, found, last_lines.clone()));
+            tokio::spawn(drain_output(stderr, url_sender, last_lines.clone()));
         }
-        // The channel closes when both of the server's outputs do, that is, when it has ended.
-        match timeout(START_MAX, urls.recv()).await {
+        // The channel closes with both outputs of the server, which means that it has exited.
+        match timeout(START_TIMEOUT, urls.recv()).await {
             Ok(Some(url)) => Ok(Self {
                 child,
                 url,
                 last_lines,
             }),
-            Ok(None) => Err(failure("exited before it was ready", &last_lines)),
-            Err(_) => Err(failure(
-                &format!("was not ready within {START_MAX:?}"),
+            Ok(None) => Err(server_error("exited before it was ready", &last_lines)),
+            Err(_) => Err(server_error(
+                &format!("was not ready within {START_TIMEOUT:?}"),
                 &last_lines,
             )),
         }
     }
 
-    /// `http://HOST:PORT`, as the server printed it.
+    /// Returns the server's URL, `http://HOST:PORT`.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Its process id.
+    /// Returns the process id.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When the server has exited.
     pub fn id(&self) -> Result<u32> {
-        let exited = || failure("has exited", &self.last_lines);
+        let exited = || server_error("has exited", &self.last_lines);
         self.child.id().ok_or_else(exited)
     }
 
-    /// Kills it with SIGKILL, as a crash would.
+    /// Kills the server with SIGKILL, like a crash.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -108,23 +108,26 @@ impl Process {
         self.child.kill().await.context("cannot kill the server")
     }
 
-    /// Stops it with SIGTERM.
+    /// Stops the server with SIGTERM.
     ///
     /// # Errors
-    /// When it had ended already, does not end in time, or ends with an error.
+    /// When the server has already exited, does not exit in time, or exits with an error.
     pub async fn stop(mut self) -> Result<()> {
         let id = i32::try_from(self.id()?)
             .ok()
             .and_then(Pid::from_raw)
             .context("invalid process ID")?;
         kill_process(id, Signal::TERM).context("cannot stop the server")?;
-        let Ok(status) = timeout(STOP_MAX, self.child.wait()).await else {
-            let problem = format!("did not stop within {STOP_MAX:?}");
-            return Err(failure(&problem, &self.last_lines));
+        let Ok(status) = timeout(STOP_TIMEOUT, self.child.wait()).await else {
+            let problem = format!("did not stop within {STOP_TIMEOUT:?}");
+            return Err(server_error(&problem, &self.last_lines));
         };
         let status: ExitStatus = status?;
         if !status.success() {
-            return Err(failure(&format!("exited with {status}"), &self.last_lines));
+            return Err(server_error(
+                &format!("exited with {status}"),
+                &self.last_lines,
+            ));
         }
         Ok(())
     }
@@ -137,19 +140,20 @@ impl Process {
 pub async fn wait_until_ready(client: &mut Client) -> Result<()> {
     let began = Instant::now();
     loop {
-        let answer = client.probe("readyz").await?;
-        if answer.status.is_success() {
+        let response = client.probe("readyz").await?;
+        if response.status.is_success() {
             return Ok(());
         }
-        if began.elapsed() > RECOVERY_MAX {
-            let said = answer.json().unwrap_or(Value::Null);
-            bail!("the broker is not ready: {said}");
+        if began.elapsed() > RECOVERY_TIMEOUT {
+            let problem = response.json().unwrap_or(Value::Null);
+            bail!("the broker is not ready: {problem}");
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// This program, without the user's settings and credentials: two runs are to be comparable.
+/// Prepares to run this executable without the user's settings and credentials, so that runs are
+/// comparable.
 fn command() -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("cannot find this executable")?);
     for (name, _) in std::env::vars_os() {
@@ -167,18 +171,18 @@ fn command() -> Result<Command> {
     Ok(command)
 }
 
-/// Reads a server's output to its end, lest it blocks; finds the URL in it, and keeps the last
-/// lines.
-async fn follow(
+/// Drains an output of the server, so that its pipe never fills. Sends the URL to `url_sender`, and
+/// keeps the last lines.
+async fn drain_output(
     output: impl AsyncRead + Unpin,
-    found: mpsc::UnboundedSender<String>,
+    url_sender: mpsc::UnboundedSender<String>,
     last_lines: Arc<Mutex<VecDeque<String>>>,
 ) {
     let mut lines = BufReader::new(output).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if let Some(url) = ready_url(&line) {
             // Only the first URL is awaited, so the receiver may be gone.
-            let _ = found.send(url);
+            let _ = url_sender.send(url);
         }
         let mut last = last_lines.lock().unwrap_or_else(PoisonError::into_inner);
         if last.len() == SHOWN_LINES {
@@ -188,15 +192,15 @@ async fn follow(
     }
 }
 
-/// The URL in a line `… listening on http://HOST:PORT …`.
+/// Extracts the URL from a line `… listening on http://HOST:PORT …`.
 fn ready_url(line: &str) -> Option<String> {
     let (_, rest) = line.split_once(READY)?;
     let url = rest.split([' ', '"', ',']).next()?;
     url.starts_with("http://").then(|| url.to_owned())
 }
 
-/// An error that ends with the last lines of the server's output.
-fn failure(problem: &str, lines: &Mutex<VecDeque<String>>) -> anyhow::Error {
+/// Builds an error that quotes the last lines of the server's output.
+fn server_error(problem: &str, lines: &Mutex<VecDeque<String>>) -> anyhow::Error {
     let lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
     let lines = Vec::from_iter(lines.iter().map(|line| format!("  {line}")));
     anyhow!("the server {problem}:\n{}", lines.join("\n"))

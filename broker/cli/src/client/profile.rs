@@ -1,4 +1,4 @@
-//! Profiles: the address of a broker with the credentials for it, as `millrace login` saves them.
+//! Reads and writes the profiles that `millrace login` saves.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use super::Client;
 use crate::failure::Usage;
 
-/// The profile that counts when none is named.
+/// The name of the profile that is used without `--profile`.
 pub(crate) const DEFAULT: &str = "default";
 
-/// A broker, and the credentials for it. No `Debug`: the token must reach no log.
+/// A broker and its credentials. It has no `Debug`, so that the token cannot reach a log.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {
-    /// URL of the broker. The other fields count for this broker alone.
+    /// The URL of the broker. The other fields apply only to this broker.
     pub(crate) server: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ca: Option<PathBuf>,
@@ -32,7 +32,7 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// A client of the broker; nothing is connected yet.
+    /// Creates a client for the broker, without connecting.
     pub(crate) fn client(&self) -> Result<Client, Usage> {
         let client = Client::trusting(&self.server, self.ca.as_deref())?;
         let mut client = client.with_configured_proxy()?;
@@ -40,18 +40,18 @@ impl Profile {
             client = client.with_certificate(file)?;
         }
         let client = client.with_token(self.token.as_deref());
-        Ok(client.within(self.account.as_deref()))
+        Ok(client.with_account(self.account.as_deref()))
     }
 }
 
-/// The profiles of whoever runs the command, by name.
+/// The current user's profiles, by name.
 pub(crate) struct Profiles(pub(crate) BTreeMap<String, Profile>);
 
 impl Profiles {
-    /// Reads the file of the profiles. Without a file there are none.
+    /// Reads the profiles. A missing file counts as empty.
     pub(crate) fn read() -> Result<Self> {
         // A service may have no home, or one that it cannot enter.
-        let Some(file) = file().filter(|file| file.exists()) else {
+        let Some(file) = profiles_path().filter(|file| file.exists()) else {
             return Ok(Self(BTreeMap::new()));
         };
         let text = millrace_trust::text::read(&file)?;
@@ -63,10 +63,10 @@ impl Profiles {
         Ok(Self(profiles))
     }
 
-    /// Replaces the file in one step. Only its owner can read the new file.
+    /// Replaces the file atomically, and returns its path. Only its owner can read it.
     pub(crate) fn write(&self) -> Result<PathBuf> {
-        let file =
-            file().context("profiles require a home directory: set HOME or XDG_CONFIG_HOME")?;
+        let file = profiles_path()
+            .context("profiles require a home directory: set HOME or XDG_CONFIG_HOME")?;
         let write = || {
             let folder = file.parent().ok_or(ErrorKind::InvalidInput)?;
             DirBuilder::new()
@@ -82,21 +82,22 @@ impl Profiles {
         Ok(file)
     }
 
-    /// The refusal of a name that no profile has.
+    /// Builds the error for a profile that does not exist.
     pub(crate) fn unknown(&self, name: &str) -> Usage {
         let names: Vec<&str> = self.0.keys().map(String::as_str).collect();
-        Usage::new(match names.is_empty() {
-            true => format!("profile {name} not found: create it with `millrace login`"),
-            false => format!(
+        Usage::new(if names.is_empty() {
+            format!("profile {name} not found: create it with `millrace login`")
+        } else {
+            format!(
                 "profile {name} not found; available profiles: {}",
                 names.join(", ")
-            ),
+            )
         })
     }
 }
 
-/// Where the profiles are, by the XDG Base Directory Specification.
-fn file() -> Option<PathBuf> {
+/// Returns the path of the profiles, following the XDG Base Directory Specification.
+fn profiles_path() -> Option<PathBuf> {
     let folder = |name| std::env::var_os(name).map(PathBuf::from);
     let config = folder("XDG_CONFIG_HOME").filter(|it| it.is_absolute());
     let config = config.or_else(|| Some(std::env::home_dir()?.join(".config")))?;

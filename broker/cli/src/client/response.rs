@@ -1,6 +1,7 @@
 //! Typed views of the broker's responses.
 //!
-//! A command keeps the response as JSON, which `--output json` prints unchanged, and uses [`decode`]
+//! A command keeps the response as JSON, which `--output json` prints unchanged, and uses
+//! [`decode`]
 //! for the fields that it acts on. Unknown fields are ignored, and a field that release 0.1.0 may
 //! omit is optional. Shared types are in this module; the others are next to their command.
 
@@ -29,7 +30,7 @@ pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T> {
     T::deserialize(json).context("unexpected response from the broker")
 }
 
-/// The label of a version as part of a sentence, where `none` would be misread.
+/// Returns the label of a version for use in a sentence, where `none` would be misread.
 pub(crate) fn version_name(label: &str) -> &str {
     match label {
         "none" => "the version without a plugin",
@@ -37,7 +38,7 @@ pub(crate) fn version_name(label: &str) -> &str {
     }
 }
 
-/// As [`version_name`], with the number of the version if it has one.
+/// Like [`version_name`], with the number of the version if it has one.
 pub(crate) fn numbered_name(label: &str, number: Option<u64>) -> String {
     match (number, label) {
         (None, label) => version_name(label).to_owned(),
@@ -70,7 +71,7 @@ impl Pages {
         let Some(endpoint) = self.next.take() else {
             return Ok(None);
         };
-        let Page { items, next } = decode(&client.get(endpoint).await?)?;
+        let Page { items, next } = client.get_as(endpoint).await?;
         self.next = next.map(|after| self.first.clone().query("after", Some(after)));
         Ok(Some(items))
     }
@@ -93,7 +94,18 @@ pub(crate) struct Queue {
     pub(crate) name: String,
     pub(crate) max_entries: Option<u64>,
     pub(crate) max_bytes: Option<u64>,
+    pub(crate) max_leased: Option<u64>,
+    pub(crate) max_leased_per_key: Option<u64>,
+    #[serde(default)]
+    pub(crate) paused: bool,
+    pub(crate) push: Option<Push>,
     pub(crate) counters: Option<Counters>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Push {
+    #[serde(default)]
+    pub(crate) paused: bool,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
@@ -103,6 +115,8 @@ pub(crate) struct Counters {
     pub(crate) delayed: u64,
     #[serde(default)]
     pub(crate) bytes: u64,
+    #[serde(default)]
+    pub(crate) rewindable: u64,
     pub(crate) oldest_ready_age_seconds: Option<u64>,
 }
 
@@ -116,6 +130,47 @@ pub(crate) async fn queues(client: &mut Client, prefix: Option<&str>) -> Result<
         queues.extend(decode::<Vec<Queue>>(&items.into())?);
     }
     Ok(queues)
+}
+
+/// The position of a subscription that runs from retained events.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Cursor {
+    pub(crate) next: u64,
+    pub(crate) last: u64,
+    pub(crate) lag: u64,
+    pub(crate) obstacle: Option<Obstacle>,
+    /// Absent unless timers are pending.
+    pub(crate) timers: Option<Timers>,
+}
+
+/// The error that stops a cursor or a job.
+#[derive(Deserialize)]
+pub(crate) struct Obstacle {
+    pub(crate) code: Option<String>,
+    pub(crate) detail: String,
+    pub(crate) plugin: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Timers {
+    pub(crate) pending: u64,
+    pub(crate) next_due_at: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Subscription {
+    #[serde(default)]
+    pub(crate) paused: bool,
+}
+
+/// A plugin version with its configuration: one stage of a pipeline.
+#[derive(Deserialize)]
+pub(crate) struct Binding {
+    pub(crate) name: String,
+    pub(crate) version: String,
+    #[serde(default)]
+    pub(crate) config: Value,
 }
 
 #[derive(Deserialize)]

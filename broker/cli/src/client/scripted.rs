@@ -1,5 +1,5 @@
-//! A server for tests of the command line: it gives the answers it was told, in order, and keeps
-//! what it was asked. What a broker really answers is tested with a real one, in the tests room.
+//! A mock server for unit tests. It sends prepared responses in order, and records the requests.
+//! The integration tests cover real brokers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,30 +8,28 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A request as it came.
+/// A recorded request.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct RecordedRequest {
     /// Request line and headers.
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-impl Asked {
-    /// The body as JSON.
+impl RecordedRequest {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).expect("the client sends JSON")
     }
 }
 
-/// The server.
 #[derive(Debug)]
 pub(crate) struct Scripted {
     pub(crate) url: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
     connections: Arc<AtomicUsize>,
 }
 
-/// An answer with a body of JSON.
+/// Formats an HTTP response with a JSON body.
 pub(crate) fn reply(status: u16, body: &str) -> String {
     format!(
         "HTTP/1.1 {status} X\r\netag: \"v7\"\r\ncontent-length: {}\r\n\r\n{body}",
@@ -40,73 +38,77 @@ pub(crate) fn reply(status: u16, body: &str) -> String {
 }
 
 impl Scripted {
-    /// Listens on a free port; answers follow one another over whatever connections come.
-    pub(crate) async fn start(answers: Vec<String>) -> Self {
+    /// Listens on a free port, and sends `responses` in order, across connections.
+    pub(crate) async fn start(responses: Vec<String>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
         let server = Self {
             url,
-            asked: Arc::default(),
+            requests: Arc::default(),
             connections: Arc::default(),
         };
-        let (asked, connections) = (server.asked.clone(), server.connections.clone());
+        let (requests, connections) = (server.requests.clone(), server.connections.clone());
         tokio::spawn(async move {
-            let mut answers = answers.into_iter();
+            let mut responses = responses.into_iter();
             while let Ok((stream, _)) = listener.accept().await {
                 connections.fetch_add(1, Ordering::SeqCst);
-                converse(stream, &mut answers, &asked).await;
+                serve_connection(stream, &mut responses, &requests).await;
             }
         });
         server
     }
 
-    /// The requests so far.
-    pub(crate) fn requests(&self) -> Vec<Asked> {
-        self.asked
+    pub(crate) fn requests(&self) -> Vec<RecordedRequest> {
+        self.requests
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    /// How many connections came.
+    /// Returns the number of accepted connections.
     pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 }
 
-async fn converse(
+async fn serve_connection(
     mut stream: TcpStream,
-    answers: &mut impl Iterator<Item = String>,
-    asked: &Mutex<Vec<Asked>>,
+    responses: &mut impl Iterator<Item = String>,
+    requests: &Mutex<Vec<RecordedRequest>>,
 ) {
-    while let Some(request) = read(&mut stream).await {
-        asked
+    while let Some(request) = read_request(&mut stream).await {
+        requests
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .push(request);
-        let answer = answers.next().expect("an answer for every request");
-        stream.write_all(answer.as_bytes()).await.expect("written");
-        if answer.contains("connection: close") {
+        let response = responses
+            .next()
+            .expect("the script has a response for every request");
+        stream
+            .write_all(response.as_bytes())
+            .await
+            .expect("written");
+        if response.contains("connection: close") {
             return;
         }
     }
 }
 
-async fn read(stream: &mut TcpStream) -> Option<Asked> {
+async fn read_request(stream: &mut TcpStream) -> Option<RecordedRequest> {
     let mut text = String::new();
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n")
             && body.len() >= content_length(head)
         {
-            return Some(Asked {
+            return Some(RecordedRequest {
                 head: head.to_owned(),
                 body: body.to_owned(),
             });
         }
-        let mut piece = [0; 4096];
-        match stream.read(&mut piece).await {
+        let mut chunk = [0; 4096];
+        match stream.read(&mut chunk).await {
             Ok(0) | Err(_) => return None,
-            Ok(length) => text.push_str(std::str::from_utf8(&piece[..length]).expect("ASCII")),
+            Ok(length) => text.push_str(std::str::from_utf8(&chunk[..length]).expect("ASCII")),
         }
     }
 }

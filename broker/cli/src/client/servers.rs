@@ -1,4 +1,4 @@
-//! The value of `--server`: the URLs of one or more nodes of a cluster.
+//! Parses `--server`: the URLs of one or more nodes of a cluster.
 
 use std::collections::VecDeque;
 
@@ -6,31 +6,48 @@ use hyper::Uri;
 
 use crate::failure::Usage;
 
-/// Whether the nodes use TLS, and the `host:port` of each.
-pub(crate) fn parse(list: &str) -> Result<(bool, VecDeque<String>), Usage> {
+#[derive(Debug)]
+pub(crate) struct Servers {
+    pub(crate) has_tls: bool,
+    /// The `host:port` of each node.
+    pub(crate) authorities: VecDeque<String>,
+}
+
+pub(crate) fn parse(list: &str) -> Result<Servers, Usage> {
     let nodes = list.split(',').map(str::trim).map(|url| {
         parse_one(url)
             .map_err(|why| Usage::new(format!("--server {url}: {why}; expected http://HOST:PORT")))
     });
-    let (schemes, nodes): (Vec<_>, _) = nodes.collect::<Result<_, _>>()?;
+    let nodes: Vec<Server> = nodes.collect::<Result<_, _>>()?;
+    let has_tls = nodes.iter().any(|it| it.has_tls);
     // A failover must not send the token unencrypted.
-    if schemes.contains(&true) && schemes.contains(&false) {
+    if has_tls && nodes.iter().any(|it| !it.has_tls) {
         return Err(Usage::new(format!(
             "--server {list}: use https:// for all nodes or for none"
         )));
     }
-    Ok((schemes.contains(&true), nodes))
+    let authorities = nodes.into_iter().map(|it| it.authority).collect();
+    Ok(Servers {
+        has_tls,
+        authorities,
+    })
 }
 
-/// Whether `list` has every node of `part`, with the same scheme.
+/// Returns whether `list` has every node of `part`, with the same scheme.
 pub(crate) fn includes(list: &str, part: &str) -> bool {
     let (Ok(list), Ok(part)) = (parse(list), parse(part)) else {
         return false;
     };
-    list.0 == part.0 && part.1.iter().all(|it| list.1.contains(it))
+    let is_listed = |node| list.authorities.contains(node);
+    list.has_tls == part.has_tls && part.authorities.iter().all(is_listed)
 }
 
-fn parse_one(server: &str) -> Result<(bool, String), &'static str> {
+struct Server {
+    has_tls: bool,
+    authority: String,
+}
+
+fn parse_one(server: &str) -> Result<Server, &'static str> {
     let url = if server.contains("://") {
         server.to_owned()
     } else {
@@ -56,10 +73,8 @@ fn parse_one(server: &str) -> Result<(bool, String), &'static str> {
     if has_port && uri.port_u16().is_none() {
         return Err("the port must be a number up to 65535");
     }
-    Ok((
-        has_tls,
-        format!("{host}:{}", uri.port_u16().unwrap_or(port)),
-    ))
+    let authority = format!("{host}:{}", uri.port_u16().unwrap_or(port));
+    Ok(Server { has_tls, authority })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Progress and interruption of a command that makes several requests.
+//! Shows the progress of a command that makes several requests, and handles Ctrl-C.
 
 use anyhow::{Result, anyhow};
 use indicatif::ProgressBar;
@@ -9,7 +9,7 @@ use crate::{failure, output};
 pub(crate) struct Steps(ProgressBar);
 
 impl Steps {
-    /// `total` is `None` if it is not known in advance.
+    /// Creates a counter. `total` is `None` if it is not known in advance.
     pub(crate) fn new(verb: &'static str, total: Option<u64>) -> Self {
         Self(output::progress(total.unwrap_or(0), "items", verb))
     }
@@ -31,11 +31,11 @@ impl Steps {
     }
 
     /// Runs `work` until it ends or the user presses Ctrl-C. If it stops halfway, prints the note
-    /// that `resumption` writes for the count so far.
+    /// that `resume_advice` returns for the count so far.
     pub(crate) async fn run<T>(
         &self,
         work: impl Future<Output = Result<T>>,
-        resumption: impl FnOnce(u64) -> String,
+        resume_advice: impl FnOnce(u64) -> String,
     ) -> Result<T> {
         let result = tokio::select! {
             result = work => result,
@@ -43,10 +43,10 @@ impl Steps {
         };
         self.0.finish_and_clear();
         let has_begun = |error: &anyhow::Error| {
-            failure::may_pass(error) || self.done() > 0 && !failure::is_closed_pipe(error)
+            failure::is_transient(error) || self.done() > 0 && !failure::is_closed_pipe(error)
         };
         if result.as_ref().is_err_and(has_begun) {
-            failure::note(&resumption(self.done()));
+            failure::note(&resume_advice(self.done()));
         }
         result
     }

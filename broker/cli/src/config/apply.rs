@@ -4,26 +4,26 @@ use anyhow::Result;
 
 use super::change::{Change, Condition};
 use super::key::in_account;
-use super::rounds::Rounds;
+use super::rounds::{Refusals, Rounds};
 use crate::client::Client;
 use crate::failure::Problem;
 use crate::input::stages::timers;
 
-/// Applies the changes. A refused change does not stop the rest.
+/// Applies the changes, and returns the refusals. A refused change does not stop the rest.
 pub(crate) async fn attempt(
     client: &mut Client,
     changes: &[Change],
     on_applied: &(dyn Fn() + Sync),
-) -> Result<Vec<(usize, anyhow::Error)>> {
+) -> Result<Refusals> {
     let mut rounds = Rounds::new(changes.len());
     while !rounds.pending.is_empty() {
         let mut refusals = Vec::new();
-        for &at in &rounds.pending {
-            match send(client, &changes[at]).await {
+        for &index in &rounds.pending {
+            match send(client, &changes[index]).await {
                 Ok(()) => on_applied(),
-                Err(error) if error.is::<Problem>() => refusals.push((at, error)),
-                // The broker does not respond.
-                Err(error) => return Err(changes[at].failed(error)),
+                Err(error) if error.is::<Problem>() => refusals.push((index, error)),
+                // Any other error means that the broker is unreachable.
+                Err(error) => return Err(changes[index].failed(error)),
             }
         }
         rounds.finish(refusals);

@@ -1,4 +1,4 @@
-//! The differences between a configuration file and a broker.
+//! Compares a configuration file with a broker, and turns the differences into requests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use super::difference::Difference;
 use super::document::Document;
 use super::key::{Key, in_account};
-use super::listing::{self, PAUSABLE, SUBSCRIPTIONS, Things, kinds};
+use super::listing::{self, PAUSABLE, Resources, SUBSCRIPTIONS, kinds};
 use crate::catalog::subscription::{BECOMES_STRICT, becomes_strict};
-use crate::client::{Answer, Client, Endpoint, Payload};
+use crate::client::{Client, Endpoint, HttpResponse, Payload};
 use crate::input::stages;
+use crate::input::values::Subscription;
 use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
 use crate::{failure, output};
 
@@ -30,16 +31,16 @@ pub(crate) struct Change {
     pub(super) verb: Verb,
     /// The header `Millrace-Project`, for a resource of a project.
     record: Option<String>,
-    /// `None` for a change that only stores that record.
-    pub(super) listed: Option<Listed>,
+    /// `None` for a change that only stores that record, and is not shown to the user.
+    pub(super) details: Option<ChangeDetails>,
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Verb {
     Create(Value),
     Change(Value),
-    /// The file leaves out settings that the resource has. Only a dry run can tell whether they
-    /// have their defaults already.
+    /// The file omits settings that the resource has. Only a dry run can show whether they already
+    /// have their defaults.
     Confirm(Value),
     Deploy(Value),
     Delete,
@@ -48,9 +49,9 @@ pub(super) enum Verb {
     Refused(&'static str),
 }
 
-/// What people are told of a change, beside its resource.
+/// The details that are printed with a change.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Listed {
+pub(super) struct ChangeDetails {
     pub(super) differences: Vec<Difference>,
     pub(super) notes: Vec<String>,
     pub(super) has_new_version: bool,
@@ -64,6 +65,12 @@ pub(super) enum Condition {
     Version(String),
 }
 
+struct Request<'a> {
+    method: Method,
+    endpoint: Endpoint,
+    body: Option<&'a Value>,
+}
+
 impl Change {
     pub(super) fn new(key: &Key, verb: Verb) -> Self {
         Self {
@@ -72,7 +79,7 @@ impl Change {
             account: key.account.clone(),
             verb,
             record: None,
-            listed: Some(Listed::default()),
+            details: Some(ChangeDetails::default()),
         }
     }
 
@@ -85,27 +92,39 @@ impl Change {
         Key::new(self.account.as_deref(), &self.kind, &self.name)
     }
 
-    fn request(&self) -> (Method, Endpoint, Option<&Value>) {
+    fn request(&self) -> Request<'_> {
         let key = self.key();
-        match (&self.verb, key.deployable(), self.config()) {
+        let (method, endpoint, body) = match (&self.verb, key.deployable(), self.config()) {
             (Verb::Deploy(body), Some(on), _) => {
                 (Method::POST, on.endpoint("deployments"), Some(body))
             }
-            (Verb::DeleteIfEmpty, ..) => (
-                Method::DELETE,
-                key.endpoint().query("if_empty", Some(true)),
-                None,
-            ),
+            (Verb::DeleteIfEmpty, ..) => {
+                let endpoint = key.endpoint().query("if_empty", Some(true));
+                (Method::DELETE, endpoint, None)
+            }
             (_, _, None) => (Method::DELETE, key.endpoint(), None),
             (_, _, config) => (Method::PUT, key.endpoint(), config),
+        };
+        Request {
+            method,
+            endpoint,
+            body,
         }
     }
 
-    pub(super) async fn send(&self, client: &mut Client, condition: &Condition) -> Result<Answer> {
+    pub(super) async fn send(
+        &self,
+        client: &mut Client,
+        condition: &Condition,
+    ) -> Result<HttpResponse> {
         if matches!(self.verb, Verb::Refused(_)) {
             bail!("a refused change cannot be sent");
         }
-        let (method, endpoint, body) = self.request();
+        let Request {
+            method,
+            endpoint,
+            body,
+        } = self.request();
         let mut headers = Vec::from_iter(body.map(|_| ("content-type", "application/json")));
         headers.extend(self.record.as_deref().map(|it| ("millrace-project", it)));
         headers.extend(match condition {
@@ -118,9 +137,13 @@ impl Change {
         in_account(client, self.account.as_ref(), send).await
     }
 
-    /// The request as an item of a dry run.
-    pub(super) fn in_dry_run(&self) -> Value {
-        let (method, endpoint, body) = self.request();
+    /// Converts the request to an item of a dry run.
+    pub(super) fn to_dry_run_item(&self) -> Value {
+        let Request {
+            method,
+            endpoint,
+            body,
+        } = self.request();
         let mut request = json!({ "method": method.as_str(), "path": endpoint.as_str() });
         if let Some(body) = body {
             request["body"] = body.clone();
@@ -131,13 +154,13 @@ impl Change {
         request
     }
 
-    /// Whether the resource would use this plugin version, written `NAME@VERSION`.
+    /// Returns whether the resource would use this plugin version, written `NAME@VERSION`.
     pub(crate) fn uses(&self, plugin: &str) -> bool {
         let mut used = self.config().into_iter().flat_map(stages::used);
         used.any(|it| it == plugin)
     }
 
-    /// The configuration to put; `None` for other requests.
+    /// Returns the configuration to put; `None` for other requests.
     pub(super) fn config(&self) -> Option<&Value> {
         match &self.verb {
             Verb::Create(config) | Verb::Change(config) | Verb::Confirm(config) => Some(config),
@@ -149,26 +172,30 @@ impl Change {
         matches!(self.verb, Verb::Create(_))
     }
 
-    /// The subscription that it changes, if that can have timers.
-    pub(super) fn subscription_with_cursor(&self) -> Option<crate::input::values::Subscription> {
-        let is_it = self.kind == SUBSCRIPTIONS && self.config()?["run"] == "from_events";
-        self.name.parse().ok().filter(|_| is_it && !self.creates())
+    /// Returns the existing subscription that this change updates, if that can have timers.
+    pub(super) fn subscription_with_cursor(&self) -> Option<Subscription> {
+        let has_cursor = self.kind == SUBSCRIPTIONS && self.config()?["run"] == "from_events";
+        self.name
+            .parse()
+            .ok()
+            .filter(|_| has_cursor && !self.creates())
     }
 
+    /// Adds this change to `error` as its context.
     pub(super) fn failed(&self, error: anyhow::Error) -> anyhow::Error {
         error.context(self.to_string())
     }
 
-    /// The position of the change among those of all accounts, as [`changes`] orders them.
+    /// Returns the position of the change among those of all accounts, as [`changes`] orders them.
     fn rank(&self) -> usize {
-        let (kinds, at) = (kinds(), self.key().rank());
+        let (kinds, rank) = (kinds(), self.key().rank());
         match self.verb {
-            Verb::Delete => 2 * kinds.len() - at,
-            _ => at,
+            Verb::Delete => 2 * kinds.len() - rank,
+            _ => rank,
         }
     }
 
-    /// What is done, in one word.
+    /// Returns the verb for messages.
     pub(super) fn word(&self) -> &'static str {
         match self.verb {
             Verb::Create(_) => "create",
@@ -201,20 +228,20 @@ pub(super) async fn plan(
 ) -> Result<(Vec<Change>, BTreeMap<Key, Value>)> {
     let mut sections = vec![(None, listing::shown_in_own(client).await?, &file.own)];
     for (account, wanted) in &file.accounts {
-        let present = match listing::shown_in(client, account).await {
-            Err(error) if failure::is(&error, "account_not_found") => Things::new(),
+        let current = match listing::shown_in(client, account).await {
+            Err(error) if failure::has_code(&error, "account_not_found") => Resources::new(),
             shown => shown.with_context(|| format!("account {account}"))?,
         };
-        sections.push((Some(account.as_str()), present, wanted));
+        sections.push((Some(account.as_str()), current, wanted));
     }
     let (mut planned, mut all) = (Vec::new(), BTreeMap::new());
-    for (account, present, wanted) in sections {
-        let present = listing::settings(present, read_only);
-        for mut change in changes(&present, wanted, prune) {
+    for (account, current, wanted) in sections {
+        let current = listing::settings(current, read_only);
+        for mut change in changes(&current, wanted, prune) {
             change.account = account.map(str::to_owned);
             planned.push(change);
         }
-        for (kind, configs) in present {
+        for (kind, configs) in current {
             all.extend(
                 configs
                     .into_iter()
@@ -227,24 +254,25 @@ pub(super) async fn plan(
     Ok((planned, all))
 }
 
-/// What there is to do, in the order of [`kinds`]; deletions come last, the other way round.
-pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Change> {
+/// Returns the changes from `current` to `wanted` in the order of [`kinds`], followed by the
+/// deletions in reverse order.
+pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> Vec<Change> {
     let (mut changes, mut deletions) = (Vec::new(), Vec::new());
-    let none = BTreeMap::new();
+    let empty = BTreeMap::new();
     for kind in kinds() {
-        let own = present.get(kind).unwrap_or(&none);
-        let given = wanted.get(kind).unwrap_or(&none);
+        let existing = current.get(kind).unwrap_or(&empty);
+        let given = wanted.get(kind).unwrap_or(&empty);
         let change = |name: &String, verb| Change::new(&Key::new(None, kind, name), verb);
         for (name, config) in given {
-            let config = &with_pause(kind, config, own.get(name));
-            let stored = [SUBSCRIPTIONS, "topics"]
+            let config = &with_pause(kind, config, existing.get(name));
+            let normalized = [SUBSCRIPTIONS, "topics"]
                 .contains(&kind)
                 .then(|| stages::normalized(config));
-            let stored = stored.as_ref().unwrap_or(config);
-            match own.get(name) {
+            let normalized = normalized.as_ref().unwrap_or(config);
+            match existing.get(name) {
                 None => changes.push(change(name, Verb::Create(config.clone()))),
-                Some(present) if !has(present, stored) => {
-                    if becomes_strict(&present["filter"], &config["filter"]) {
+                Some(current) if !has(current, normalized) => {
+                    if becomes_strict(&current["filter"], &config["filter"]) {
                         let name = output::one_line(name);
                         failure::note(&format!(
                             "{kind} {name}: {BECOMES_STRICT}; set its absence to keep that"
@@ -252,26 +280,26 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
                     }
                     changes.push(change(name, Verb::Change(config.clone())));
                 }
-                Some(present) if names_all(stored, present) => {}
+                Some(current) if names_all(normalized, current) => {}
                 Some(_) => changes.push(change(name, Verb::Confirm(config.clone()))),
             }
         }
-        let gone = own
+        let removed = existing
             .keys()
             .filter(|name| prune && !given.contains_key(*name));
-        deletions.extend(gone.map(|name| change(name, Verb::Delete)));
+        deletions.extend(removed.map(|name| change(name, Verb::Delete)));
     }
     changes.extend(deletions.into_iter().rev());
     changes
 }
 
-/// An operator pauses something in an incident. A restart with `--apply` must not resume it, so
-/// only a file that names `paused` changes that.
-fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
+/// Keeps the pause of a resource, unless the file names `paused`. A restart with `--apply` must not
+/// resume what an operator has paused during an incident.
+fn with_pause(kind: &str, wanted: &Value, current: Option<&Value>) -> Value {
     let mut wanted = wanted.clone();
-    let is_paused = present.is_some_and(|it| it["paused"] == true || it["push"]["paused"] == true);
+    let is_paused = current.is_some_and(|it| it["paused"] == true || it["push"]["paused"] == true);
     // A queue keeps its pause when the file adds or removes `push`.
-    let place = if wanted["push"].is_object() {
+    let pointer = if wanted["push"].is_object() {
         "/push"
     } else {
         ""
@@ -279,22 +307,22 @@ fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
     if is_paused
         && PAUSABLE.contains(&kind)
         && wanted.get("paused").is_none()
-        && let Some(fields) = wanted.pointer_mut(place).and_then(Value::as_object_mut)
+        && let Some(fields) = wanted.pointer_mut(pointer).and_then(Value::as_object_mut)
     {
         fields.entry("paused").or_insert(true.into());
     }
     wanted
 }
 
-/// Whether the file names every setting that writing it would reset, at any depth.
-fn names_all(wanted: &Value, present: &Value) -> bool {
-    if let (Value::Array(wanted), Value::Array(present)) = (wanted, present) {
+/// Returns whether the file names every setting that writing it would reset, at any depth.
+fn names_all(wanted: &Value, current: &Value) -> bool {
+    if let (Value::Array(wanted), Value::Array(current)) = (wanted, current) {
         return wanted
             .iter()
-            .zip(present)
-            .all(|(it, own)| names_all(it, own));
+            .zip(current)
+            .all(|(it, existing)| names_all(it, existing));
     }
-    let mut fields = present.as_object().into_iter().flatten();
+    let mut fields = current.as_object().into_iter().flatten();
     fields.all(|(name, value)| match wanted.get(name) {
         Some(it) => names_all(it, value),
         // `with_pause` has added a pause that is in force.

@@ -1,4 +1,4 @@
-//! The differences between two configurations, field by field.
+//! Compares two configurations field by field, and formats the differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,54 +14,64 @@ use crate::output::one_line;
 /// command changes no subscription.
 pub(super) const JQ_VERSION: &str = "1.1.0";
 
-/// Values up to this length stand on the line of their field.
+/// Values up to this length are printed on the same line as their field.
 const SHORT_CHARS_MAX: usize = 30;
 
 /// Longer JSON is spread over several lines.
 const JSON_LINE_BYTES_MAX: usize = 100;
 
-/// A field with two values. A side that lacks the field has none.
+/// A field that differs. The value is `None` on a side that lacks the field.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Difference {
     /// The path to the field, with dots.
     pub(super) field: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    before: Option<Value>,
+    pub(super) before: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<Value>,
+    pub(super) after: Option<Value>,
 }
 
-/// The differences of two configurations, without their trials.
+/// Compares two configurations, without their trials.
 pub(super) fn between(kind: &str, before: &Fields, after: &Fields) -> Vec<Difference> {
     let names = BTreeSet::from_iter(before.values.keys().chain(after.values.keys()));
-    let of_field =
-        |name: &String| in_field(kind, name, [before, after].map(|it| it.values.get(name)));
-    names.into_iter().flat_map(of_field).collect()
+    let compare_field =
+        |name: &String| in_field(kind, name, before.values.get(name), after.values.get(name));
+    names.into_iter().flat_map(compare_field).collect()
 }
 
-/// The differences between two values of one of the [`Fields`].
-pub(super) fn in_field(kind: &str, field: &str, values: [Option<&Value>; 2]) -> Vec<Difference> {
-    let [before, after] = values.map(|value| match value {
-        Some(version) if field == VERSION => as_written(kind, version),
+/// Compares the old and the new value of one of the [`Fields`].
+pub(super) fn in_field(
+    kind: &str,
+    field: &str,
+    before: Option<&Value>,
+    after: Option<&Value>,
+) -> Vec<Difference> {
+    let [before, after] = [before, after].map(|value| match value {
+        Some(version) if field == VERSION => to_short_fields(kind, version),
         value => BTreeMap::from_iter(value.map(|it| (field.to_owned(), it.clone()))),
     });
-    let mut found = Vec::new();
+    let mut differences = Vec::new();
     for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
-        compare(name, before.get(name), after.get(name), &mut found);
+        compare(name, before.get(name), after.get(name), &mut differences);
     }
-    found
+    differences
 }
 
-fn compare(path: &str, before: Option<&Value>, after: Option<&Value>, found: &mut Vec<Difference>) {
+fn compare(
+    path: &str,
+    before: Option<&Value>,
+    after: Option<&Value>,
+    differences: &mut Vec<Difference>,
+) {
     match (before, after) {
         _ if before == after => {}
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
             for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
                 let path = format!("{path}.{name}");
-                compare(&path, before.get(name), after.get(name), found);
+                compare(&path, before.get(name), after.get(name), differences);
             }
         }
-        _ => found.push(Difference {
+        _ => differences.push(Difference {
             field: path.to_owned(),
             before: before.cloned(),
             after: after.cloned(),
@@ -69,9 +79,9 @@ fn compare(path: &str, before: Option<&Value>, after: Option<&Value>, found: &mu
     }
 }
 
-/// The fields with which a project file writes a version.
-pub(super) fn as_written(kind: &str, version: &Value) -> BTreeMap<String, Value> {
-    let stages = Vec::from_iter(stages::of(version).iter().map(short_stage));
+/// Converts a version to the short fields of a project file, such as `jq` and `destinations`.
+pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, Value> {
+    let stages = Vec::from_iter(stages::listed_in(version).iter().map(short_stage));
     let mut fields = BTreeMap::new();
     let mut add = |name: &str, value: &Value| {
         fields.extend((!value.is_null()).then(|| (name.to_owned(), value.clone())));
@@ -96,7 +106,7 @@ pub(super) fn as_written(kind: &str, version: &Value) -> BTreeMap<String, Value>
     fields
 }
 
-/// The stage for which a project file writes `jq: EXPRESSION`.
+/// Builds the stage that a project file writes as `jq: EXPRESSION`.
 pub(super) fn jq_stage(expression: &str) -> Value {
     let config = stages::jq_config(expression.trim_end());
     json!({"name": stages::JQ, "version": JQ_VERSION, "config": config})
@@ -110,7 +120,7 @@ fn short_stage(stage: &Value) -> Value {
 }
 
 impl Difference {
-    /// Lines for people. Those of the first value begin with `-`, and of the second with `+`.
+    /// Formats the difference as a diff. Old lines begin with `-`, and new ones with `+`.
     pub(super) fn lines(&self) -> Vec<String> {
         let field = one_line(&self.field);
         let [before, after] = [&self.before, &self.after].map(|it| text_lines(it.as_ref()));
@@ -124,9 +134,10 @@ impl Difference {
             _ => {}
         }
         // Values of different types can have the same text.
-        let [before, after] = match before == after {
-            true => [&self.before, &self.after].map(|it| vec![one_line(&json!(it).to_string())]),
-            false => [before, after],
+        let [before, after] = if before == after {
+            [&self.before, &self.after].map(|it| vec![one_line(&json!(it).to_string())])
+        } else {
+            [before, after]
         };
         let same = |(old, new): &(&String, &String)| old == new;
         let head = before.iter().zip(&after).take_while(same).count();
@@ -151,7 +162,8 @@ impl Difference {
     }
 }
 
-/// A text line by line, a list of objects item by item, a stage by its name, and anything else as JSON.
+/// Splits a value into lines for a diff. Text keeps its lines, a list of objects gets lines for
+/// each item, a stage is shown by name, and anything else as JSON.
 fn text_lines(value: Option<&Value>) -> Vec<String> {
     match value {
         None => Vec::new(),
@@ -163,8 +175,8 @@ fn text_lines(value: Option<&Value>) -> Vec<String> {
             if stage.as_object().is_some_and(|it| it.len() == 1) && stage["jq"].is_string() =>
         {
             let lines = text_lines(Some(&stage["jq"])).into_iter().enumerate();
-            let lines =
-                lines.map(|(at, it)| format!("{}{it}", if at == 0 { "jq: " } else { "    " }));
+            let lines = lines
+                .map(|(index, it)| format!("{}{it}", if index == 0 { "jq: " } else { "    " }));
             lines.collect()
         }
         Some(stage) if let Some(line) = stage_line(stage) => vec![line],
@@ -175,7 +187,7 @@ fn text_lines(value: Option<&Value>) -> Vec<String> {
     }
 }
 
-/// `NAME@VERSION`, and the configuration if there is one.
+/// Formats a stage as `NAME@VERSION`, followed by its configuration if it has one.
 fn stage_line(stage: &Value) -> Option<String> {
     let mut rest = stage.as_object()?.clone();
     let (name, version) = (rest.remove("name")?, rest.remove("version")?);
@@ -191,7 +203,7 @@ mod tests {
     use super::*;
 
     fn lines(kind: &str, before: &Value, after: &Value) -> String {
-        let [before, after] = [before, after].map(|it| Fields::of(kind, it));
+        let [before, after] = [before, after].map(|it| Fields::from_config(kind, it));
         let all = between(kind, &before, &after);
         Vec::from_iter(all.iter().flat_map(Difference::lines)).join("\n")
     }

@@ -7,7 +7,7 @@ use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::listing::{ACCOUNTS, SUBSCRIPTIONS, Things, kinds};
+use super::listing::{ACCOUNTS, Resources, SUBSCRIPTIONS, kinds};
 use crate::input::values::Subscription;
 use crate::output;
 
@@ -22,40 +22,40 @@ pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
 pub(super) struct Document {
     /// The resources of the client's own account.
     #[serde(flatten)]
-    pub(super) own: Things,
+    pub(super) own: Resources,
     /// The resources of other accounts, by account.
     #[serde(
         rename = "account_resources",
         skip_serializing_if = "BTreeMap::is_empty"
     )]
-    pub(super) accounts: BTreeMap<String, Things>,
+    pub(super) accounts: BTreeMap<String, Resources>,
 }
 
 impl Document {
-    /// Reads the text of a file, and checks all that can be checked without a broker.
+    /// Parses a file, and checks everything that needs no broker.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let malformed = |why| format!("not in the format of `config export`: {why}");
-        let mut json = exact_json(text).map_err(malformed)?;
+        let mut json = parse_exact_json(text).map_err(malformed)?;
         // Editors find their schema through this member.
         json.as_object_mut().and_then(|it| it.remove("$schema"));
-        let mut own: Things =
+        let mut own: Resources =
             serde_json::from_value(json).map_err(|it| malformed(it.to_string()))?;
         let mut accounts = BTreeMap::new();
         for (account, section) in own.remove(SECTIONS).unwrap_or_default() {
-            let things = read_section(&account, section);
-            let things = things.map_err(|why| format!("{SECTIONS} {account:?}: {why}"))?;
-            accounts.insert(account, things);
+            let resources = read_section(&account, section);
+            let resources = resources.map_err(|why| format!("{SECTIONS} {account:?}: {why}"))?;
+            accounts.insert(account, resources);
         }
         check(&own)?;
         Ok(Self { own, accounts })
     }
 }
 
-/// Reads JSON that has no name twice in an object, and no number that would be rounded.
-pub(super) fn exact_json(text: &str) -> Result<Value, String> {
+/// Parses JSON. Rejects duplicate member names, and numbers that would be rounded.
+pub(super) fn parse_exact_json(text: &str) -> Result<Value, String> {
     let explain = |error| crate::input::json_error::explain(text, &error);
     serde_json::from_str::<UniqueNames>(text).map_err(explain)?;
-    // Parsing rounds such a number, so the broker could not refuse it any more.
+    // Parsing would round such a number before the broker could refuse it.
     if let Some(number) = output::inexact_number(text) {
         return Err(format!(
             "the number {number} would be rounded: configuration stores 64-bit integers and \
@@ -86,18 +86,19 @@ pub(super) fn check_name(kind: &str, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn read_section(account: &str, section: Value) -> Result<Things, String> {
+fn read_section(account: &str, section: Value) -> Result<Resources, String> {
     check_account(account)?;
-    let things: Things = serde_json::from_value(section).map_err(|error| error.to_string())?;
-    if things.contains_key(ACCOUNTS) {
+    let resources: Resources =
+        serde_json::from_value(section).map_err(|error| error.to_string())?;
+    if resources.contains_key(ACCOUNTS) {
         return Err(format!("{ACCOUNTS:?} belongs at the top level"));
     }
-    check(&things).map(|()| things)
+    check(&resources).map(|()| resources)
 }
 
-fn check(things: &Things) -> Result<(), String> {
+fn check(resources: &Resources) -> Result<(), String> {
     let kinds = kinds();
-    for (kind, configs) in things {
+    for (kind, configs) in resources {
         if !kinds.contains(&kind.as_str()) {
             return Err(format!(
                 "unknown resource kind {kind:?}; expected one of {}",
@@ -116,7 +117,7 @@ fn check(things: &Things) -> Result<(), String> {
     Ok(())
 }
 
-/// Any JSON in which no object has a name twice. A map would keep the last one silently.
+/// Validates that no JSON object has a duplicate name. A map would silently keep the last value.
 struct UniqueNames;
 
 impl<'de> Deserialize<'de> for UniqueNames {

@@ -11,7 +11,8 @@ use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
 
-/// The errors with which a broker declines a dry run as a whole: it is too old, or the run too big.
+/// The error codes with which a broker declines a whole dry run: it is too old, or the run too
+/// large.
 const NO_DRY_RUN: [&str; 5] = [
     "not_found",
     "method_not_allowed",
@@ -23,9 +24,9 @@ const NO_DRY_RUN: [&str; 5] = [
 /// The permissions that the changes need.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Rights {
-    /// Those of the real requests.
+    /// The permissions of the real requests.
     Write,
-    /// Only `get`. The broker then reports every accepted change as effective.
+    /// Only the permission `get`. The broker then reports every accepted change as effective.
     Read,
 }
 
@@ -37,15 +38,15 @@ pub(super) enum DryRun {
 }
 
 pub(super) struct Checked {
-    /// In an order in which they succeed.
+    /// The accepted changes, in an order in which they succeed.
     pub(super) accepted: Vec<Accepted>,
     pub(super) refused: Refusals,
 }
 
 pub(super) struct Accepted {
     /// The index of the change.
-    pub(super) at: usize,
-    /// Whether it would have an effect.
+    pub(super) index: usize,
+    /// Whether the change would have an effect.
     pub(super) changed: bool,
     /// The resource after a `PUT`. Release 0.3.0 does not show it.
     pub(super) after: Value,
@@ -71,10 +72,10 @@ struct Outcome {
 pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights) -> Result<DryRun> {
     let (mut rounds, mut accepted) = (Rounds::new(changes.len()), Vec::<Accepted>::new());
     while !rounds.pending.is_empty() {
-        let earlier = Vec::from_iter(accepted.iter().filter(|it| it.changed).map(|it| it.at));
+        let earlier = Vec::from_iter(accepted.iter().filter(|it| it.changed).map(|it| it.index));
         let sent = earlier.iter().chain(&rounds.pending);
-        let mut body =
-            json!({ "requests": Vec::from_iter(sent.map(|at| changes[*at].in_dry_run())) });
+        let requests = Vec::from_iter(sent.map(|index| changes[*index].to_dry_run_item()));
+        let mut body = json!({ "requests": requests });
         if rights == Rights::Read {
             body["plan"] = json!(true);
         }
@@ -88,15 +89,19 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
         let is_complete = results.len() == earlier.len() + rounds.pending.len();
         ensure!(is_complete, "the dry run lacks results");
         let mut refusals = Vec::new();
-        for (&at, result) in rounds.pending.iter().zip(results.split_off(earlier.len())) {
+        for (&index, result) in rounds.pending.iter().zip(results.split_off(earlier.len())) {
             let Outcome {
                 problem,
                 changed,
                 after,
             } = result;
             match problem {
-                Some(problem) => refusals.push((at, anyhow::Error::from(problem))),
-                None => accepted.push(Accepted { at, changed, after }),
+                Some(problem) => refusals.push((index, anyhow::Error::from(problem))),
+                None => accepted.push(Accepted {
+                    index,
+                    changed,
+                    after,
+                }),
             }
         }
         rounds.finish(refusals);
@@ -105,19 +110,20 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
     Ok(DryRun::Checked(Checked { accepted, refused }))
 }
 
-/// Starts a backtest of `change`, after the changes `before` it. Returns the member `impact` of the
-/// response, or the refusal of `change`.
+/// Starts a backtest of `change` in a dry run that first makes the changes `before`. Returns the
+/// member `impact` of the response; the inner error is the refusal of `change`.
 pub(super) async fn impact(
     client: &mut Client,
     before: &[Change],
     change: &Change,
     wanted: &Value,
 ) -> Result<Result<Value>> {
-    // The dry run is in the account of the change, and a request without an account would be too.
+    // The dry run uses the account of `change`, so requests for the client's own account would go
+    // to the wrong one.
     let before = before
         .iter()
         .filter(|it| it.account.is_some() || change.account.is_none());
-    let requests = Vec::from_iter(before.chain([change]).map(Change::in_dry_run));
+    let requests = Vec::from_iter(before.chain([change]).map(Change::to_dry_run_item));
     let body = json!({"plan": true, "requests": requests, "impact": wanted});
     let post =
         async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;

@@ -1,4 +1,4 @@
-//! `config export`: the configuration of all accounts, and notes on what it lacks.
+//! `config export`: reads the configuration of all accounts, and notes what it omits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::document::{DEFAULT_ACCOUNT, Document};
-use super::listing::{self, ACCOUNTS, PAUSABLE, SUBSCRIPTIONS, Things};
+use super::listing::{self, ACCOUNTS, PAUSABLE, Resources, SUBSCRIPTIONS};
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
 use crate::input::stages;
@@ -24,7 +24,7 @@ pub(super) async fn export(
 ) -> Result<(Document, Vec<String>)> {
     let mut notes = Vec::new();
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-        let is_hidden = kind == ACCOUNTS && failure::is(error, "forbidden");
+        let is_hidden = kind == ACCOUNTS && failure::has_code(error, "forbidden");
         if is_hidden {
             notes.push(
                 "other accounts are not exported: you lack permission to list them".to_owned(),
@@ -51,15 +51,15 @@ pub(super) async fn export(
             continue;
         }
         match listing::shown_in(client, account).await {
-            Ok(mut things) => {
+            Ok(mut resources) => {
                 let prefix = format!("{account}:");
-                omissions.add(&prefix, &mut things, project);
+                omissions.add(&prefix, &mut resources, project);
                 let previous = client.replace_account(Some(account.clone()));
                 omissions.remove_shipped(client, &prefix).await;
                 client.replace_account(previous);
-                accounts.insert(account.clone(), exported(things, &read_only));
+                accounts.insert(account.clone(), exported(resources, &read_only));
             }
-            Err(error) if failure::is(&error, "forbidden") => {
+            Err(error) if failure::has_code(&error, "forbidden") => {
                 notes.push(format!("account {account} is not exported: {error}"));
             }
             Err(error) => return Err(error.context(format!("account {account}"))),
@@ -70,22 +70,24 @@ pub(super) async fn export(
     Ok((Document { own, accounts }, notes))
 }
 
-/// The settings without `"paused": false`, with which the file would end every later pause.
-fn exported(shown: Things, read_only: &ReadOnly) -> Things {
-    let mut things = listing::settings(shown, read_only);
-    let pausable = things
+/// Returns the settings to export. `"paused": false` is removed, because applying the file would
+/// otherwise end every later pause.
+fn exported(shown: Resources, read_only: &ReadOnly) -> Resources {
+    let mut resources = listing::settings(shown, read_only);
+    let pausable = resources
         .iter_mut()
         .filter(|(kind, _)| PAUSABLE.iter().any(|it| it == *kind));
     for config in pausable.flat_map(|(_, all)| all.values_mut()) {
-        for place in ["", "/push"] {
-            if let Some(Value::Object(fields)) = config.pointer_mut(place) {
+        for pointer in ["", "/push"] {
+            if let Some(Value::Object(fields)) = config.pointer_mut(pointer) {
                 fields.retain(|name, value| name != "paused" || *value != false);
             }
         }
     }
-    things
+    resources
 }
 
+/// Describes what the export omits of a trial.
 fn omitted_trial(trial: Trial, is_project: bool) -> &'static str {
     match trial {
         Trial::Partial if is_project => "the open trials of these, which `apply` leaves running",
@@ -95,24 +97,24 @@ fn omitted_trial(trial: Trial, is_project: bool) -> &'static str {
     }
 }
 
-/// The names of the resources of which an export lacks a part, by that part.
+/// The parts that an export omits, each with the names of the affected resources.
 #[derive(Default)]
 struct Omissions(BTreeMap<&'static str, BTreeSet<String>>);
 
 impl Omissions {
-    /// Adds the resources of one account, with `prefix` in front of their names, and gives those
-    /// that are switching their new version: applying the file later must not restore the old one.
-    fn add(&mut self, prefix: &str, things: &mut Things, project: Option<&str>) {
+    /// Records the omissions of one account, with `prefix` before each name. Also removes the
+    /// resources of other projects, and replaces a switching version with the new one, so that
+    /// applying the file later does not restore the old one.
+    fn add(&mut self, prefix: &str, resources: &mut Resources, project: Option<&str>) {
         let mut add = |part, name: &str| {
             let names = self.0.entry(part).or_default();
             names.insert(format!("{prefix}{name}"));
         };
-        let is_foreign = |it: &Value| {
-            project
-                .zip(it["project"]["name"].as_str())
-                .is_some_and(|(own, it)| own != it)
+        let is_foreign = |shown: &Value| {
+            let owner = shown["project"]["name"].as_str();
+            project.zip(owner).is_some_and(|(own, owner)| own != owner)
         };
-        for (kind, all) in things.iter_mut() {
+        for (kind, all) in resources.iter_mut() {
             for (name, _) in all.extract_if(.., |_, it| is_foreign(it)) {
                 add(
                     "these resources of other projects",
@@ -121,8 +123,8 @@ impl Omissions {
             }
         }
         for kind in [SUBSCRIPTIONS, "topics"] {
-            for (name, config) in things.get_mut(kind).into_iter().flatten() {
-                let Some(open) = Trial::of(config) else {
+            for (name, config) in resources.get_mut(kind).into_iter().flatten() {
+                let Some(open) = Trial::from_config(config) else {
                     continue;
                 };
                 // A canary or shadow is a setting that a file may manage.
@@ -132,16 +134,16 @@ impl Omissions {
                 add(omitted_trial(open, project.is_some()), name);
             }
         }
-        self.add_secrets(prefix, things);
+        self.add_secrets(prefix, resources);
     }
 
-    /// Adds the secrets and plugins of one account.
-    fn add_secrets(&mut self, prefix: &str, things: &Things) {
+    /// Records the secrets and plugins of one account.
+    fn add_secrets(&mut self, prefix: &str, resources: &Resources) {
         let mut add = |part, name: &str| {
             let names = self.0.entry(part).or_default();
             names.insert(format!("{prefix}{name}"));
         };
-        for (name, queue) in &things["queues"] {
+        for (name, queue) in &resources["queues"] {
             if queue["push"].is_object() {
                 add(
                     "the signing secrets of these queues, if they have any",
@@ -152,12 +154,12 @@ impl Omissions {
                 add("the push headers of these queues", name);
             }
         }
-        for (name, topic) in &things["topics"] {
+        for (name, topic) in &resources["topics"] {
             if topic["webhook"].is_object() {
                 add("the webhook secrets of these topics", name);
             }
         }
-        for (name, notifier) in &things["notifiers"] {
+        for (name, notifier) in &resources["notifiers"] {
             if notifier["webhook"].is_object() {
                 add(
                     "the signing secrets of these notifiers, if they have any",
@@ -168,18 +170,18 @@ impl Omissions {
                 add("the Slack URLs of these notifiers", name);
             }
         }
-        for (name, link) in &things["links"] {
+        for (name, link) in &resources["links"] {
             if link["remote"]["credentials"].is_object() {
                 add("the credentials of these links", name);
             }
         }
-        for name in things["users"].keys() {
+        for name in resources["users"].keys() {
             add("the keys of these users", name);
         }
-        let bound = things[SUBSCRIPTIONS]
+        let bound = resources[SUBSCRIPTIONS]
             .values()
-            .chain(things["topics"].values())
-            .chain(things["links"].values());
+            .chain(resources["topics"].values())
+            .chain(resources["links"].values());
         for plugin in bound.flat_map(stages::used) {
             add(PLUGINS, &plugin);
         }
@@ -194,8 +196,7 @@ impl Omissions {
         // Without the permission to list plugins, the note names all of them.
         let page = client.get(first).await.unwrap_or_default();
         for plugin in shipped::listed(&page) {
-            let text = |field: &str| plugin[field].as_str().unwrap_or_default();
-            omitted.remove(&format!("{prefix}{}@{}", text("name"), text("version")));
+            omitted.remove(&format!("{prefix}{}@{}", plugin.name, plugin.version));
         }
         self.0.retain(|_, names| !names.is_empty());
     }

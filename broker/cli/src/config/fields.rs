@@ -1,4 +1,4 @@
-//! [`Fields`]: a configuration, split into the parts that change independently of each other.
+//! Splits a configuration into the fields that change independently of each other.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    pub(super) fn of(kind: &str, config: &Value) -> Self {
+    /// Splits the configuration of a resource of `kind`.
+    pub(super) fn from_config(kind: &str, config: &Value) -> Self {
         let mut fields = config.as_object().cloned().unwrap_or_default();
         let trial = trial_field(kind).and_then(|it| fields.remove(it));
         if let Some(version) = take_version(kind, &mut fields) {
@@ -43,11 +44,11 @@ impl Fields {
         }
     }
 
-    /// The body of the `PUT` that gives a resource these fields.
+    /// Builds the body of the `PUT` that gives a resource these fields.
     pub(super) fn body(&self, kind: &str) -> Value {
         let mut body = Map::from_iter(self.values.clone());
         if body.remove(PUSH_PAUSED).is_some() {
-            // A queue keeps its pause when it loses its push.
+            // Without `push`, the pause moves to the queue itself.
             match body.get_mut("push").and_then(Value::as_object_mut) {
                 Some(push) => push.insert("paused".to_owned(), true.into()),
                 None => body.insert("paused".to_owned(), true.into()),
@@ -55,7 +56,7 @@ impl Fields {
         }
         match body.remove(VERSION) {
             Some(version) if kind == TOPICS => {
-                let admission = stages::admission(stages::of(&version), &Value::Null);
+                let admission = stages::admission(stages::listed_in(&version), &Value::Null);
                 body.insert("admission".to_owned(), admission);
             }
             Some(Value::Object(parts)) => body.extend(parts),
@@ -66,38 +67,40 @@ impl Fields {
         body.into()
     }
 
-    /// The version that remains if a trial fails.
+    /// Returns the version that remains if a trial fails.
     pub(super) fn version(&self) -> Option<&Value> {
         self.values.get(VERSION)
     }
 
-    /// The version on trial.
+    /// Returns the version on trial.
     pub(super) fn tried(&self) -> Option<Value> {
         let (trial, mut version) = (self.trial.as_ref()?, self.version()?.clone());
-        version["plugins"] = stages::of(trial).into();
+        version["plugins"] = stages::listed_in(trial).into();
         for part in ["filter", "to"] {
-            if let Some(own) = trial.get(part) {
-                version[part] = own.clone();
+            if let Some(value) = trial.get(part) {
+                version[part] = value.clone();
             }
         }
         Some(version)
     }
 
-    /// The open trial in a few words, such as "canary at 10 %".
+    /// Describes the open trial, as in "canary at 10 %".
     pub(super) fn trial_name(&self) -> Option<String> {
         let trial = self.trial.as_ref()?;
-        Some(match trial::Trial::of(&json!({ "canary": trial }))? {
-            trial::Trial::Migration => "state migration".to_owned(),
-            trial::Trial::GuardedSwitch if trial["steps"].is_array() => {
-                "canary at 100 %".to_owned()
-            }
-            trial::Trial::GuardedSwitch => "guarded switch".to_owned(),
-            trial::Trial::Partial if trial["share_percent"] == 0 => "shadow".to_owned(),
-            trial::Trial::Partial => format!("canary at {} %", trial["share_percent"]),
-        })
+        Some(
+            match trial::Trial::from_config(&json!({ "canary": trial }))? {
+                trial::Trial::Migration => "state migration".to_owned(),
+                trial::Trial::GuardedSwitch if trial["steps"].is_array() => {
+                    "canary at 100 %".to_owned()
+                }
+                trial::Trial::GuardedSwitch => "guarded switch".to_owned(),
+                trial::Trial::Partial if trial["share_percent"] == 0 => "shadow".to_owned(),
+                trial::Trial::Partial => format!("canary at {} %", trial["share_percent"]),
+            },
+        )
     }
 
-    /// A sentence for the trial and for the pause of `before`, if these fields end them.
+    /// Returns a note for the trial and for the pause of `before`, if these fields end them.
     pub(super) fn ended(&self, before: &Self) -> Vec<String> {
         let trial = before
             .trial_name()
@@ -114,12 +117,12 @@ impl Fields {
         PAUSES.iter().any(|it| self.values.contains_key(*it))
     }
 
-    /// The value of a field; `null` if it is absent.
+    /// Returns the value of a field; `null` if it is absent.
     pub(super) fn get(&self, field: &str) -> &Value {
         self.values.get(field).unwrap_or(&Value::Null)
     }
 
-    /// Sets a field, or removes it.
+    /// Sets a field, or removes it if `value` is `None`.
     pub(super) fn set(&mut self, field: &str, value: Option<&Value>) {
         match value {
             Some(value) => self.values.insert(field.to_owned(), value.clone()),
@@ -128,6 +131,7 @@ impl Fields {
     }
 }
 
+/// Returns the field that holds the trial, for the kinds that can have one.
 pub(super) fn trial_field(kind: &str) -> Option<&'static str> {
     match kind {
         SUBSCRIPTIONS => Some("canary"),
@@ -136,12 +140,13 @@ pub(super) fn trial_field(kind: &str) -> Option<&'static str> {
     }
 }
 
+/// Removes the fields of the version from `fields`, and returns them as one value.
 fn take_version(kind: &str, fields: &mut Map<String, Value>) -> Option<Value> {
     let mut take = |name: &str| fields.remove(name).unwrap_or_default();
     match kind {
         SUBSCRIPTIONS => {
             let holder = json!({"plugin": take("plugin"), "plugins": take("plugins")});
-            let stages = stages::of(&holder);
+            let stages = stages::listed_in(&holder);
             Some(json!({"filter": take("filter"), "plugins": stages, "to": take("to")}))
         }
         TOPICS => {

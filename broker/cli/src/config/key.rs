@@ -1,4 +1,4 @@
-//! [`Key`]: identifies a resource of any kind and account.
+//! Identifies a resource of any kind and account.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::output;
 pub(super) struct Key {
     /// The account, unless it is the client's own.
     pub(super) account: Option<String>,
-    /// The plural, as in a file.
+    /// The kind in the plural, such as `queues`.
     pub(super) kind: String,
     pub(super) name: String,
 }
@@ -28,8 +28,8 @@ impl Key {
 
     pub(super) fn endpoint(&self) -> Endpoint {
         let mut policies = RESOURCE_POLICIES.iter();
-        if let Some((_, of)) = policies.find(|(kind, _)| *kind == self.kind) {
-            return policy_of(of, &self.name);
+        if let Some((_, owner_kind)) = policies.find(|(kind, _)| *kind == self.kind) {
+            return policy_of(owner_kind, &self.name);
         }
         match self.deployable().filter(|it| !it.is_admission()) {
             Some(subscription) => subscription.path(),
@@ -37,7 +37,7 @@ impl Key {
         }
     }
 
-    /// The subscription, or the admission of the topic. Other kinds have no versions.
+    /// Returns the subscription, or the topic's admission. Other kinds have no versions.
     pub(super) fn deployable(&self) -> Option<Subscription> {
         match self.kind.as_str() {
             TOPICS => Some(Subscription::admission(self.name.clone())),
@@ -46,13 +46,13 @@ impl Key {
         }
     }
 
-    /// The position of its kind in an order that mostly satisfies dependencies.
+    /// Returns the position of the resource's kind in [`kinds`].
     pub(super) fn rank(&self) -> usize {
-        let at = kinds().iter().position(|kind| *kind == self.kind);
-        at.unwrap_or_default()
+        let position = kinds().iter().position(|kind| *kind == self.kind);
+        position.unwrap_or_default()
     }
 
-    /// The singular of its kind.
+    /// Returns the singular of the resource's kind.
     pub(super) fn noun(&self) -> String {
         match self.kind.strip_suffix("ies") {
             Some(stem) => format!("{stem}y"),
@@ -60,13 +60,13 @@ impl Key {
         }
     }
 
-    /// The name with the prefix of its account, if that is another one.
+    /// Returns the name, prefixed with the account unless that is the client's own.
     pub(super) fn full_name(&self) -> String {
         let prefix = self.account.as_ref().map(|it| format!("{it}:"));
         prefix.unwrap_or_default() + &output::one_line(&self.name)
     }
 
-    /// The form that options take: `queue/orders`.
+    /// Returns the form that options take, such as `queue/orders`.
     pub(super) fn id(&self) -> String {
         format!("{}/{}", self.noun(), self.full_name())
     }

@@ -22,10 +22,10 @@ pub(super) const SUBSCRIPTIONS: &str = "subscriptions";
 pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
 
-/// Configurations by kind and name; subscriptions by topic and name.
-pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
+/// Configurations by kind and name. The name of a subscription is `TOPIC/NAME`.
+pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Value>>;
 
-/// All kinds in an order that mostly works: things before those that need them.
+/// Returns all kinds, in an order that satisfies most dependencies.
 pub(super) fn kinds() -> Vec<&'static str> {
     let [first @ .., links, last] = KINDS;
     let mut kinds = Vec::from(first);
@@ -36,72 +36,76 @@ pub(super) fn kinds() -> Vec<&'static str> {
     kinds
 }
 
-/// Everything that the broker has.
-pub(crate) async fn all(client: &mut Client) -> Result<Things> {
-    let things = shown_in_own(client).await?;
-    Ok(settings(things, &ReadOnly::fetch(client).await))
+/// Reads the settings of all resources in the client's account.
+pub(crate) async fn all(client: &mut Client) -> Result<Resources> {
+    let resources = shown_in_own(client).await?;
+    Ok(settings(resources, &ReadOnly::fetch(client).await))
 }
 
-/// The resources of the client's own account, with the read-only fields.
-pub(super) async fn shown_in_own(client: &mut Client) -> Result<Things> {
+/// Reads the resources of the client's own account, with their read-only fields.
+pub(super) async fn shown_in_own(client: &mut Client) -> Result<Resources> {
     // Only the default account may list accounts.
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-        kind == ACCOUNTS && failure::is(error, "forbidden")
+        kind == ACCOUNTS && failure::has_code(error, "forbidden")
     };
     shown(client, &mut is_optional).await
 }
 
-/// The resources of another account than the client's own, with the read-only fields.
-pub(super) async fn shown_in(client: &mut Client, account: &str) -> Result<Things> {
+/// Reads the resources of another account, with their read-only fields.
+pub(super) async fn shown_in(client: &mut Client, account: &str) -> Result<Resources> {
     let own = client.replace_account(Some(account.to_owned()));
-    let things = shown(client, &mut |kind, _| kind == ACCOUNTS).await;
+    let resources = shown(client, &mut |kind, _| kind == ACCOUNTS).await;
     client.replace_account(own);
-    let mut things = things?;
+    let mut resources = resources?;
     // Operators see the list of accounts in each of them.
-    things.remove(ACCOUNTS);
-    Ok(things)
+    resources.remove(ACCOUNTS);
+    Ok(resources)
 }
 
-/// Everything that the broker has, with the read-only fields. A kind that cannot be listed is empty
-/// if `is_optional` accepts the error.
+/// Reads the resources of the selected account, with their read-only fields. A kind that cannot be
+/// listed is empty if `is_optional` accepts the error.
 pub(crate) async fn shown(
     client: &mut Client,
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
-) -> Result<Things> {
-    let mut things = Things::new();
+) -> Result<Resources> {
+    let mut resources = Resources::new();
     for kind in KINDS {
-        let own = match list(client, &Endpoint::of(["v1", kind])).await {
-            // Brokers and policies from before links keep working.
-            Err(error) if kind == "links" && failure::is(&error, "not_found") => BTreeMap::new(),
+        let listed = match list(client, &Endpoint::of(["v1", kind])).await {
+            // Older brokers have no links, and older policies do not allow listing them.
+            Err(error) if kind == "links" && failure::has_code(&error, "not_found") => {
+                BTreeMap::new()
+            }
             Err(error) if is_optional(kind, &error) => BTreeMap::new(),
-            Err(error) if kind == "links" && failure::is(&error, "forbidden") => {
+            Err(error) if kind == "links" && failure::has_code(&error, "forbidden") => {
                 failure::note("links are omitted: you lack permission to list them");
                 BTreeMap::new()
             }
-            own => own?,
+            listed => listed?,
         };
-        things.insert(kind.to_owned(), own);
+        resources.insert(kind.to_owned(), listed);
     }
     // Leave out the built-in policies and alarms (version 0).
     for kind in ["policies", "alarms"] {
-        let things = things.entry(kind.to_owned()).or_default();
-        things.retain(|_, thing| thing["version"] != 0);
+        let resources = resources.entry(kind.to_owned()).or_default();
+        resources.retain(|_, resource| resource["version"] != 0);
     }
-    let subscriptions = subscriptions(client, &things[TOPICS]).await?;
-    things.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
-    for (kind, of) in RESOURCE_POLICIES {
+    let subscriptions = subscriptions(client, &resources[TOPICS]).await?;
+    resources.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
+    for (kind, owner_kind) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
-        let owners = things[of].iter().filter(|(_, it)| it["has_policy"] == true);
+        let owners = resources[owner_kind]
+            .iter()
+            .filter(|(_, it)| it["has_policy"] == true);
         for (name, _) in owners {
-            let policy = client.get(policy_of(of, name)).await?;
+            let policy = client.get(policy_of(owner_kind, name)).await?;
             policies.insert(name.clone(), policy);
         }
-        things.insert(kind.to_owned(), policies);
+        resources.insert(kind.to_owned(), policies);
     }
-    Ok(things)
+    Ok(resources)
 }
 
-/// The subscriptions of these topics, by topic and name.
+/// Reads the subscriptions of `topics`, keyed by `TOPIC/NAME`.
 async fn subscriptions(
     client: &mut Client,
     topics: &BTreeMap<String, Value>,
@@ -115,7 +119,7 @@ async fn subscriptions(
         let items = match pages.next(client).await {
             Ok(Some(items)) => items,
             Ok(None) => return Ok(found),
-            // The list of all topics is newer, and a policy can allow only those of single ones.
+            // Older brokers lack this route, and a policy may allow only single topics.
             Err(error) if ["not_found", "forbidden"].contains(&failure::code(&error)) => break,
             Err(error) => return Err(error),
         };
@@ -133,23 +137,23 @@ async fn subscriptions(
     }
     for topic in topics.keys() {
         let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]);
-        let own = list(client, &endpoint).await?.into_iter();
-        found.extend(own.map(|(name, config)| (format!("{topic}/{name}"), config)));
+        let listed = list(client, &endpoint).await?.into_iter();
+        found.extend(listed.map(|(name, config)| (format!("{topic}/{name}"), config)));
     }
     Ok(found)
 }
 
-/// The configurations without the read-only fields.
-pub(crate) fn settings(mut things: Things, read_only: &ReadOnly) -> Things {
-    for (kind, configs) in &mut things {
+/// Removes the read-only fields from all configurations.
+pub(crate) fn settings(mut resources: Resources, read_only: &ReadOnly) -> Resources {
+    for (kind, configs) in &mut resources {
         for config in configs.values_mut() {
             *config = settings_of(kind, config, read_only);
         }
     }
-    things
+    resources
 }
 
-/// One configuration without the read-only fields.
+/// Removes the read-only fields from one configuration.
 pub(super) fn settings_of(kind: &str, shown: &Value, read_only: &ReadOnly) -> Value {
     let mut fields = read_only.settings(&path_of(kind), shown);
     fields.retain(|field, value| !is_shown_default(field, value));
@@ -170,7 +174,7 @@ pub(super) fn settings_of(kind: &str, shown: &Value, read_only: &ReadOnly) -> Va
 /// The kinds that have `paused` or `push.paused`.
 pub(super) const PAUSABLE: [&str; 3] = ["queues", SUBSCRIPTIONS, "links"];
 
-/// Whether a response has this default although the stored configuration omits it.
+/// Returns whether a response has this default although the stored configuration omits it.
 fn is_shown_default(field: &str, value: &Value) -> bool {
     match field {
         "content_deduplication" => *value == false,
@@ -179,29 +183,32 @@ fn is_shown_default(field: &str, value: &Value) -> bool {
     }
 }
 
-/// The fixed segments in the path of a resource of this kind.
+/// Returns the fixed segments in the path of a resource of this kind.
 fn path_of(kind: &str) -> String {
-    match RESOURCE_POLICIES.iter().find(|(own, _)| *own == kind) {
-        Some((_, of)) => format!("{of}/policy"),
+    match RESOURCE_POLICIES
+        .iter()
+        .find(|(policy_kind, _)| *policy_kind == kind)
+    {
+        Some((_, owner_kind)) => format!("{owner_kind}/policy"),
         None if kind == SUBSCRIPTIONS => format!("topics/{kind}"),
         None => kind.to_owned(),
     }
 }
 
-pub(super) fn policy_of(things: &str, name: &str) -> Endpoint {
-    Endpoint::of(["v1", things, name, "policy"])
+pub(super) fn policy_of(owner_kind: &str, name: &str) -> Endpoint {
+    Endpoint::of(["v1", owner_kind, name, "policy"])
 }
 
-/// The things of a list by name.
+/// Reads all pages of a list, keyed by name.
 pub(crate) async fn list(
     client: &mut Client,
     endpoint: &Endpoint,
 ) -> Result<BTreeMap<String, Value>> {
-    let (mut pages, mut things) = (Pages::new(endpoint.clone()), BTreeMap::new());
+    let (mut pages, mut resources) = (Pages::new(endpoint.clone()), BTreeMap::new());
     while let Some(items) = pages.next(client).await? {
         for item in items {
-            things.insert(decode::<Named>(&item)?.name, item);
+            resources.insert(decode::<Named>(&item)?.name, item);
         }
     }
-    Ok(things)
+    Ok(resources)
 }

@@ -1,4 +1,9 @@
-//! `millrace config …`: all topics, queues and the rest as one document.
+//! Applies files to a broker: `millrace config` for exported documents, and `plan`, `apply` and
+//! `test` for project files.
+//!
+//! Configurations stay generic JSON here, because they are compared and written back with settings
+//! that this version may not know. The broker supplies defaults and validation through dry runs.
+//! May use `catalog` and `messaging`.
 
 mod apply;
 mod change;
@@ -25,8 +30,8 @@ pub(crate) use apply::attempt;
 use change::Verb;
 pub(crate) use change::{Change, changes};
 use difference::Difference;
-pub(crate) use listing::{Things, all, list, settings, shown};
-use overwrite::{Mode, Prepared, Source};
+pub(crate) use listing::{Resources, all, list, settings, shown};
+use overwrite::{Prepared, Source};
 pub(crate) use project::{ApplyArgs, PlanArgs, TestArgs};
 use rounds::Refusals;
 pub use startup::{ApplyError, StartupConfig};
@@ -36,7 +41,7 @@ use crate::client::{Client, ClientArgs};
 use crate::output::{self, Output};
 use crate::{failure, start};
 
-/// What can be done with the configuration of a running broker.
+/// The `config` commands that talk to a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ConfigVerb {
     /// Print topics, queues, schedules, alarms, users and policies as JSON
@@ -83,6 +88,13 @@ and the `absence` of an unchanged filter. Each trial or pause that ends is named
     },
 }
 
+/// The options of `config apply`.
+#[derive(Clone, Copy, Default)]
+struct Mode {
+    prunes: bool,
+    is_dry_run: bool,
+}
+
 impl ConfigVerb {
     /// Runs the command.
     ///
@@ -98,7 +110,9 @@ impl ConfigVerb {
 /// # Errors
 /// When the document lacks a kind of resource.
 pub fn print_project_schema(openapi: &[u8]) -> Result<()> {
-    output::write_json(&project::schema::of(&serde_json::from_slice(openapi)?)?)
+    output::write_json(&project::schema::from_openapi(&serde_json::from_slice(
+        openapi,
+    )?)?)
 }
 
 async fn run(verb: ConfigVerb) -> Result<()> {
@@ -143,7 +157,7 @@ async fn apply_file(
     let Prepared { changes, refused } = overwrite::prepare(&mut client, &source, mode).await?;
     let changes = match refused {
         Ok(refused) if mode.is_dry_run => {
-            report(described(&changes, refused), "nothing was changed")?;
+            report(with_context(&changes, refused), "nothing was changed")?;
             changes
         }
         Err(why) if mode.is_dry_run => {
@@ -151,44 +165,51 @@ async fn apply_file(
             changes
         }
         refused => {
-            // The refusals of a project are final. Those of a document are found again.
+            // A project's refusals are final. A document's refused changes are sent anyway, and
+            // fail again.
             let mut refused = refused.unwrap_or_default();
-            refused.retain(|(at, _)| matches!(changes[*at].verb, Verb::Refused(_)));
-            let mut errors = described(&changes, refused);
+            refused.retain(|(index, _)| matches!(changes[*index].verb, Verb::Refused(_)));
+            let mut errors = with_context(&changes, refused);
             let mut changes = changes;
             changes.retain(|it| !matches!(it.verb, Verb::Refused(_)));
-            errors.extend(described(&changes, apply_all(&mut client, &changes).await?));
+            errors.extend(with_context(
+                &changes,
+                apply_all(&mut client, &changes).await?,
+            ));
             report(errors, "all other changes were applied")?;
             changes
         }
     };
     changes.iter().for_each(note_missing_secrets);
-    tell(out, &changes, mode.is_dry_run)
+    print_changes(out, &changes, mode.is_dry_run)
 }
 
 async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
     let total = changes.len();
     let steps = Steps::new("applying", Some(total as u64));
-    let resumption = |done| {
+    let resume_advice = |done| {
         format!(
             "{done} of {total} changes were applied, and perhaps one more; repeat the command to \
              finish"
         )
     };
     steps
-        .run(attempt(client, changes, &|| steps.advance(1)), resumption)
+        .run(
+            attempt(client, changes, &|| steps.advance(1)),
+            resume_advice,
+        )
         .await
 }
 
-/// The errors of refusals, each with its change.
-fn described(changes: &[Change], refused: Refusals) -> Vec<anyhow::Error> {
+/// Adds its change to the error of each refusal.
+fn with_context(changes: &[Change], refused: Refusals) -> Vec<anyhow::Error> {
     refused
         .into_iter()
-        .map(|(at, error)| changes[at].failed(error))
+        .map(|(index, error)| changes[index].failed(error))
         .collect()
 }
 
-/// Returns the first refusal as an error, after notes with the others and with `summary`.
+/// Returns the first refusal as the error. The other refusals and `summary` are printed as notes.
 fn report(refused: Vec<anyhow::Error>, summary: &str) -> Result<()> {
     let mut refused = refused.into_iter();
     let Some(first) = refused.next() else {
@@ -219,44 +240,45 @@ fn note_missing_secrets(change: &Change) {
     }
 }
 
-fn tell(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
-    let listed = Vec::from_iter(
+/// Prints a table of the changes, followed by the changed fields of each.
+fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
+    let details = Vec::from_iter(
         changes
             .iter()
-            .filter_map(|it| Some((it, it.listed.as_ref()?))),
+            .filter_map(|it| Some((it, it.details.as_ref()?))),
     );
-    let (mut rows, mut details) = (Vec::new(), String::new());
-    for (change, listed) in &listed {
+    let (mut rows, mut diffs) = (Vec::new(), String::new());
+    for (change, details) in &details {
         let members = [
             ("change", json!(change.word())),
             ("kind", json!(change.kind)),
             ("name", json!(change.name)),
             ("account", json!(change.account)),
-            ("fields", json!(listed.differences)),
-            ("notes", json!(listed.notes)),
+            ("fields", json!(details.differences)),
+            ("notes", json!(details.notes)),
         ];
         let mut row = BTreeMap::from(members);
         row.retain(|_, it: &mut Value| !it.is_null() && *it != json!([]));
         rows.push(row);
-        let notes = listed.notes.iter().map(|it| format!("note: {it}"));
+        let notes = details.notes.iter().map(|it| format!("note: {it}"));
         let lines = Vec::from_iter(
-            listed
+            details
                 .differences
                 .iter()
                 .flat_map(Difference::lines)
                 .chain(notes),
         );
         if !lines.is_empty() {
-            details += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
+            diffs += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
         }
     }
     let mut columns = vec!["change", "kind", "name"];
-    if listed.iter().any(|(change, _)| change.account.is_some()) {
+    if details.iter().any(|(change, _)| change.account.is_some()) {
         columns.push("account");
     }
-    let answer = json!({ "changes": rows, "done": !dry_run });
+    let response = json!({ "changes": rows, "done": !dry_run });
     out.rows(
-        &answer,
+        &response,
         "changes",
         &columns,
         "no changes: the broker matches the file",
@@ -264,5 +286,5 @@ fn tell(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }
-    output::write(output::harmless(&details).as_bytes())
+    output::write(output::harmless(&diffs).as_bytes())
 }

@@ -1,4 +1,5 @@
-//! The changes of `config apply` and `serve --apply`: the file wins, and versions switch at once.
+//! Computes the changes of `config apply` and `serve --apply`. The file overrides the broker, and
+//! versions switch at once.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,20 +8,20 @@ use anyhow::Result;
 use millrace_trust::text;
 use serde_json::Value;
 
-use super::change::{self, Change, Listed, Verb};
+use super::change::{self, Change, ChangeDetails, Verb};
 use super::document::Document;
 use super::dry_run::{self, Checked, DryRun, Rights};
 use super::fields::{Fields, VERSION};
 use super::key::{Key, in_account};
 use super::project::{self, Project};
 use super::rounds::Refusals;
-use super::{difference, listing};
+use super::{Mode, difference, listing};
 use crate::client::Client;
 use crate::failure::Usage;
 use crate::input::stages::timers;
 use crate::resource::ReadOnly;
 
-/// A file of either format.
+/// An exported document or a project file.
 #[derive(Debug)]
 pub(super) enum Source {
     Document(Document),
@@ -55,41 +56,31 @@ impl Source {
     }
 }
 
-/// How a file is applied.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Mode {
-    pub(super) prunes: bool,
-    pub(super) is_dry_run: bool,
-}
-
 /// The changes that a file makes.
 pub(super) struct Prepared {
     pub(super) changes: Vec<Change>,
-    /// Those that the broker would refuse, or why it cannot tell.
+    /// The changes that the broker would refuse, or the reason why it cannot check them.
     pub(super) refused: Result<Refusals>,
 }
 
 pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) -> Result<Prepared> {
     let mut prepared = match source {
-        Source::Document(document) => of_document(client, document, mode.prunes).await?,
+        Source::Document(document) => prepare_document(client, document, mode.prunes).await?,
         Source::Project(project) => {
-            let (changes, refused) =
-                project::overwrite(client, project, mode.prunes, mode.is_dry_run).await?;
+            let (changes, refused) = project::overwrite(client, project, mode).await?;
             Prepared {
                 changes,
                 refused: Ok(refused),
             }
         }
     };
-    // The real run warns of the timers that it has left behind.
+    // Only a dry run needs this note, because a real run warns after each change.
     for change in prepared.changes.iter_mut().filter(|_| mode.is_dry_run) {
-        let on = change.subscription_with_cursor();
-        if let Some((on, listed)) = on
-            .zip(change.listed.as_mut())
-            .filter(|it| it.1.has_new_version)
+        if let Some(on) = change.subscription_with_cursor()
+            && let Some(details) = change.details.as_mut().filter(|it| it.has_new_version)
         {
             let count = async |client: &mut Client| timers::before_change(client, &on).await;
-            listed
+            details
                 .notes
                 .extend(in_account(client, change.account.as_ref(), count).await);
         }
@@ -97,10 +88,14 @@ pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) ->
     Ok(prepared)
 }
 
-/// Lists what may differ, and lets a dry run sort out what does.
-async fn of_document(client: &mut Client, document: &Document, prunes: bool) -> Result<Prepared> {
+/// Lists the changes that may be needed, and drops those that a dry run shows to have no effect.
+async fn prepare_document(
+    client: &mut Client,
+    document: &Document,
+    prunes: bool,
+) -> Result<Prepared> {
     let read_only = ReadOnly::fetch(client).await;
-    let (candidates, present) = change::plan(client, document, &read_only, prunes).await?;
+    let (candidates, current) = change::plan(client, document, &read_only, prunes).await?;
     let Checked { accepted, refused } =
         match dry_run::run(client, &candidates, Rights::Write).await? {
             DryRun::Checked(checked) => checked,
@@ -111,10 +106,10 @@ async fn of_document(client: &mut Client, document: &Document, prunes: bool) -> 
                 });
             }
         };
-    let mut accepted = BTreeMap::from_iter(accepted.into_iter().map(|it| (it.at, it)));
-    let (mut changes, mut places) = (Vec::new(), BTreeMap::new());
-    for (at, mut change) in candidates.into_iter().enumerate() {
-        let result = accepted.remove(&at);
+    let mut accepted = BTreeMap::from_iter(accepted.into_iter().map(|it| (it.index, it)));
+    let (mut changes, mut new_indexes) = (Vec::new(), BTreeMap::new());
+    for (index, mut change) in candidates.into_iter().enumerate() {
+        let result = accepted.remove(&index);
         if result.as_ref().is_some_and(|it| !it.changed) {
             continue;
         }
@@ -122,25 +117,26 @@ async fn of_document(client: &mut Client, document: &Document, prunes: bool) -> 
             change.verb = Verb::Change(config.clone());
         }
         let key = change.key();
-        if let Some((result, before)) = result
-            .filter(|it| it.after.is_object())
-            .zip(present.get(&key))
+        if let Some(result) = result.filter(|it| it.after.is_object())
+            && let Some(before) = current.get(&key)
         {
             let after = listing::settings_of(&key.kind, &result.after, &read_only);
-            change.listed = Some(describe(&key, before, &after));
+            change.details = Some(describe(&key, before, &after));
         }
-        places.insert(at, changes.len());
+        new_indexes.insert(index, changes.len());
         changes.push(change);
     }
-    let refused = refused.into_iter().map(|(at, error)| (places[&at], error));
+    let refused = refused
+        .into_iter()
+        .map(|(index, error)| (new_indexes[&index], error));
     Ok(Prepared {
         refused: Ok(refused.collect()),
         changes,
     })
 }
 
-fn describe(key: &Key, before: &Value, after: &Value) -> Listed {
-    let [before, after] = [before, after].map(|it| Fields::of(&key.kind, it));
+fn describe(key: &Key, before: &Value, after: &Value) -> ChangeDetails {
+    let [before, after] = [before, after].map(|it| Fields::from_config(&key.kind, it));
     let mut notes = after.ended(&before);
     if after.trial != before.trial {
         notes.extend(
@@ -153,7 +149,7 @@ fn describe(key: &Key, before: &Value, after: &Value) -> Listed {
     if differences.is_empty() && notes.is_empty() {
         notes.push(change::SECRETS_CHANGE.to_owned());
     }
-    Listed {
+    ChangeDetails {
         differences,
         notes,
         has_new_version: before.get(VERSION) != after.get(VERSION),

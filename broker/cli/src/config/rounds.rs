@@ -1,13 +1,14 @@
-//! [`Rounds`]: the order in which changes are tried.
+//! Retries the changes that depend on other changes.
 
 use crate::failure;
 
 /// The errors of refused changes, each with the index of its change.
 pub(super) type Refusals = Vec<(usize, anyhow::Error)>;
 
-/// The order of attempts: a change that waits for another one is tried again after the others.
+/// Tracks rounds of attempts. A change that was refused for a missing or used resource is tried
+/// again in the next round, until a round makes no progress.
 pub(super) struct Rounds {
-    /// The changes of the next round.
+    /// The indexes of the changes for the next round.
     pub(super) pending: Vec<usize>,
     pub(super) refused: Refusals,
 }
@@ -22,14 +23,15 @@ impl Rounds {
 
     /// Ends a round in which these of the pending changes were refused.
     pub(super) fn finish(&mut self, refusals: Refusals) {
-        let waits = |(_, error): &(usize, anyhow::Error)| {
-            failure::code(error).ends_with("_not_found") || failure::is(error, "in_use")
+        let may_succeed_later = |(_, error): &(usize, anyhow::Error)| {
+            failure::code(error).ends_with("_not_found") || failure::has_code(error, "in_use")
         };
-        let (mut later, refused): (Refusals, Refusals) = refusals.into_iter().partition(waits);
+        let (mut later, refused): (Refusals, Refusals) =
+            refusals.into_iter().partition(may_succeed_later);
         self.refused.extend(refused);
         if later.len() == self.pending.len() {
             self.refused.append(&mut later);
         }
-        self.pending = later.into_iter().map(|(at, _)| at).collect();
+        self.pending = later.into_iter().map(|(index, _)| index).collect();
     }
 }

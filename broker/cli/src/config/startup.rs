@@ -5,10 +5,10 @@ use std::pin::Pin;
 
 use anyhow::{Result, anyhow};
 
-use super::apply;
 use super::change::Change;
-use super::overwrite::{self, Mode, Prepared, Source};
+use super::overwrite::{self, Prepared, Source};
 use super::rounds::Refusals;
+use super::{Mode, apply};
 use crate::client::Client;
 use crate::failure::{self, Problem};
 
@@ -64,22 +64,23 @@ impl StartupConfig {
     }
 }
 
-/// A change for the log, with its fields and with the trial or pause that it has ended.
+/// Describes a change for the log, with its fields and any trial or pause that it has ended.
 fn describe(change: &Change) -> Option<String> {
-    let listed = change.listed.as_ref()?;
-    let fields = listed.differences.iter().map(|it| it.field.as_str());
-    let details = Vec::from_iter(fields.chain(listed.notes.iter().map(String::as_str)));
-    Some(match details.is_empty() {
-        true => change.to_string(),
-        false => format!("{change} ({})", details.join("; ")),
+    let details = change.details.as_ref()?;
+    let fields = details.differences.iter().map(|it| it.field.as_str());
+    let parts = Vec::from_iter(fields.chain(details.notes.iter().map(String::as_str)));
+    Some(if parts.is_empty() {
+        change.to_string()
+    } else {
+        format!("{change} ({})", parts.join("; "))
     })
 }
 
 /// Joins all refusals into one error. A transient one goes first: it may have caused the others.
 fn check(changes: &[Change], refused: Refusals) -> Result<(), ApplyError> {
     let mut lines = Vec::new();
-    for (at, error) in refused {
-        let error = changes[at].failed(error);
+    for (index, error) in refused {
+        let error = changes[index].failed(error);
         if is_transient(&error) {
             return Err(ApplyError::Transient(error));
         }
@@ -93,5 +94,7 @@ fn check(changes: &[Change], refused: Refusals) -> Result<(), ApplyError> {
 
 fn is_transient(error: &anyhow::Error) -> bool {
     // Missing shared secrets have status 503, but only a restart with another setting helps.
-    error.is::<Problem>() && failure::may_pass(error) && !failure::is(error, "secrets_missing")
+    error.is::<Problem>()
+        && failure::is_transient(error)
+        && !failure::has_code(error, "secrets_missing")
 }

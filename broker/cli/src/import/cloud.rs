@@ -25,7 +25,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub(super) use options::{Cloud, CloudArgs, Options};
 
-use crate::config::Things;
+use crate::config::Resources;
 use crate::output::{self, count};
 use findings::Findings;
 use scratch::Scratch;
@@ -38,7 +38,7 @@ type Remotes = BTreeMap<String, Value>;
 
 /// The converted resources, and the source queues that need a link.
 struct Conversion {
-    file: Things,
+    file: Resources,
     remotes: Remotes,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn run(options: &Options<'_>) -> Result<()> {
         .map(|kind| count(file[&format!("{kind}s")].len() as u64, kind));
     file.retain(|_, resources| !resources.is_empty());
     output::write_json(&file)?;
-    output::tell(&format!(
+    output::eprint_line(&format!(
         "the file has {queues}, {topics}, {subscriptions} and {links}"
     ));
     if file.is_empty() {
@@ -71,7 +71,7 @@ pub(super) async fn run(options: &Options<'_>) -> Result<()> {
     findings.print()
 }
 
-async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Things> {
+async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Resources> {
     let ca = options.link_ca()?;
     let (kind, Conversion { mut file, remotes }) = match options.cloud {
         Cloud::Cmq => ("cmq", convert_cmq(options, findings).await?),

@@ -6,21 +6,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::client::Endpoint;
-use crate::config::Things;
+use crate::config::Resources;
 use crate::input::values::Subscription;
 
-/// The bits of a sequence above these are the message's partition.
+/// The low bits of a sequence, which number a message. The higher bits are its partition.
 pub(super) const SEQUENCE_BITS: u32 = 47;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PluginId {
+    pub(super) name: String,
+    pub(super) version: String,
+}
 
 /// The resources of one account of a broker.
 #[derive(Default)]
 pub(super) struct Inventory {
     /// Configurations, as `config export` prints them.
-    pub(super) configs: Things,
+    pub(super) configs: Resources,
     /// When each queue and topic was created, by kind and name.
     pub(super) created: BTreeMap<(String, String), String>,
-    /// The digests of plugin versions, by name and version.
-    pub(super) plugins: BTreeMap<(String, String), String>,
+    /// The digest of each plugin version.
+    pub(super) plugins: BTreeMap<PluginId, String>,
     /// The queues and parked lists, in the order in which they are copied.
     pub(super) lists: Vec<List>,
     /// Data of the source that an import does not copy.
@@ -28,14 +34,14 @@ pub(super) struct Inventory {
 }
 
 impl Inventory {
-    /// The names of the resources of a kind.
+    /// Returns the names of the resources of a kind.
     pub(super) fn names(&self, kind: &str) -> Vec<String> {
         let all = self.configs.get(kind).into_iter().flatten();
         all.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Whether both describe one broker, whatever node or address was asked: most resources that
-    /// both have were created in the same millisecond.
+    /// Returns whether both describe the same broker, even under different addresses. That is
+    /// assumed if most of their common resources were created in the same millisecond.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         let both = self.created.iter();
         let both = both.filter_map(|(key, at)| Some(other.created.get(key)? == at));
@@ -58,7 +64,7 @@ pub(super) enum Place {
 }
 
 impl List {
-    /// Its name in reports.
+    /// Returns the list's name in reports.
     pub(super) fn resource(&self, prefix: &str) -> String {
         match &self.place {
             Place::Queue(name) => format!("queue {prefix}{name}"),
@@ -66,8 +72,8 @@ impl List {
         }
     }
 
-    /// The origin of one partition. Each numbers its messages on its own, and so has its own
-    /// position.
+    /// Returns the origin of one partition. Each partition numbers its messages separately, and so
+    /// has its own position.
     pub(super) fn origin_of(&self, partition: u64) -> String {
         match partition {
             0 => self.origin.clone(),
@@ -75,7 +81,7 @@ impl List {
         }
     }
 
-    /// The queue or subscription that has the list.
+    /// Returns the queue or subscription that has the list.
     pub(super) fn owner(&self) -> Endpoint {
         match &self.place {
             Place::Queue(name) => Endpoint::of(["v1", "queues", name]),
@@ -84,7 +90,7 @@ impl List {
     }
 }
 
-/// Something that is not copied.
+/// Data or a setting that is not copied.
 pub(super) struct Gap {
     /// The kind of its resource, as in `queues`.
     pub(super) kind: &'static str,
@@ -110,7 +116,7 @@ impl Gap {
     }
 }
 
-/// The name of a resource in reports, as in `queue orders`. `kind` is a plural.
+/// Returns the name of a resource in reports, as in `queue orders`. `kind` is a plural.
 pub(super) fn resource(kind: &str, prefix: &str, name: &str) -> String {
     let kind = kind.replace("ies", "y").replace('_', " ");
     format!("{} {prefix}{name}", kind.trim_end_matches('s'))
@@ -132,7 +138,7 @@ pub(super) struct Item {
     pub(super) event: Box<RawValue>,
 }
 
-/// What the source knows of an event. Times are RFC 3339.
+/// The state of an event in the source. Times are in RFC 3339.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum State {
@@ -149,7 +155,7 @@ pub(super) enum State {
     },
 }
 
-/// Where and why a message died.
+/// Where and why a message was dead-lettered.
 #[derive(Serialize, Deserialize)]
 pub(super) struct DeadLetter {
     pub(super) queue: String,

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::item::{self, Gap, Inventory, List, Place};
-use crate::config::{self, Change, Things};
+use super::item::{self, Gap, Inventory, List, Place, PluginId};
+use crate::config::{self, Change, Resources};
 use crate::input::trial::{self, Trial};
 use crate::resource::has;
 
 /// The changes to one account of the target.
 pub(super) struct Plan {
     /// The plugin versions to upload.
-    pub(super) plugins: Vec<(String, String)>,
+    pub(super) plugins: Vec<PluginId>,
     /// The resources to create. Nothing is changed or deleted.
     pub(super) changes: Vec<Change>,
     pub(super) conflicts: Vec<Conflict>,
@@ -52,21 +52,21 @@ impl Plan {
         for (key, digest) in &source.plugins {
             match target.plugins.get(key) {
                 None => plan.plugins.push(key.clone()),
-                Some(present) if present == digest => {}
+                Some(current) if current == digest => {}
                 Some(_) => plan.conflicts.push(Conflict {
                     kind: "plugins".to_owned(),
-                    name: format!("{}@{}", key.0, key.1),
+                    name: format!("{}@{}", key.name, key.version),
                     difference: "component".to_owned(),
                 }),
             }
         }
-        let mut missing = Things::new();
+        let mut missing = Resources::new();
         for (kind, configs) in &source.configs {
             for (name, config) in configs {
                 let mut config = config.clone();
                 let gaps = adapt(kind, name, &mut config);
-                if let Some(present) = target.configs.get(kind).and_then(|all| all.get(name)) {
-                    plan.compare((kind, name), &config, present);
+                if let Some(current) = target.configs.get(kind).and_then(|all| all.get(name)) {
+                    plan.compare(kind, name, &config, current);
                 } else {
                     plan.gaps.extend(gaps);
                     let missing = missing.entry(kind.clone()).or_default();
@@ -74,20 +74,20 @@ impl Plan {
                 }
             }
         }
-        plan.changes = config::changes(&Things::new(), &missing, false);
+        plan.changes = config::changes(&Resources::new(), &missing, false);
         plan
     }
 
     /// Notes a conflict unless the target has the source's settings. It may have more, such as a
     /// limit, but not another kind of queue.
-    fn compare(&mut self, (kind, name): (&str, &str), wanted: &Value, present: &Value) {
-        let mut present = present.clone();
-        adapt(kind, name, &mut present);
+    fn compare(&mut self, kind: &str, name: &str, wanted: &Value, current: &Value) {
+        let mut current = current.clone();
+        adapt(kind, name, &mut current);
         let differs =
-            |(field, value): &(&String, &Value)| !has(&present, &json!({ *field: value }));
+            |(field, value): &(&String, &Value)| !has(&current, &json!({ *field: value }));
         let fields = wanted.as_object().into_iter().flatten().filter(differs);
         let mut fields: BTreeSet<_> = fields.map(|(field, _)| field.as_str()).collect();
-        fields.extend((wanted["kind"] != present["kind"]).then_some("kind"));
+        fields.extend((wanted["kind"] != current["kind"]).then_some("kind"));
         if kind == "alarms" {
             // Releases word the notes of built-in alarms differently.
             fields.remove("note");
@@ -101,12 +101,12 @@ impl Plan {
         }
     }
 
-    /// Whether `name` is the buffer or subscription of a link that is another one in the target.
+    /// Returns whether `name` is the buffer or subscription of a different link in the target.
     pub(super) fn is_of_foreign_link(&self, name: &str) -> bool {
         self.foreign_parts.contains(name)
     }
 
-    /// Whether both brokers would push a copied message of this list.
+    /// Returns whether both brokers would push a copied message of this list.
     pub(super) fn pushes_twice(&self, list: &List) -> bool {
         matches!(&list.place, Place::Queue(name) if self.pushing.contains(name))
     }
@@ -114,12 +114,12 @@ impl Plan {
 
 fn foreign_parts(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
     let links = target.configs.get("links").into_iter().flatten();
-    let foreign = links.filter(|(name, present)| {
+    let foreign = links.filter(|(name, current)| {
         let own = source.configs.get("links").and_then(|all| all.get(*name));
         own.is_none_or(|it| {
             ["direction", "local"]
                 .iter()
-                .any(|end| it[end] != present[end])
+                .any(|end| it[end] != current[end])
         })
     });
     foreign.map(|(name, _)| format!("link.{name}")).collect()
@@ -131,8 +131,8 @@ fn pushing(inventory: &Inventory) -> BTreeSet<String> {
     pushing.map(|(name, _)| name.clone()).collect()
 }
 
-/// Switches off what would act in both brokers, and removes what refers to the source's history.
-/// Returns what the user has to know about a resource that is created this way.
+/// Disables whatever would act in both brokers, and removes references to the source's history.
+/// Returns the resulting gaps for the report.
 fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
     let mut gaps = Vec::new();
     let mut gap = |kind, detail: &str| gaps.push(Gap::new(kind, name, detail));
@@ -198,7 +198,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
 
 /// Leaves only the version in force. Returns whether another version was on trial beside it.
 fn end_trial(config: &mut Value) -> bool {
-    let open = Trial::of(config);
+    let open = Trial::from_config(config);
     let is_switched = open == Some(Trial::GuardedSwitch);
     trial::end(config, is_switched);
     open.is_some() && !is_switched

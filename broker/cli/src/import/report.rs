@@ -13,9 +13,9 @@ use crate::output::{Output, count, one_line};
 pub(super) struct Report {
     pub(super) created: Vec<String>,
     copied: Vec<Copied>,
-    /// Things that no import copies.
+    /// Data that an import never copies.
     not_copied: Vec<Line>,
-    /// Things that the user can resolve, or events that stay in the source.
+    /// Failures that the user can resolve, and events that remain in the source.
     pub(super) failed: Vec<Line>,
 }
 
@@ -44,7 +44,7 @@ impl Report {
         self.failed.push(Line { resource, detail });
     }
 
-    /// Records that a broker refused something about one resource.
+    /// Records a broker's refusal that concerns only one resource.
     ///
     /// # Errors
     /// `error` itself if it concerns all resources, as a lost connection does.

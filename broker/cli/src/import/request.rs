@@ -1,4 +1,4 @@
-//! Requests that are safe to repeat, and the lists that both brokers are asked for.
+//! Sends requests with retries, and lists the resources of the source or the target.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,43 +8,44 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::Deserialize;
 
-use super::item::Inventory;
+use super::item::{Inventory, PluginId};
 use crate::client::response::decode;
-use crate::client::{Answer, Client, Endpoint, Payload};
-use crate::config::{self, Things};
+use crate::client::{Client, Endpoint, HttpResponse, Payload};
+use crate::config::{self, Resources};
 use crate::failure::{self, Problem};
 use crate::resource::ReadOnly;
 
-/// Attempts of one request while a broker is busy or elects a leader.
+/// The most attempts of one request while a broker is busy or elects a leader.
 const ATTEMPTS_MAX: u32 = 30;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sends a request, and repeats it after a response that asks for that.
-pub(super) async fn retried(
+/// Sends a request, and repeats it while the broker reports a transient error.
+pub(super) async fn send_with_retries(
     client: &mut Client,
     method: Method,
     endpoint: &Endpoint,
-    (content_type, body): (Option<&str>, Bytes),
-) -> Result<Answer> {
+    content_type: Option<&str>,
+    body: Bytes,
+) -> Result<HttpResponse> {
     let headers = Vec::from_iter(content_type.map(|it| ("content-type", it)));
     let mut attempt = 1;
     loop {
         let body = Payload::bytes(body.clone());
         let sent = client.send(method.clone(), endpoint.clone(), &headers, body);
         let sent = sent.await;
-        let is_busy = |error: &anyhow::Error| error.is::<Problem>() && failure::may_pass(error);
+        let is_busy = |error: &anyhow::Error| error.is::<Problem>() && failure::is_transient(error);
         if attempt == ATTEMPTS_MAX || !sent.as_ref().is_err_and(is_busy) {
             return sent;
         }
         attempt += 1;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// `GET` with retries.
-pub(super) async fn get(client: &mut Client, endpoint: &Endpoint) -> Result<Answer> {
-    retried(client, Method::GET, endpoint, (None, Bytes::new())).await
+/// Sends a `GET` with retries.
+pub(super) async fn get(client: &mut Client, endpoint: &Endpoint) -> Result<HttpResponse> {
+    send_with_retries(client, Method::GET, endpoint, None, Bytes::new()).await
 }
 
 #[derive(Default, Deserialize)]
@@ -70,7 +71,7 @@ pub(super) struct Listing {
     /// The configurations and plugin versions.
     pub(super) inventory: Inventory,
     /// The configurations with the read-only fields that the broker adds.
-    pub(super) shown: Things,
+    pub(super) shown: Resources,
     /// The kinds that the credentials may not list.
     pub(super) forbidden: Vec<&'static str>,
 }
@@ -79,9 +80,10 @@ pub(super) struct Listing {
 pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     let mut forbidden: Vec<&'static str> = Vec::new();
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-        let is_forbidden = failure::is(error, "forbidden");
+        let is_forbidden = failure::has_code(error, "forbidden");
         forbidden.extend(is_forbidden.then_some(kind));
-        !matches!(kind, "queues" | "topics") && (is_forbidden || failure::is(error, "not_found"))
+        !matches!(kind, "queues" | "topics")
+            && (is_forbidden || failure::has_code(error, "not_found"))
     };
     let shown = config::shown(client, &mut is_optional).await?;
     let mut inventory = Inventory {
@@ -108,12 +110,18 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     })
 }
 
-async fn plugins(client: &mut Client) -> Result<BTreeMap<(String, String), String>> {
+async fn plugins(client: &mut Client) -> Result<BTreeMap<PluginId, String>> {
     let (all, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
     for name in config::list(client, &all).await?.into_keys() {
         let plugin = get(client, &all.clone().then(&name)).await?.json()?;
         for Version { version, digest } in decode::<Plugin>(&plugin)?.versions {
-            digests.insert((name.clone(), version), digest);
+            digests.insert(
+                PluginId {
+                    name: name.clone(),
+                    version,
+                },
+                digest,
+            );
         }
     }
     Ok(digests)

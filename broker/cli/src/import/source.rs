@@ -1,5 +1,7 @@
 //! Reads a Millrace of any release. Every request is a `GET`, so the source does not change.
 
+mod gaps;
+
 use std::cmp::Reverse;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -14,12 +16,11 @@ use super::request::{self, Created, Listing};
 use crate::client::profile::Profile;
 use crate::client::response::{Page as Listed, decode};
 use crate::client::{Client, Endpoint};
-use crate::config::Things;
+use crate::config::Resources;
 use crate::failure::{Problem, Usage};
 use crate::input::values::Subscription;
-use crate::output::count;
 
-/// Items that one request asks for.
+/// The number of items in one page.
 const PAGE_ITEMS: u32 = 1_000;
 
 /// One account of the broker that is copied.
@@ -56,35 +57,6 @@ struct Counters {
     kept: Option<u64>,
 }
 
-/// The size of a subscription's backlog or plugin state.
-#[derive(Default, Deserialize)]
-struct Size {
-    lag: Option<u64>,
-    keys: Option<u64>,
-    timers: Option<Timers>,
-}
-
-#[derive(Deserialize)]
-struct Timers {
-    pending: u64,
-}
-
-#[derive(Deserialize)]
-struct ParkedType {
-    event: Option<EventType>,
-}
-
-#[derive(Deserialize)]
-struct EventType {
-    #[serde(default)]
-    r#type: String,
-}
-
-#[derive(Default, Deserialize)]
-struct Link {
-    counters: Size,
-}
-
 #[derive(Deserialize)]
 struct Peeked {
     sequence: u64,
@@ -93,7 +65,7 @@ struct Peeked {
     receive_count: u64,
     visible_at: Option<String>,
     dead_letter: Option<DeadLetter>,
-    /// All that the first release shows of a dead letter.
+    /// The source queue, which is all that release 0.1.0 shows of a dead letter.
     dead_letter_source: Option<String>,
     event: Box<RawValue>,
 }
@@ -128,177 +100,30 @@ impl Source {
             mut inventory,
             shown,
             forbidden,
-        } = listed.map_err(of_source)?;
+        } = listed.map_err(source_error)?;
         // Only the default account may list accounts, and only it has any.
         for kind in forbidden.into_iter().filter(|kind| *kind != "accounts") {
             let why = "the source credentials lack permission to list them";
             inventory.gaps.push(Gap::new(kind, "*", why));
         }
         for topic in inventory.configs.entry("topics".to_owned()).or_default() {
-            // The first release keeps no events, and shows that as 0.
+            // Release 0.1.0 retains no events, and shows a retention of 0.
             if let (_, Value::Object(config)) = topic {
                 config.retain(|field, value| field != "retention_seconds" || *value != 0);
             }
         }
         inventory.lists = lists(&shown)?;
         let gaps = self.gaps(&shown).await;
-        inventory.gaps.extend(gaps.map_err(of_source)?);
+        inventory.gaps.extend(gaps.map_err(source_error)?);
         Ok(inventory)
     }
 
-    /// The stored data that no import route takes.
-    async fn gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
-        let mut gaps = Vec::new();
-        for (name, queue) in &shown["queues"] {
-            let rewinds = queue["rewind_seconds"].as_u64().is_some_and(|it| it > 0);
-            if !rewinds && queue["transactions"].is_null() {
-                continue;
-            }
-            let status: Status = self.look(&Endpoint::of(["v1", "queues", name])).await?;
-            if let Some(acked @ 1..) = status.counters.and_then(|it| it.rewindable) {
-                let acked = count(acked, "acked message");
-                gaps.push(Gap::new("queues", name, format!("{acked} to rewind to")));
-            }
-            if let (open @ 1.., false) = (entries(&status), queue["transactions"].is_null()) {
-                let open = count(open, "open transaction");
-                let detail = format!("{open}: commit or roll back in the source");
-                gaps.push(Gap::new("queues", name, detail).failure());
-            }
-        }
-        for (name, _) in (shown["topics"].iter()).filter(|(_, it)| it["retention_seconds"] != 0) {
-            let topic = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
-            let status: Status = self.look(&topic).await?;
-            if let Some(kept @ 1..) = status.counters.and_then(|it| it.kept) {
-                let detail = format!("{} for replays", count(kept, "retained event"));
-                gaps.push(Gap::new("topics", name, detail));
-            }
-        }
-        for (name, _) in (shown["subscriptions"].iter()).filter(|it| it.1["run"] == "from_events") {
-            gaps.extend(self.cursor_gaps(name).await?);
-        }
-        for (name, subscription) in outbound_links(shown) {
-            let link: Link = self.look(&Endpoint::of(["v1", "links", name])).await?;
-            if let Some(lag @ 1..) = link.counters.lag {
-                let detail = format!(
-                    "{} not yet sent: let it drain in the source",
-                    count(lag, "event")
-                );
-                gaps.push(Gap::new("links", name, detail).failure());
-            }
-            gaps.extend(self.state_gap(&subscription).await?);
-        }
-        gaps.extend(self.default_gaps(shown).await?);
-        for name in shown["users"].keys() {
-            let keys = Endpoint::of(["v1", "users", name, "keys"]);
-            let keys: Option<Listed<IgnoredAny>> = self.look(&keys).await?;
-            if let Some(keys @ 1..) = keys.map(|it| it.items.len()) {
-                let noun = if keys == 1 { "key" } else { "keys" };
-                let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
-                gaps.push(Gap::new("users", name, detail));
-            }
-        }
-        Ok(gaps)
-    }
-
-    /// The behaviour that a source before format 3 has by default, and the target does not.
-    async fn default_gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
-        let detail = "its `exists: false` also matches events without message attributes: \
-                      update it in the target with `--absence lenient`";
-        let mut gaps = Vec::new();
-        for kind in ["subscriptions", "links"] {
-            let affected = shown.get(kind).into_iter().flatten().filter(|(_, it)| {
-                let filter = &it["filter"];
-                filter["scope"] == "message"
-                    && filter["match"].to_string().contains(r#""exists":false"#)
-            });
-            gaps.extend(affected.map(|(name, _)| Gap::new(kind, name, detail)));
-        }
-        let dropping = shown.get("links").into_iter().flatten().filter(|(_, it)| {
-            let queue = it["local"]["queue"].as_str();
-            let queue = queue.and_then(|name| shown["queues"].get(name));
-            queue.is_some_and(|it| it["overflow"] == "drop_oldest")
-        });
-        let detail = "it lets its full queue drop: update it in the target with `--drop-oldest`";
-        gaps.extend(dropping.map(|(name, _)| Gap::new("links", name, detail)));
-        if !gaps.is_empty() {
-            let cluster: Value = self.look(&Endpoint::of(["v1", "cluster"])).await?;
-            gaps.retain(|_| cluster["format_version"].as_u64().is_some_and(|it| it < 3));
-        }
-        Ok(gaps)
-    }
-
-    async fn cursor_gaps(&mut self, name: &str) -> Result<Vec<Gap>> {
-        let (subscription, mut gaps) = (subscription(name), Vec::new());
-        let cursor: Size = self.look(&subscription.endpoint("cursor")).await?;
-        if let Some(lag @ 1..) = cursor.lag {
-            let lag = count(lag, "event");
-            let detail = format!("{lag} not yet processed: let the source catch up");
-            gaps.push(Gap::new("subscriptions", name, detail).failure());
-        }
-        let state = self.state_gap(name).await?;
-        let timers = match cursor.timers {
-            Some(Timers { pending }) => Some(count(pending, "pending timer")),
-            // It is copied, but makes its output of the state, which is not.
-            None if state.is_some() && self.has_parked_timer(&subscription).await? => {
-                Some("the state of parked timers".to_owned())
-            }
-            None => None,
-        };
-        gaps.extend(timers.map(|timers| {
-            let detail = format!(
-                "{timers}: fire or redrive the timers in the source; or let the source catch up, \
-                 pause both subscriptions, move the state with `millrace plugin state export` and \
-                 `import`, `reset` it in the source, repeat this import, and then resume the target"
-            );
-            Gap::new("subscriptions", name, detail).failure()
-        }));
-        gaps.extend(state);
-        Ok(gaps)
-    }
-
-    async fn has_parked_timer(&mut self, subscription: &Subscription) -> Result<bool> {
-        let list = subscription
-            .endpoint("parked")
-            .query("limit", Some(PAGE_ITEMS));
-        let mut after = None;
-        loop {
-            let page = list.clone().query("after", after);
-            let Some(page) = self.look::<Option<Listed<ParkedType>>>(&page).await? else {
-                return Ok(false);
-            };
-            let mut events = page.items.iter().filter_map(|it| it.event.as_ref());
-            let has_timer = events.any(|it| it.r#type == "millrace.timer");
-            if has_timer || page.next.is_none() {
-                return Ok(has_timer);
-            }
-            after = page.next;
-        }
-    }
-
-    async fn state_gap(&mut self, name: &str) -> Result<Option<Gap>> {
-        let state = subscription(name).endpoint("state").query("limit", Some(1));
-        let keys = self.look::<Size>(&state).await?.keys.filter(|it| *it > 0);
-        let detail = keys.map(|keys| format!("the state of its plugin (keys: {keys})"));
-        Ok(detail.map(|detail| Gap::new("subscriptions", name, detail)))
-    }
-
-    /// A document that only serves the report; empty if the source does not show it.
-    async fn look<T: DeserializeOwned + Default>(&mut self, endpoint: &Endpoint) -> Result<T> {
-        let is_denied = |it: &Problem| (400..500).contains(&it.status);
-        match request::get(&mut self.client, endpoint).await {
-            Err(error) if error.downcast_ref::<Problem>().is_some_and(is_denied) => {
-                Ok(T::default())
-            }
-            response => decode(&response?.json()?),
-        }
-    }
-
-    /// The bytes of a plugin version.
+    /// Downloads the component of a plugin version.
     pub(super) async fn component(&mut self, name: &str, version: &str) -> Result<Bytes> {
         let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
         let endpoint = endpoint.query("format", Some("wasm"));
         let response = request::get(&mut self.client, &endpoint).await;
-        Ok(response.map_err(of_source)?.body)
+        Ok(response.map_err(source_error)?.body)
     }
 
     /// Begins to read a list.
@@ -314,12 +139,12 @@ impl Source {
 }
 
 impl Reader<'_> {
-    /// How many items the list had at the start, if the source shows that.
+    /// Returns the number of items that the list had at the start, if the source shows it.
     pub(super) fn total(&self) -> Option<u64> {
         matches!(self.list.place, Place::Queue(_)).then(|| entries(&self.owner))
     }
 
-    /// The items after a sequence, whatever their state.
+    /// Reads the next page of items after a sequence, in all states.
     pub(super) async fn page(&mut self, after: u64) -> Result<Page> {
         let below = |segment| {
             let endpoint = self.list.owner().then(segment);
@@ -344,8 +169,8 @@ impl Reader<'_> {
         })
     }
 
-    /// A queue that moves shows only some of its messages, and a new list of the same name counts
-    /// from 1 again. In both cases the target's position would pass over items.
+    /// Fails if the list is being moved or was recreated. A moving queue shows only some of its
+    /// messages, and a new list counts from 1 again, so the target's position would skip items.
     async fn check_unchanged(&mut self) -> Result<()> {
         let now: Status = read(self.client, &self.list.owner()).await?;
         let is_still = now.moving.is_none() && self.owner.moving.is_none();
@@ -354,7 +179,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let detail = "it is being moved or was replaced in the source";
-        Err(Problem::found("queue_moving", detail).into())
+        Err(Problem::local("queue_moving", detail).into())
     }
 }
 
@@ -398,16 +223,17 @@ impl Parked {
     }
 }
 
-/// The lists to copy. A queue comes before its dead-letter queue, so that a message that dies
-/// meanwhile is not missed. Transactions are left out: their ids would change.
-fn lists(shown: &Things) -> Result<Vec<List>> {
+/// Returns the lists to copy. A queue comes before its dead-letter queue, so that a message that is
+/// dead-lettered meanwhile is not missed. Transactions are omitted, because their ids would change.
+fn lists(shown: &Resources) -> Result<Vec<List>> {
     let queues = &shown["queues"];
     let depth = |queue: &Value| {
         let next = |queue: &&Value| queues.get(queue["dead_letter"]["queue"].as_str()?);
         let chain = std::iter::successors(Some(queue), next);
         chain.take(queues.len()).count()
     };
-    let mut ordered = Vec::from_iter(queues.iter().filter(|it| it.1["transactions"].is_null()));
+    let plain = queues.iter().filter(|(_, it)| it["transactions"].is_null());
+    let mut ordered = Vec::from_iter(plain);
     ordered.sort_by_cached_key(|(_, queue)| Reverse(depth(queue)));
     let queues = ordered.into_iter();
     let queues = queues.map(|(name, queue)| (Place::Queue(name.clone()), queue));
@@ -417,13 +243,14 @@ fn lists(shown: &Things) -> Result<Vec<List>> {
         let origin = origin(&place, &decode::<Created>(shown)?.created_at);
         Ok(List { place, origin })
     };
-    let of_links = outbound_links(shown)
+    let link_lists = outbound_links(shown)
         .map(|(name, own)| (Place::Parked(subscription(&own)), &shown["links"][name]));
-    queues.chain(parked).chain(of_links).map(list).collect()
+    queues.chain(parked).chain(link_lists).map(list).collect()
 }
 
-/// The outbound links, each with its subscription as `TOPIC/NAME`, which no listing has.
-fn outbound_links(shown: &Things) -> impl Iterator<Item = (&String, String)> {
+/// Returns the outbound links, each with its subscription as `TOPIC/NAME`. The listing of
+/// subscriptions omits those.
+fn outbound_links(shown: &Resources) -> impl Iterator<Item = (&String, String)> {
     let links = shown.get("links").into_iter().flatten();
     let outbound = links.filter(|(_, it)| it["direction"] == "outbound");
     outbound.filter_map(|(name, it)| {
@@ -434,8 +261,8 @@ fn outbound_links(shown: &Things) -> impl Iterator<Item = (&String, String)> {
     })
 }
 
-/// The origin leaves out the URL, so that any node and any address of the source continues an
-/// import.
+/// Builds the origin of a list. It omits the URL, so that an import can resume through any node or
+/// address of the source.
 fn origin(place: &Place, created: &str) -> String {
     match place {
         Place::Queue(name) => format!("millrace {name} {created}"),
@@ -443,7 +270,7 @@ fn origin(place: &Place, created: &str) -> String {
     }
 }
 
-/// The subscription that a listing names `TOPIC/NAME`.
+/// Parses a listing's key `TOPIC/NAME`.
 fn subscription(key: &str) -> Subscription {
     let (topic, name) = key.split_once('/').unwrap_or_default();
     Subscription::new(topic.to_owned(), name.to_owned())
@@ -456,14 +283,14 @@ fn entries(queue: &Status) -> u64 {
 }
 
 async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> Result<T> {
-    let response = request::get(client, endpoint).await.map_err(of_source)?;
+    let response = request::get(client, endpoint).await.map_err(source_error)?;
     serde_json::from_slice(&response.body)
         .context("unexpected response from the source; is it a Millrace broker?")
 }
 
 /// Marks an error as the source's, and replaces the client's advice, which names the target's
 /// flags.
-fn of_source(error: anyhow::Error) -> anyhow::Error {
+fn source_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
             problem.advice = matches!(problem.status, 401 | 403).then_some(

@@ -1,4 +1,4 @@
-//! Writes to the broker that takes the import.
+//! Writes the imported resources and events to the target broker.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::item::{Inventory, Item, List, Place};
 use super::request;
 use crate::client::profile::Profile;
+use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::config::{self, Change};
 use crate::failure::{self, Usage};
@@ -22,7 +23,7 @@ pub(super) struct Target {
 /// The response of an import route.
 #[derive(Deserialize)]
 pub(super) struct Appended {
-    /// The last sequence of the origin that the target has taken, in any run.
+    /// The last sequence of the origin that the target has accepted, in any run.
     pub(super) position: u64,
     pub(super) imported: u64,
     pub(super) full: bool,
@@ -31,12 +32,17 @@ pub(super) struct Appended {
     pub(super) refusals: Vec<Refusal>,
 }
 
-/// An item that the target does not take.
+/// An item that the target has refused.
 #[derive(Deserialize)]
 pub(super) struct Refusal {
     pub(super) sequence: u64,
     pub(super) code: String,
     pub(super) detail: String,
+}
+
+#[derive(Deserialize)]
+struct PluginVersion {
+    digest: String,
 }
 
 #[derive(Serialize)]
@@ -55,11 +61,13 @@ impl Target {
         self.client.authority()
     }
 
-    /// The resources that the account has; none if it does not exist yet.
+    /// Returns the resources that the account has; none if it does not exist yet.
     pub(super) async fn inventory(&mut self) -> Result<Inventory> {
         match request::list_all(&mut self.client).await {
             Ok(listing) => Ok(listing.inventory),
-            Err(error) if failure::is(&error, "account_not_found") => Ok(Inventory::default()),
+            Err(error) if failure::has_code(&error, "account_not_found") => {
+                Ok(Inventory::default())
+            }
             Err(error) => Err(error.context("cannot read the target")),
         }
     }
@@ -71,16 +79,18 @@ impl Target {
         wasm: Bytes,
     ) -> Result<()> {
         let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
-        let body = (Some("application/wasm"), wasm);
-        request::retried(&mut self.client, Method::PUT, &endpoint, body).await?;
+        let content_type = Some("application/wasm");
+        request::send_with_retries(&mut self.client, Method::PUT, &endpoint, content_type, wasm)
+            .await?;
         Ok(())
     }
 
-    /// The digest of a stored or shipped plugin version; `None` if it cannot be read.
+    /// Returns the digest of a stored or shipped plugin version; `None` if it cannot be read.
     pub(super) async fn plugin_digest(&mut self, name: &str, version: &str) -> Option<String> {
         let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
         let shown = request::get(&mut self.client, &endpoint).await.ok()?;
-        shown.json().ok()?["digest"].as_str().map(str::to_owned)
+        let version: PluginVersion = decode(&shown.json().ok()?).ok()?;
+        Some(version.digest)
     }
 
     /// Creates resources. Returns the errors of those that were refused, by their index.
@@ -106,9 +116,10 @@ impl Target {
         };
         let origin = &list.origin_of(partition);
         let body = serde_json::to_vec(&Batch { origin, items })?;
-        let body = (Some("application/json"), body.into());
-        let response = match request::retried(&mut self.client, Method::POST, &endpoint, body).await
-        {
+        let (client, content_type) = (&mut self.client, Some("application/json"));
+        let sent =
+            request::send_with_retries(client, Method::POST, &endpoint, content_type, body.into());
+        let response = match sent.await {
             Err(error) if lacks_import(&error) => {
                 bail!("the target does not support imports; upgrade all of its nodes: {error}")
             }

@@ -15,16 +15,16 @@ use crate::failure::Problem;
 use crate::input::json_file::batches;
 use crate::output::{self, count};
 
-/// A request ends before its events pass this size, in bytes. The broker takes 4 MiB.
+/// The most bytes of events in one request. The broker accepts 4 MiB.
 const BATCH_BYTES: usize = 1024 * 1024;
 
 /// The time between two lines of progress without a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Refused items of one list that are named; further ones are counted.
+/// The most refused items of one list that are named. Further ones are only counted.
 const REFUSALS_NAMED_MAX: u64 = 1_000;
 
-/// The copying of one list.
+/// Copies one list from the source to the target.
 pub(super) struct Transfer<'a> {
     pub(super) source: &'a mut Source,
     pub(super) target: &'a mut Target,
@@ -34,19 +34,20 @@ pub(super) struct Transfer<'a> {
     pub(super) plan: &'a Plan,
 }
 
-/// What one run has done with a list.
+/// The progress of this run on one list.
 struct Progress<'a> {
     copied: Copied,
     report: &'a mut Report,
     bar: ProgressBar,
     shown_at: Instant,
-    /// Refused items of all runs by partition, and those that this run has named.
+    /// The number of refused items by partition, over all runs.
     refused: BTreeMap<u64, u64>,
+    /// The number of refused items that this run has named in the report.
     named: u64,
 }
 
 impl Transfer<'_> {
-    /// Copies the list. The report gets what was copied, also if an error follows.
+    /// Copies the list. The copied items are added to the report even if an error follows.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<()> {
         let mut progress = Progress {
             copied: Copied {
@@ -66,19 +67,12 @@ impl Transfer<'_> {
 
     async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
         if matches!(&self.list.place, Place::Parked(it) if self.plan.is_of_foreign_link(&it.name)) {
-            if self
-                .source
-                .open(self.list)
-                .await?
-                .page(0)
-                .await?
-                .items
-                .is_empty()
-            {
+            let mut reader = self.source.open(self.list).await?;
+            if reader.page(0).await?.items.is_empty() {
                 return Ok(());
             }
             let detail = "the target has another link of this name: redrive them in the source";
-            return Err(Problem::found("conflicting_settings", detail).into());
+            return Err(Problem::local("conflicting_settings", detail).into());
         }
         let (mut partition, start) = (0, self.target.append(self.list, 0, &[]).await?);
         let mut position = start.position;
@@ -90,11 +84,15 @@ impl Transfer<'_> {
         }
         loop {
             let mut page = reader.page(position).await?;
-            let of_page = |item: &Item| item.sequence >> SEQUENCE_BITS;
-            let next = page.items.iter().map(of_page).find(|it| *it > partition);
-            page.items.retain(|it| of_page(it) == partition);
+            let partition_of = |item: &Item| item.sequence >> SEQUENCE_BITS;
+            let next = page
+                .items
+                .iter()
+                .map(partition_of)
+                .find(|it| *it > partition);
+            page.items.retain(|it| partition_of(it) == partition);
             for item in &mut page.items {
-                // A redrive must not send the letter through a link that merely has its name.
+                // A redrive must not send the message through another link with the same name.
                 if let State::Message {
                     dead_letter: Some(letter),
                     ..
@@ -106,7 +104,7 @@ impl Transfer<'_> {
             }
             if self.plan.pushes_twice(self.list) && !page.items.is_empty() {
                 let detail = "both brokers would push its messages: pause the push in the source";
-                return Err(Problem::found("conflicting_settings", detail).into());
+                return Err(Problem::local("conflicting_settings", detail).into());
             }
             for batch in batches(&page.items, usize::MAX, BATCH_BYTES, |it| &it.event) {
                 let appended = self.target.append(self.list, partition, batch).await?;
@@ -114,7 +112,7 @@ impl Transfer<'_> {
                 progress.add(partition, batch, &appended);
                 if appended.full {
                     let detail = "it is full in the target: consume from it, or raise its limits";
-                    return Err(Problem::found("queue_full", detail).into());
+                    return Err(Problem::local("queue_full", detail).into());
                 }
             }
             read += page.items.len() as u64;
@@ -127,7 +125,7 @@ impl Transfer<'_> {
             }
             if total.is_some_and(|total| read > total) {
                 let detail = "the source is still receiving messages: stop its publishers";
-                return Err(Problem::found("in_use", detail).into());
+                return Err(Problem::local("in_use", detail).into());
             }
         }
     }
@@ -149,10 +147,13 @@ impl Progress<'_> {
         };
         self.copied.leased += taken.filter(is_leased).count() as u64;
         self.refused.insert(partition, appended.refused);
-        for it in &appended.refusals {
+        for refusal in &appended.refusals {
             if self.named < REFUSALS_NAMED_MAX {
                 self.named += 1;
-                let detail = format!("sequence {}: {} ({})", it.sequence, it.detail, it.code);
+                let detail = format!(
+                    "sequence {}: {} ({})",
+                    refusal.sequence, refusal.detail, refusal.code
+                );
                 self.report.add_failure(resource.clone(), detail);
             }
         }
@@ -167,7 +168,7 @@ impl Progress<'_> {
         let Copied {
             resource, copied, ..
         } = &self.copied;
-        output::tell(&format!("{resource}: {copied} copied{suffix}"));
+        output::eprint_line(&format!("{resource}: {copied} copied{suffix}"));
     }
 
     fn finish(self) {

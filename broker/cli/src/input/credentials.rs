@@ -26,7 +26,7 @@ pub(crate) struct Credentials {
 /// The settings of one profile.
 type Settings = BTreeMap<String, String>;
 
-/// The value of a variable, unless it is blank.
+/// Reads an environment variable, unless it is blank.
 pub(crate) fn variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
     Some(value.trim().to_owned()).filter(|it| !it.is_empty())
@@ -40,13 +40,13 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
     ];
     let missing = "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
     if variable(names[0]).is_some() {
-        let mut credentials = pick(names, variable, missing)?;
+        let mut credentials = look_up(names, variable, missing)?;
         credentials.expiration = variable("AWS_CREDENTIAL_EXPIRATION");
-        return credentials.checked();
+        return credentials.check_expiry();
     }
     let (name, profile) = (profile_name(), aws_profile()?);
     let is_indirect = |it: &String| it == "role_arn" || it.starts_with("sso_");
-    // The keys of a profile with a role are those that assume it.
+    // In a profile with a role, the keys only serve to assume that role.
     if profile.keys().any(is_indirect) && !profile.contains_key("credential_process") {
         return Err(Usage::new(format!(
             "AWS profile {name} uses SSO or a role: select a profile with `credential_process = \
@@ -60,8 +60,8 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
     ];
     let has_keys = profile.contains_key(names[0]) && !profile.keys().any(is_indirect);
     match profile.get("credential_process") {
-        Some(command) if !has_keys => from_process(command)?.checked(),
-        _ => pick(names, |it| profile.get(it).cloned(), missing)?.checked(),
+        Some(command) if !has_keys => from_process(command)?.check_expiry(),
+        _ => look_up(names, |it| profile.get(it).cloned(), missing)?.check_expiry(),
     }
 }
 
@@ -73,15 +73,15 @@ pub(crate) fn tencent() -> Result<Credentials, Usage> {
         "TENCENTCLOUD_SESSION_TOKEN",
     ];
     if variable(names[0]).is_some() {
-        return pick(names, variable, missing)?.checked();
+        return look_up(names, variable, missing)?.check_expiry();
     }
     let file = file("TENCENTCLOUD_CREDENTIALS_FILE", ".tencentcloud/credentials");
-    let profile = section(file, &["default"])?.unwrap_or_default();
+    let profile = read_section(file, &["default"])?.unwrap_or_default();
     let names = ["secret_id", "secret_key", "token"];
-    pick(names, |it| profile.get(it).cloned(), missing)?.checked()
+    look_up(names, |it| profile.get(it).cloned(), missing)?.check_expiry()
 }
 
-/// The selected profile of AWS. Its credentials file wins over its configuration.
+/// Reads the selected AWS profile. The credentials file overrides the configuration file.
 pub(crate) fn aws_profile() -> Result<Settings, Usage> {
     let name = profile_name();
     let titles = [&format!("profile {name}")[..], &name];
@@ -90,8 +90,8 @@ pub(crate) fn aws_profile() -> Result<Settings, Usage> {
     } else {
         &titles[..1]
     };
-    let config = section(file("AWS_CONFIG_FILE", ".aws/config"), titles)?;
-    let keys = section(
+    let config = read_section(file("AWS_CONFIG_FILE", ".aws/config"), titles)?;
+    let keys = read_section(
         file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
         &[&name],
     )?;
@@ -107,13 +107,14 @@ fn profile_name() -> String {
     name.unwrap_or_else(|| "default".to_owned())
 }
 
+/// Returns the path in the variable `name`, or else `in_home` below the home directory.
 fn file(name: &str, in_home: &str) -> Option<PathBuf> {
-    let usual = || Some(PathBuf::from(variable("HOME")?).join(in_home));
-    variable(name).map(PathBuf::from).or_else(usual)
+    let default_path = || Some(PathBuf::from(variable("HOME")?).join(in_home));
+    variable(name).map(PathBuf::from).or_else(default_path)
 }
 
-/// The first of these sections in a file; `None` if the file or all of them are missing.
-fn section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, Usage> {
+/// Reads the first of the sections `titles` that a file has. A missing file has none.
+fn read_section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, Usage> {
     let Some(file) = file.filter(|it| it.is_file()) else {
         return Ok(None);
     };
@@ -135,7 +136,9 @@ fn section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, U
     }))
 }
 
-fn pick(
+/// Looks up the key id, secret and session token by their `names`. `missing` is the error if one of
+/// the first two is not set.
+fn look_up(
     names: [&str; 3],
     get: impl Fn(&str) -> Option<String>,
     missing: &str,
@@ -185,7 +188,8 @@ fn from_process(line: &str) -> Result<Credentials, Usage> {
 }
 
 impl Credentials {
-    fn checked(self) -> Result<Self, Usage> {
+    /// Fails if the credentials have expired.
+    fn check_expiry(self) -> Result<Self, Usage> {
         let Some(text) = &self.expiration else {
             return Ok(self);
         };

@@ -1,4 +1,4 @@
-//! Destinations on the command line: `--to` and `--destination`.
+//! Parses and formats the destinations of `--to` and `--destination`.
 
 use std::str::FromStr;
 
@@ -38,13 +38,13 @@ impl FromStr for Destination {
     }
 }
 
-/// A named destination, `NAME=QUEUE` or `NAME=topic:TOPIC`.
+/// Parses a named destination, `NAME=QUEUE` or `NAME=topic:TOPIC`.
 pub(crate) fn destination(text: &str) -> Result<(String, Destination), String> {
     let pair: Pair = text.parse()?;
     Ok((pair.name, pair.value.parse()?))
 }
 
-/// The field `to` of a request, if the command names destinations.
+/// Builds the field `to` of a request, if the command names destinations.
 pub(crate) fn field(
     only: Option<&Destination>,
     named: &[(String, Destination)],
@@ -62,16 +62,18 @@ pub(crate) fn field(
     Ok(Some(json!({ "destinations": destinations })))
 }
 
-/// The queues and topics in the field `to`, as text.
+/// Formats the field `to` of a response.
 pub(crate) fn text(to: &Value) -> String {
-    let one = |to: &Value| match (to["queue"].as_str(), to["topic"].as_str()) {
+    let single = |to: &Value| match (to["queue"].as_str(), to["topic"].as_str()) {
         (Some(queue), _) => queue.to_owned(),
         (_, topic) => format!("topic:{}", topic.unwrap_or_default()),
     };
     match to["destinations"].as_object() {
-        Some(all) => {
-            Vec::from_iter(all.iter().map(|(name, to)| format!("{name}={}", one(to)))).join(", ")
-        }
-        None => one(to),
+        Some(all) => Vec::from_iter(
+            all.iter()
+                .map(|(name, to)| format!("{name}={}", single(to))),
+        )
+        .join(", "),
+        None => single(to),
     }
 }

@@ -1,6 +1,6 @@
 //! Explains why a text is not JSON, if it is in a format that people mistake for it.
 
-/// The parser's error, with the cause if that is recognized.
+/// Formats the parser's error, with the likely cause if there is a known one.
 pub(crate) fn explain(text: &str, error: &serde_json::Error) -> String {
     match cause(text, error) {
         Some(cause) => format!("{cause} ({error})"),

@@ -6,8 +6,8 @@ use serde_json::value::RawValue;
 
 use super::json_error;
 
-/// The values of the file `name`, as they stand in it: JSON Lines, values over several lines as
-/// `jq` prints them, or the items of arrays.
+/// Splits the `text` of the file `name` into unparsed values. It accepts JSON Lines, concatenated
+/// values as `jq` prints them, and arrays.
 ///
 /// # Errors
 /// The text is not JSON.
@@ -16,7 +16,7 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
     let (mut values, mut end) = (Vec::new(), 0);
     while let Some(value) = stream.next() {
         let value = value.map_err(|error| {
-            // A value that lacks its end is noticed in a later line only.
+            // The parser notices an unterminated value only in a later line.
             let start = text.len() - text[end..].trim_start().len();
             let line = text[..start].matches('\n').count() + 1;
             let (is_one_line, error) = (line == error.line(), json_error::explain(text, &error));
@@ -35,8 +35,8 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
     Ok(values)
 }
 
-/// Splits items into requests of at most `count` items and `bytes` bytes. An item that is larger
-/// goes alone.
+/// Splits items into requests of at most `count` items and `bytes` bytes. A larger item gets its
+/// own request.
 pub(crate) fn batches<T>(
     mut items: &[T],
     count: usize,

@@ -1,4 +1,4 @@
-//! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
+//! Turns `--plugin` and `--jq` into the stages of a pipeline, in the order given.
 
 pub(crate) mod bypass;
 mod options;
@@ -22,19 +22,19 @@ pub(crate) const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
 
 /// The version that a `plugin` command names, also in positional arguments.
-pub(crate) type VersionArgs = Stages<OF_COMMAND>;
+pub(crate) type VersionArgs = Stages<IN_COMMAND>;
 
 /// The version in the options of a subscription.
-pub(crate) type PluginOptions = Stages<OF_SUBSCRIPTION>;
+pub(crate) type PluginOptions = Stages<IN_SUBSCRIPTION>;
 
 /// The admission in the options of a topic.
-pub(crate) type AdmissionOptions = Stages<OF_TOPIC>;
+pub(crate) type AdmissionOptions = Stages<IN_TOPIC>;
 
-const OF_COMMAND: usize = 0;
-const OF_SUBSCRIPTION: usize = 1;
-const OF_TOPIC: usize = 2;
+const IN_COMMAND: usize = 0;
+const IN_SUBSCRIPTION: usize = 1;
+const IN_TOPIC: usize = 2;
 
-/// The names of the flags in one place.
+/// The flag names of one kind of command. `FLAGS` is indexed by the constants above.
 struct Flags {
     plugin: &'static str,
     config: &'static str,
@@ -51,7 +51,7 @@ const FLAGS: [Flags; 3] = [
         owner: "topic" },
 ];
 
-/// A version as the user has typed it.
+/// A version as given on the command line. `PLACE` selects the flag names.
 #[derive(Debug)]
 pub(crate) struct Stages<const PLACE: usize> {
     /// `None` if no version was named, and empty for `--no-plugin`.
@@ -69,7 +69,8 @@ struct Stage {
 }
 
 impl Stage {
-    /// The version, or a placeholder. `is_existing` says that the stage replaces one of its plugin.
+    /// Returns the version, or a placeholder. `is_existing` means that the stage replaces a stage
+    /// of the same plugin.
     fn version(&self, is_existing: bool) -> &str {
         match &self.plugin.version {
             Some(version) => version,
@@ -78,13 +79,14 @@ impl Stage {
         }
     }
 
-    /// The stage in a deployment, backtest or redo, where the broker inherits the configuration.
-    fn in_rollout(&self) -> Value {
+    /// Builds the stage for a deployment, backtest or redo, where the broker inherits the
+    /// configuration.
+    fn to_rollout_json(&self) -> Value {
         json!({"name": self.plugin.name, "version": self.version(true), "config": self.config})
     }
 }
 
-/// The configuration with which [`JQ`] runs an expression.
+/// Returns the configuration with which [`JQ`] runs an expression.
 pub(crate) fn jq_config(expression: &str) -> Value {
     json!({ "expression": expression })
 }
@@ -100,18 +102,19 @@ impl VersionArgs {
         on: &Subscription,
     ) -> anyhow::Result<()> {
         let stages = self.stages.iter_mut().flatten().enumerate();
-        let open = Vec::from_iter(stages.filter(|(_, it)| it.plugin.version.is_none()));
-        if open.is_empty() {
+        let unversioned = Vec::from_iter(stages.filter(|(_, it)| it.plugin.version.is_none()));
+        if unversioned.is_empty() {
             return Ok(());
         }
-        let owner = match on.is_admission() {
-            true => Endpoint::of(["v1", "topics", &on.topic]),
-            false => on.path(),
+        let owner = if on.is_admission() {
+            Endpoint::of(["v1", "topics", &on.topic])
+        } else {
+            on.path()
         };
-        let present = shorthand::present(client, owner).await?;
-        for (index, stage) in open {
-            let wanted = stage.in_rollout();
-            let version = shorthand::version(client, &wanted, index, &present, Purpose::Rollout);
+        let current = shorthand::fetch_current(client, owner).await?;
+        for (index, stage) in unversioned {
+            let wanted = stage.to_rollout_json();
+            let version = shorthand::version(client, &wanted, index, &current, Purpose::Rollout);
             stage.plugin.version = Some(version.await);
         }
         Ok(())
@@ -124,46 +127,51 @@ impl VersionArgs {
         }
         match self.stages.as_deref() {
             None => {}
-            Some([only]) => request[single] = only.in_rollout(),
-            Some(stages) => request["plugins"] = stages.iter().map(Stage::in_rollout).collect(),
+            Some([only]) => request[single] = only.to_rollout_json(),
+            Some(stages) => {
+                request["plugins"] = stages.iter().map(Stage::to_rollout_json).collect();
+            }
         }
     }
 }
 
 impl<const PLACE: usize> Stages<PLACE> {
-    /// Whether the options name stages.
+    /// Returns whether the options name stages.
     pub(crate) fn is_given(&self) -> bool {
         self.stages.is_some()
     }
 
-    /// The stages as the API has them, if the options name or configure any.
-    fn bindings(&self, current: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
+    /// Builds the API's form of the stages, if the options name or configure any.
+    fn bindings(&self, current_stages: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
         let flags = &FLAGS[PLACE];
         match (&self.stages, &self.config) {
             (Some(stages), _) => {
-                let bindings = (0..stages.len()).map(|at| binding(flags, stages, at, current));
+                let bindings =
+                    (0..stages.len()).map(|at| binding(flags, stages, at, current_stages));
                 bindings.collect::<Result<_, _>>().map(Some)
             }
-            (None, Some(config)) => Ok(Some(vec![reconfigured(flags, current, config)?])),
+            (None, Some(config)) => Ok(Some(vec![reconfigure(flags, current_stages, config)?])),
             (None, None) => Ok(None),
         }
     }
 }
 
 impl AdmissionOptions {
-    /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
-    pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
-        let current = Vec::from_iter(with_later(present).cloned());
-        Ok(self.bindings(&current)?.map(|it| admission(&it, present)))
+    /// Builds a topic's new `admission`. Configurations that are not given are kept from `current`.
+    pub(crate) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
+        let current_stages = Vec::from_iter(with_later(current).cloned());
+        Ok(self
+            .bindings(&current_stages)?
+            .map(|it| admission(&it, current)))
     }
 }
 
-/// The `admission` of a topic with these stages, and the other fields of the `present` one.
-pub(crate) fn admission(stages: &[Value], present: &Value) -> Value {
+/// Builds a topic's `admission` from `stages` and the other fields of the `current` one.
+pub(crate) fn admission(stages: &[Value], current: &Value) -> Value {
     let [first, then @ ..] = stages else {
         return Value::Null;
     };
-    let mut admission = present.as_object().cloned().unwrap_or_default();
+    let mut admission = current.as_object().cloned().unwrap_or_default();
     admission.insert("plugin".to_owned(), first.clone());
     match then {
         [] => admission.remove("then"),
@@ -172,26 +180,26 @@ pub(crate) fn admission(stages: &[Value], present: &Value) -> Value {
     admission.into()
 }
 
-/// As [`of`], with the later stages of an `admission`.
+/// Like [`listed_in`], but includes the later stages (`then`) of an `admission`.
 pub(crate) fn with_later(holder: &Value) -> impl Iterator<Item = &Value> {
     let later = holder["then"].as_array().into_iter().flatten();
-    of(holder).iter().chain(later)
+    listed_in(holder).iter().chain(later)
 }
 
 impl PluginOptions {
-    /// The fields that change in a subscription. A configuration that is not given stays as it is
-    /// in `present`.
-    pub(crate) fn fields(&self, present: &Value) -> Result<Map<String, Value>, Usage> {
-        let stages = match self.bindings(of(present))? {
+    /// Returns the fields that change in a subscription. Configurations that are not given are kept
+    /// from `current`.
+    pub(crate) fn fields(&self, current: &Value) -> Result<Map<String, Value>, Usage> {
+        let stages = match self.bindings(listed_in(current))? {
             Some(stages) => stages,
-            // The broker always shows `plugin`, so `--unset plugin` has removed it.
-            None if present.get("plugin").is_none() => Vec::new(),
+            // Responses always have `plugin`, so its absence means `--unset plugin`.
+            None if current.get("plugin").is_none() => Vec::new(),
             None => return Ok(Map::new()),
         };
         let mut fields = Map::new();
         for field in ["plugin", "plugins"] {
             // During a trial, `plugin` is always sent: an update that names plugins ends the trial.
-            if !present[field].is_null() || (field == "plugin" && present["canary"].is_object()) {
+            if !current[field].is_null() || (field == "plugin" && current["canary"].is_object()) {
                 fields.insert(field.to_owned(), Value::Null);
             }
         }
@@ -204,18 +212,18 @@ impl PluginOptions {
     }
 }
 
-/// The stage at `index` as the API has it. It inherits from the current stage of the same plugin,
-/// as in a deployment.
+/// Builds the API's form of the stage at `index`. As in a deployment, it inherits from the current
+/// stage of the same plugin.
 fn binding(
     flags: &Flags,
     stages: &[Stage],
     index: usize,
-    current: &[Value],
+    current_stages: &[Value],
 ) -> Result<Value, Usage> {
     let Stage { plugin, config } = &stages[index];
     let name = &plugin.name;
     let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
-    let same = Vec::from_iter(current.iter().filter(|it| it["name"] == *name));
+    let same = Vec::from_iter(current_stages.iter().filter(|it| it["name"] == *name));
     let inherited = match &same[..] {
         [] => None,
         [only] => Some(*only),
@@ -244,8 +252,9 @@ fn binding(
     Ok(binding)
 }
 
-fn reconfigured(flags: &Flags, current: &[Value], config: &Value) -> Result<Value, Usage> {
-    let why = match current {
+/// Replaces the configuration of the only stage.
+fn reconfigure(flags: &Flags, current_stages: &[Value], config: &Value) -> Result<Value, Usage> {
+    let why = match current_stages {
         [only] => {
             let mut binding = only.clone();
             binding["config"] = config.clone();
@@ -259,8 +268,8 @@ fn reconfigured(flags: &Flags, current: &[Value], config: &Value) -> Result<Valu
     Err(Usage::new(sentence))
 }
 
-/// The stages in the fields `plugin` and `plugins` of an object.
-pub(crate) fn of(holder: &Value) -> &[Value] {
+/// Returns the stages in the fields `plugin` and `plugins` of an object.
+pub(crate) fn listed_in(holder: &Value) -> &[Value] {
     match (&holder["plugin"], &holder["plugins"]) {
         (Value::Null, Value::Array(stages)) => stages,
         (Value::Null, _) => &[],
@@ -268,7 +277,7 @@ pub(crate) fn of(holder: &Value) -> &[Value] {
     }
 }
 
-/// The plugin versions that a topic or subscription uses.
+/// Returns the plugin versions that a topic or subscription uses.
 pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
     let holders = [
         config,
@@ -285,7 +294,8 @@ pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
         })
 }
 
-/// A subscription or topic as the broker stores it: `plugins` only for several stages.
+/// Converts a subscription or topic to the form that the broker stores, which uses `plugins` only
+/// for several stages.
 pub(crate) fn normalized(subscription: &Value) -> Value {
     let mut subscription = subscription.clone();
     for (pointer, omits_empty) in [("", true), ("/canary", false), ("/admission_canary", false)] {
@@ -300,7 +310,7 @@ pub(crate) fn normalized(subscription: &Value) -> Value {
             Some([]) if omits_empty => Value::Null,
             _ => continue,
         };
-        // A null also requires that the broker has no pipeline.
+        // With `null`, a comparison also fails if the broker has a pipeline.
         holder.insert("plugins".to_owned(), Value::Null);
         holder.insert("plugin".to_owned(), plugin);
     }
@@ -368,13 +378,13 @@ mod tests {
     #[test]
     fn an_update_replaces_the_pipeline_and_keeps_configurations() {
         let stages = [stage("a", &json!([1])), stage("a", &json!([2]))];
-        let present = json!({"plugin": null, "plugins": stages});
-        let fields = |line: &[&str], present| parse::<PluginOptions>(line).fields(present);
-        let same = fields(&["--plugin", "a@1.0.0", "--plugin", "a@1.0.0"], &present);
+        let current = json!({"plugin": null, "plugins": stages});
+        let fields = |line: &[&str], current| parse::<PluginOptions>(line).fields(current);
+        let same = fields(&["--plugin", "a@1.0.0", "--plugin", "a@1.0.0"], &current);
         assert_eq!(json!(same.unwrap()), json!({ "plugins": stages }));
-        assert!(fields(&["--plugin", "a@1.0.0"], &present).is_err());
-        assert!(fields(&["--plugin-config", "{}"], &present).is_err());
-        assert!(fields(&[], &present).unwrap().is_empty());
+        assert!(fields(&["--plugin", "a@1.0.0"], &current).is_err());
+        assert!(fields(&["--plugin-config", "{}"], &current).is_err());
+        assert!(fields(&[], &current).unwrap().is_empty());
         let unset = json!({ "plugins": stages });
         assert_eq!(
             json!(fields(&[], &unset).unwrap()),

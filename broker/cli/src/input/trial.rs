@@ -1,4 +1,4 @@
-//! The open trial in the configuration of a subscription or topic.
+//! Recognizes and ends the open trial in the configuration of a subscription or topic.
 //!
 //! The broker stores a guarded switch as the previous version with a canary of 100 %.
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::stages;
 
-/// Which version a trial lets handle the events.
+/// The kind of an open trial.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trial {
     /// A canary or shadow, beside the stored version.
@@ -18,8 +18,10 @@ pub(crate) enum Trial {
 }
 
 impl Trial {
-    pub(crate) fn of(config: &Value) -> Option<Self> {
-        let canary = config.get(field(config)).filter(|it| it.is_object())?;
+    pub(crate) fn from_config(config: &Value) -> Option<Self> {
+        let canary = config
+            .get(canary_field(config))
+            .filter(|it| it.is_object())?;
         Some(if canary["migrates"] == true {
             Self::Migration
         } else if canary["share_percent"] == 100 {
@@ -30,23 +32,27 @@ impl Trial {
     }
 }
 
-/// Removes the trial, and leaves the new version if `promotes`, or else the stored one.
+/// Removes the trial. The new version remains if `promotes` is set, and otherwise the stored one.
 pub(crate) fn end(config: &mut Value, promotes: bool) {
-    let field = field(config);
+    let field = canary_field(config);
     let Some(fields) = config.as_object_mut() else {
         return;
     };
     let Some(canary) = fields.remove(field).filter(|_| promotes) else {
         return;
     };
-    let stages = stages::of(&canary);
+    let stages = stages::listed_in(&canary);
     if field == "admission_canary" {
-        let present = fields.remove("admission").unwrap_or_default();
-        fields.insert("admission".to_owned(), stages::admission(stages, &present));
+        let current = fields.remove("admission").unwrap_or_default();
+        fields.insert("admission".to_owned(), stages::admission(stages, &current));
         return;
     }
     for part in ["filter", "to"] {
-        fields.extend(canary.get(part).map(|own| (part.to_owned(), own.clone())));
+        fields.extend(
+            canary
+                .get(part)
+                .map(|value| (part.to_owned(), value.clone())),
+        );
     }
     fields.remove("plugins");
     fields.insert("plugin".to_owned(), Value::Null);
@@ -57,33 +63,33 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
     };
 }
 
-/// Says which version is in force, if the fields of a configuration suggest another.
+/// Notes which version is in force during a guarded switch, when the fields suggest the other one.
 pub(crate) fn note(config: &Value) {
-    if Trial::of(config) == Some(Trial::GuardedSwitch) {
+    if Trial::from_config(config) == Some(Trial::GuardedSwitch) {
         crate::failure::note(&format!(
             "the version in `{}` handles all events. The other one is kept for a rollback.",
-            field(config)
+            canary_field(config)
         ));
     }
 }
 
-/// Whether a field of a subscription or topic holds its stored version.
+/// Returns whether a field of a subscription or topic holds its stored version.
 pub(crate) fn is_version_field(field: &str) -> bool {
     ["plugin", "plugins", "admission"].contains(&field)
 }
 
-/// Refuses to name the plugins of a configuration that keeps a guarded switch. If they are those of
-/// the replaced version, the broker sees no change, and the new version would keep all events.
+/// Refuses an update that names plugins during a guarded switch. If they were those of the replaced
+/// version, the broker would see no change, and the new version would stay in force.
 pub(crate) fn check_update(config: &Value) -> anyhow::Result<()> {
     anyhow::ensure!(
-        Trial::of(config) != Some(Trial::GuardedSwitch),
+        Trial::from_config(config) != Some(Trial::GuardedSwitch),
         "a guarded switch is open, and its version handles all events: end it first with \
          `millrace plugin rollback` or `millrace plugin promote` (deployment_open)"
     );
     Ok(())
 }
 
-fn field(config: &Value) -> &'static str {
+fn canary_field(config: &Value) -> &'static str {
     match config.get("admission_canary") {
         Some(_) => "admission_canary",
         None => "canary",

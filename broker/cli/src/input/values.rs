@@ -1,4 +1,4 @@
-//! Values that users type for options.
+//! The types and parsers of option values that several commands share.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::json_error;
 use crate::client::{Client, Endpoint, shipped};
 use crate::{failure, output};
 
-/// JSON given in place (`{"a": 1}`) or as the name of a file that holds it.
+/// JSON that is given inline (`{"a": 1}`), or as the name of a file.
 #[derive(Debug, Clone, Serialize)]
 #[serde(transparent)]
 pub struct JsonArg(pub Value);
@@ -23,9 +23,9 @@ impl FromStr for JsonArg {
     type Err = String;
 
     fn from_str(argument: &str) -> Result<Self, String> {
-        let in_place = argument.trim_start_matches(BOM).trim_start();
-        let (name, json) = if in_place.starts_with(['{', '[']) {
-            ("this", in_place.to_owned())
+        let inline = argument.trim_start_matches(BOM).trim_start();
+        let (name, json) = if inline.starts_with(['{', '[']) {
+            ("this", inline.to_owned())
         } else {
             (argument, text::read(Path::new(argument))?)
         };
@@ -43,18 +43,18 @@ impl FromStr for JsonArg {
     }
 }
 
-/// A time as the broker reads it: a plain date is its first moment in UTC.
+/// Expands a plain date to midnight UTC, and leaves any other text unchanged.
 pub(crate) fn full_time(text: &str) -> String {
     let is_date = text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok();
     format!("{text}{}", if is_date { "T00:00:00Z" } else { "" })
 }
 
-/// The value parser of [`full_time`]. The broker checks the rest.
+/// Returns the value parser of [`full_time`]. The broker checks the rest.
 pub(crate) fn time() -> impl TypedValueParser<Value = String> {
     StringValueParser::new().map(|text| full_time(&text))
 }
 
-/// A number of seconds, or `unlimited` (`null` in the contract).
+/// A number of seconds, or `unlimited`, which is `null` in the API.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(transparent)]
 pub(crate) struct SecondsOrUnlimited(Option<u64>);
@@ -72,7 +72,7 @@ impl FromStr for SecondsOrUnlimited {
     }
 }
 
-/// An event of a topic: `8000`, or one by its time (`2026-01-31T08:00:00Z`) or age (`2h`).
+/// A position in a topic: a sequence (`8000`), a time (`2026-01-31T08:00:00Z`) or an age (`2h`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Start {
@@ -89,14 +89,14 @@ impl FromStr for Start {
     }
 }
 
-/// The time for an age such as `90s`, `15m`, `2h` or `3d`.
+/// Converts an age such as `90s`, `15m`, `2h` or `3d` to a time.
 fn ago(text: &str) -> Option<String> {
     let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
-    let seconds = units.into_iter().find_map(|(unit, seconds)| {
+    let age_ms = units.into_iter().find_map(|(unit, seconds)| {
         let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
         Some(i64::from(count) * seconds * 1_000)
-    });
-    let then = (jiff::Timestamp::now().as_millisecond() - seconds?).max(0);
+    })?;
+    let then = (jiff::Timestamp::now().as_millisecond() - age_ms).max(0);
     Some(jiff::Timestamp::from_millisecond(then).ok()?.to_string())
 }
 
@@ -131,7 +131,7 @@ pub(crate) struct PluginChoice {
 }
 
 impl PluginChoice {
-    /// The version that is named, or else the newest that the broker ships.
+    /// Returns the named version, or else the newest one that the broker ships.
     pub(crate) async fn resolve(&self, client: &mut Client) -> PluginVersion {
         let name = self.name.clone();
         if let Some(version) = self.version.clone() {
@@ -187,7 +187,7 @@ impl Subscription {
         Self { topic, name }
     }
 
-    /// The admission of a topic.
+    /// Creates the reference to a topic's admission.
     pub(crate) fn admission(topic: String) -> Self {
         Self::new(topic, ADMISSION.to_owned())
     }
@@ -213,7 +213,7 @@ impl Subscription {
         Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &self.name])
     }
 
-    /// An endpoint below the subscription, such as `parked`.
+    /// Returns an endpoint below the subscription, such as `parked`.
     pub(crate) fn endpoint(&self, segment: &str) -> Endpoint {
         self.path().then(segment)
     }
@@ -242,7 +242,7 @@ impl FromStr for Subscription {
     }
 }
 
-/// The name of a topic alone: other commands take `TOPIC/SUBSCRIPTION`.
+/// Parses the name of a topic. Rejects `TOPIC/SUBSCRIPTION`, which other commands take.
 pub(crate) fn topic(text: &str) -> Result<String, String> {
     match text.split_once('/') {
         Some((topic, name)) => Err(format!(
@@ -259,7 +259,7 @@ pub(crate) struct Pair {
     pub(crate) value: String,
 }
 
-/// Labels as a configuration has them; `None` when none were given.
+/// Converts `--label` options to the field `labels`. Returns `None` if there are none.
 pub(crate) fn labels(given: &[Pair]) -> Option<Value> {
     let labels = given
         .iter()

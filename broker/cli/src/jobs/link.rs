@@ -1,10 +1,10 @@
-//! `millrace link …`
+//! `millrace link`: manages links to other clusters, SQS and CMQ.
 
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::catalog::queue::push::read_ca;
@@ -18,7 +18,7 @@ use crate::input::credentials;
 use crate::input::stages::{self, PluginOptions};
 use crate::input::values::Start;
 use crate::output::{self, Output, wrapped};
-use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
+use crate::resource::{ArgHelp, Collection, Fields, Kind, ListArgs, Resource, Verbs};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -163,11 +163,14 @@ impl Resource for LinkConfig {
             "delete",
             "Delete a link; events that it has not sent stay unsent",
         )],
-        unset: Some(("FIELD", "Setting to remove, such as filter or dead_letter")),
+        unset: Some(ArgHelp::new(
+            "FIELD",
+            "Setting to remove, such as filter or dead_letter",
+        )),
         ..Kind::new("link", "links")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         let local = self
             .from_topic
             .clone()
@@ -180,13 +183,13 @@ impl Resource for LinkConfig {
         };
         let plugins = self
             .plugins
-            .fields(&json!({"plugin": null, "plugins": present["plugins"]}))?;
-        let plugins = (!plugins.is_empty()).then(|| stages::of(&plugins.into()).to_vec());
+            .fields(&json!({"plugin": null, "plugins": current["plugins"]}))?;
+        let plugins = (!plugins.is_empty()).then(|| stages::listed_in(&plugins.into()).to_vec());
         Ok(Fields::default()
             .with("direction", local.as_ref().map(|_| direction))
             .with("local", local)
-            .with("remote", Some(self.remote(&present["remote"])?))
-            .with("filter", self.filter.filter(&present["filter"])?)
+            .with("remote", Some(self.remote(&current["remote"])?))
+            .with("filter", self.filter.filter(&current["filter"])?)
             .with("plugins", plugins)
             .with("on_failure", self.on_failure)
             .with("start", self.start.as_ref())
@@ -213,16 +216,16 @@ impl Resource for LinkConfig {
 }
 
 impl LinkConfig {
-    /// The `remote` setting; what is not given stays as it is `present`.
-    fn remote(&self, present: &Value) -> Result<Value, Usage> {
-        let namesake = match &self.into {
-            _ if !present.is_null() || self.kind == Some(RemoteKind::Sqs) => None,
+    /// Builds the setting `remote`. Parts that are not given are kept from `current`.
+    fn remote(&self, current: &Value) -> Result<Value, Usage> {
+        let same_name = match &self.into {
+            _ if !current.is_null() || self.kind == Some(RemoteKind::Sqs) => None,
             Some(Destination::Queue(name) | Destination::Topic(name)) => {
                 Some(Destination::Queue(name.clone()))
             }
             None => self.from_topic.clone().map(Destination::Topic),
         };
-        let mut remote = Fields::kept(present)
+        let mut remote = Fields::from_stored(current)
             .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
             .with("kind", self.kind)
             .with("region", self.region.as_ref())
@@ -236,7 +239,7 @@ impl LinkConfig {
             );
         remote
             .0
-            .extend(Fields::of(&self.remote.clone().or(namesake)).0);
+            .extend(Fields::non_null(&self.remote.clone().or(same_name)).0);
         remote
             .0
             .retain(|field, value| !["ca", "endpoint"].contains(&field.as_str()) || value != "");
@@ -261,7 +264,8 @@ impl LinkConfig {
     }
 }
 
-/// Sets the credentials of SQS or CMQ from their usual places. False for another kind.
+/// Sets the credentials of SQS or CMQ from their variables or profiles. Returns false for another
+/// kind of remote.
 fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
     let found = match remote["kind"].as_str() {
         Some("sqs") => credentials::aws(),
@@ -271,7 +275,7 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
     let found = found.map_err(|why| Usage::new(format!("--credentials-from-env: {why}")))?;
     if found.session_token.is_some() {
         let when = found.expiration.as_ref().map(|it| format!(" at {it}"));
-        output::tell(&format!(
+        output::eprint_line(&format!(
             "these credentials expire{}: before then, set new ones with `link update` and \
              `--credentials-from-env`",
             when.unwrap_or_default()
@@ -281,7 +285,7 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
         .with("key_id", Some(found.key_id))
         .with("secret", Some(found.secret))
         .with("session_token", found.session_token);
-    let mut fields = Fields::kept(remote);
+    let mut fields = Fields::from_stored(remote);
     fields.0.remove("credentials_expire_at");
     let fields = fields.with("credentials", Some(credentials.0));
     *remote = fields
@@ -291,28 +295,33 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
     Ok(true)
 }
 
-/// Prints the causes above the table, whose cells would truncate them.
+/// An error or incident of a link.
+#[derive(Deserialize)]
+struct Cause {
+    code: String,
+    detail: String,
+    #[serde(default)]
+    commands: Vec<String>,
+}
+
+/// Prints a link. Its error and incidents go above the table, whose cells would truncate them.
 fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&link);
     }
-    let mut counters = Fields::of(&link["counters"]).0;
-    let error = counters.remove("error").filter(|it| !it.is_null());
-    let incidents = counters.remove("incidents").unwrap_or_default();
-    let incidents = incidents.as_array().into_iter().flatten();
-    let causes = error
-        .iter()
-        .map(|it| ("error", it))
-        .chain(incidents.map(|it| ("incident", it)));
-    let lines = Vec::from_iter(causes.map(|(kind, cause)| {
-        let text = |field: &str| cause[field].as_str().unwrap_or_default();
-        let commands: Vec<String> = decode(&cause["commands"]).unwrap_or_default();
-        let detail = hints.complete_advice(text("detail"), &commands);
-        wrapped(&format!("{kind} {}: {detail}", text("code")), "")
-    }));
+    let mut counters = Fields::non_null(&link["counters"]).0;
+    let mut take = |name: &str| counters.remove(name).unwrap_or_default();
+    let error: Option<Cause> = decode(&take("error"))?;
+    let incidents: Option<Vec<Cause>> = decode(&take("incidents"))?;
+    let format = |kind: &str, cause: &Cause| {
+        let detail = hints.complete_advice(&cause.detail, &cause.commands);
+        wrapped(&format!("{kind} {}: {detail}", cause.code), "")
+    };
+    let mut lines = Vec::from_iter(error.iter().map(|it| format("error", it)));
+    lines.extend(incidents.iter().flatten().map(|it| format("incident", it)));
     link["counters"] = counters.into();
-    let mut fields = Fields::of(&link).0;
-    let remote = Fields::of(&fields.remove("remote")).0;
+    let mut fields = Fields::non_null(&link).0;
+    let remote = Fields::non_null(&fields.remove("remote")).0;
     fields.extend(
         remote
             .into_iter()
@@ -322,36 +331,38 @@ fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
 }
 
 impl Verbs for LinkVerb {
-    async fn run(self, all: &mut Collection) -> Result<()> {
-        let (mut links, paused, has_credentials) = match self {
+    async fn run(self, links: &mut Collection) -> Result<()> {
+        let (mut selection, paused, has_credentials) = match self {
             Self::List(list) => {
-                all.endpoint = all.endpoint.clone().query("usage", Some(true));
-                return all.list(&list).await;
+                links.endpoint = links.endpoint.clone().query("usage", Some(true));
+                return links.list(&list).await;
             }
-            Self::Show { name } => return show(all.get(&name).await?, &all.client.hints, all.out),
-            Self::Pause(links) => (links, true, false),
+            Self::Show { name } => {
+                return show(links.get(&name).await?, &links.client.hints, links.out);
+            }
+            Self::Pause(selection) => (selection, true, false),
             Self::Resume {
-                links,
+                links: selection,
                 credentials_from_env,
-            } => (links, false, credentials_from_env),
+            } => (selection, false, credentials_from_env),
         };
-        if links.all {
-            links.names = listing::list(&mut all.client, &all.endpoint)
+        if selection.all {
+            selection.names = listing::list(&mut links.client, &links.endpoint)
                 .await?
                 .into_keys()
                 .collect();
         }
-        let changes = |present: &Value| {
-            let mut remote = present["remote"].clone();
-            if has_credentials && !add_credentials(&mut remote)? && !links.all {
+        let changes = |current: &Value| {
+            let mut remote = current["remote"].clone();
+            if has_credentials && !add_credentials(&mut remote)? && !selection.all {
                 crate::failure::note("--credentials-from-env has no effect: it is for SQS and CMQ");
             }
             Ok(Fields::default()
                 .with("paused", Some(paused))
                 .with("remote", Some(remote)))
         };
-        for name in &links.names {
-            all.update(name, changes, &[]).await?;
+        for name in &selection.names {
+            links.update(name, changes, &[]).await?;
         }
         Ok(())
     }

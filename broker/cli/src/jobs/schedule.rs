@@ -1,4 +1,4 @@
-//! `millrace schedule …`
+//! `millrace schedule`: manages schedules, which publish events at set times.
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -59,8 +59,8 @@ enum Missed {
     All,
 }
 
-/// A schedule stores its event as configuration, which holds numbers in 64 bits. Data that would
-/// change is refused, as the broker refuses it.
+/// Rejects data with a number that would be rounded. A schedule stores its event as configuration,
+/// which holds numbers in 64 bits.
 fn exact_data(text: &str) -> Result<String, String> {
     let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
     match output::inexact_number(text).filter(|_| is_json) {
@@ -95,18 +95,19 @@ impl Resource for ScheduleConfig {
         ..Kind::new("schedule", "schedules")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         Ok(Fields::default()
             .with("cron", self.cron.as_ref())
             .with("every_seconds", self.every_seconds)
             .with("time_zone", self.time_zone.as_ref())
             .with("to", self.to.as_ref())
-            .with("event", self.event(&present["event"]))
+            .with("event", self.event(&current["event"]))
             .with("missed", self.missed)
             .with("enabled", self.enabled))
     }
 
-    /// A schedule has either `cron` or `every_seconds`.
+    /// Returns the fields of the other kind of timing, since `cron` and `every_seconds` exclude
+    /// each other.
     fn replaced(&self) -> Vec<&str> {
         match (&self.cron, self.every_seconds) {
             (Some(_), _) => vec!["every_seconds"],
@@ -116,13 +117,13 @@ impl Resource for ScheduleConfig {
     }
 
     async fn create(&self, schedules: &mut Collection, name: &str) -> Result<()> {
-        schedules.create(name, self.whole()?).await
+        schedules.create(name, self.new_fields()?).await
     }
 }
 
 impl ScheduleConfig {
-    /// The event; what is not given of it stays as it is `present`.
-    fn event(&self, present: &Value) -> Option<Map<String, Value>> {
+    /// Builds the event. Parts that are not given are kept from `current`.
+    fn event(&self, current: &Value) -> Option<Map<String, Value>> {
         let data = self.data.as_deref();
         let data = data.map(|data| serde_json::from_str(data).unwrap_or_else(|_| data.into()));
         let Fields(mut given) = Fields::default()
@@ -133,20 +134,20 @@ impl ScheduleConfig {
         if given.is_empty() {
             return None;
         }
-        let mut event = present.as_object().cloned().unwrap_or_default();
+        let mut event = current.as_object().cloned().unwrap_or_default();
         event.extend(given);
         Some(event)
     }
 
-    /// The fields of a new schedule.
+    /// Returns the fields of a new schedule.
     ///
     /// # Errors
-    /// [`Usage`] when something is missing.
-    fn whole(&self) -> Result<Fields, Usage> {
+    /// [`Usage`] without a time, a destination or an event type.
+    fn new_fields(&self) -> Result<Fields, Usage> {
         if self.cron.is_none() && self.every_seconds.is_none() {
-            let when = "a time is required, such as --cron \"0 9 * * *\" (daily at 09:00) or \
+            let why = "a time is required, such as --cron \"0 9 * * *\" (daily at 09:00) or \
                  --every-seconds 60";
-            return Err(Usage::new(when));
+            return Err(Usage::new(why));
         }
         if self.to.is_none() {
             return Err(Usage::new(
@@ -174,20 +175,22 @@ mod tests {
     }
 
     #[test]
-    fn a_new_schedule_says_when_what_and_where() {
-        let whole = ["--every-seconds", "5", "--to", "q", "--type", "tick"];
-        let Fields(fields) = line(&whole).whole().expect("all is there");
+    fn a_new_schedule_needs_a_time_a_type_and_a_destination() {
+        let new_fields = ["--every-seconds", "5", "--to", "q", "--type", "tick"];
+        let Fields(fields) = line(&new_fields)
+            .new_fields()
+            .expect("all required options are given");
         let expected = json!({"every_seconds": 5, "to": {"queue": "q"}, "event": {"type": "tick"}});
         assert_eq!(Value::Object(fields), expected);
         for (from, to) in [(0, 4), (2, 6)] {
-            assert!(line(&whole[from..to]).whole().is_err());
+            assert!(line(&new_fields[from..to]).new_fields().is_err());
         }
     }
 
     #[test]
     fn a_change_of_the_event_keeps_the_rest_of_it() {
-        let present = json!({"event": {"type": "tick", "region": "eu"}});
-        let Fields(fields) = line(&["--type", "tock"]).fields(&present).expect("valid");
+        let current = json!({"event": {"type": "tick", "region": "eu"}});
+        let Fields(fields) = line(&["--type", "tock"]).fields(&current).expect("valid");
         let expected = json!({"event": {"type": "tock", "region": "eu"}});
         assert_eq!(Value::Object(fields), expected);
     }

@@ -1,4 +1,4 @@
-//! An event that a user describes by options, as an HTTP request.
+//! Builds the HTTP request for an event that is given as options.
 
 mod data;
 
@@ -69,16 +69,20 @@ pub(crate) struct EventRequest {
 }
 
 impl EventArgs {
-    /// The request: binary mode when an attribute is given, else a plain body whose attributes the
-    /// broker fills in. A file `*.cloudevent.json` or a content type of CloudEvents goes out in
-    /// structured mode, as it is.
+    /// Builds the request. With attributes it uses binary mode, and without them a plain body whose
+    /// attributes the broker fills in. A file `*.cloudevent.json`, or data with a CloudEvents
+    /// content type, is sent unchanged in structured mode.
     ///
-    /// `headers` are those of the whole request. `place` is the path of the topic or queue, as in
-    /// `/topics/orders`: the source of an event that names none.
+    /// `headers` apply to the whole request. `default_source` is the path of the topic or queue,
+    /// such as `/topics/orders`.
     ///
     /// # Errors
     /// When the data cannot be read or is broken JSON, or an attribute or a header is given twice.
-    pub(crate) fn request(&self, mut headers: Headers, place: &str) -> Result<EventRequest> {
+    pub(crate) fn request(
+        &self,
+        mut headers: Headers,
+        default_source: &str,
+    ) -> Result<EventRequest> {
         let data = self.read()?;
         self.add_to(&mut headers)?;
         let is_plain = !headers
@@ -90,7 +94,7 @@ impl EventArgs {
             None => self.guess(data, &mut headers)?,
         };
         if !is_plain {
-            complete(&mut headers, place)?;
+            add_default_attributes(&mut headers, default_source)?;
         }
         Ok(EventRequest {
             headers,
@@ -98,7 +102,7 @@ impl EventArgs {
         })
     }
 
-    /// The file that has the data, whichever way it was named.
+    /// Returns the file of the data, from `--file` or `@FILE`.
     fn file(&self) -> Option<&Path> {
         let named = self.data.as_deref().and_then(|data| data.strip_prefix('@'));
         self.file.as_deref().or(named.map(Path::new))
@@ -137,10 +141,10 @@ impl EventArgs {
         Ok(Data { source, bytes })
     }
 
-    /// Adds the headers that the user asked for, by name or as attributes.
+    /// Adds the headers for `--content-type`, the attributes and `--header`.
     fn add_to(&self, headers: &mut Headers) -> Result<(), Usage> {
         if let Some(content_type) = &self.content_type {
-            headers.give("--content-type", "content-type", content_type.clone())?;
+            headers.insert("--content-type", "content-type", content_type.clone())?;
         }
         for (option, name, value) in [
             ("--type", "ce-type", &self.kind),
@@ -155,28 +159,28 @@ impl EventArgs {
             ),
         ] {
             if let Some(value) = value {
-                headers.give(option, name, encode_header(value))?;
+                headers.insert(option, name, encode_header(value))?;
             }
         }
         for pair in &self.attribute {
             let name = format!("ce-{}", pair.name);
-            headers.give("--attribute", &name, encode_header(&pair.value))?;
+            headers.insert("--attribute", &name, encode_header(&pair.value))?;
         }
         for pair in &self.header {
-            headers.give("--header", &pair.name, pair.value.clone())?;
+            headers.insert("--header", &pair.name, pair.value.clone())?;
         }
         Ok(())
     }
 
-    /// Sets the content type that the data looks like, and returns the body.
+    /// Detects and sets the content type, and returns the body.
     fn guess(&self, data: Data, headers: &mut Headers) -> Result<Vec<u8>> {
         let (content_type, body) = data.guess()?;
-        headers.fill_in("content-type", || content_type.to_owned());
+        headers.insert_default("content-type", || content_type.to_owned());
         let argument = self.data.as_deref().filter(|_| self.file().is_none());
         let Some(argument) = argument.filter(|_| content_type.starts_with("text/")) else {
             return Ok(body);
         };
-        // A shell takes the quotes out of `{"a":1}`.
+        // The shell has probably removed the quotes from `{"a":1}`.
         if argument.starts_with('{') {
             failure::note(
                 "the data is not JSON and is sent as text/plain; put JSON in single quotes, such \
@@ -192,10 +196,9 @@ impl EventArgs {
     }
 }
 
-/// Fills in the attributes that are not given, with the values that the broker gives to a plain
-/// body: an event looks the same whichever options were used, except for `id` and `time` with an
-/// idempotency key.
-fn complete(headers: &mut Headers, place: &str) -> Result<(), Usage> {
+/// Fills in the missing attributes with the values that the broker gives to a plain body, so that
+/// an event is the same in both modes. Only with an idempotency key do `id` and `time` differ.
+fn add_default_attributes(headers: &mut Headers, default_source: &str) -> Result<(), Usage> {
     let content_type = headers.get("content-type").unwrap_or_default();
     if content_type.starts_with("application/cloudevents") {
         return Err(Usage::new(
@@ -203,21 +206,21 @@ fn complete(headers: &mut Headers, place: &str) -> Result<(), Usage> {
              options",
         ));
     }
-    headers.fill_in("ce-specversion", || "1.0".to_owned());
-    headers.fill_in("ce-type", || "millrace.message".to_owned());
-    headers.fill_in("ce-source", || encode_header(place));
-    // The broker compares the attributes of requests with the same key. A new id or a later time
-    // would make a repeated request another one, which is refused.
+    headers.insert_default("ce-specversion", || "1.0".to_owned());
+    headers.insert_default("ce-type", || "millrace.message".to_owned());
+    headers.insert_default("ce-source", || encode_header(default_source));
+    // The broker compares the attributes of requests with the same key, and would refuse a retry
+    // with a new id or time.
     if let Some(key) = headers.get("idempotency-key").map(encode_header) {
-        headers.fill_in("ce-id", || key);
+        headers.insert_default("ce-id", || key);
         return Ok(());
     }
-    headers.fill_in("ce-id", || Uuid::now_v7().to_string());
-    headers.fill_in("ce-time", || format!("{:.3}", Timestamp::now()));
+    headers.insert_default("ce-id", || Uuid::now_v7().to_string());
+    headers.insert_default("ce-time", || format!("{:.3}", Timestamp::now()));
     Ok(())
 }
 
-/// A CloudEvents attribute as a header's value: space, `"`, `%` and all but printable ASCII are
+/// Encodes an attribute as a header value. Space, `"`, `%` and everything but printable ASCII is
 /// percent-encoded (CloudEvents HTTP binding, 3.1.3.2).
 fn encode_header(value: &str) -> String {
     use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -235,7 +238,7 @@ mod tests {
         parse::<EventArgs>(line).request(Headers::default(), "/topics/t")
     }
 
-    /// Names and values, as a table would show them.
+    /// Returns the request's headers as `name: value`.
     fn headers(line: &[&str]) -> Vec<String> {
         let request = request(line).expect("a request");
         let pairs = request.headers.pairs().into_iter();
@@ -302,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_given_is_sent_once_in_the_place_of_the_one_filled_in() {
+    fn a_given_header_replaces_its_default() {
         let xml = ["content-type: application/xml"];
         assert_eq!(
             headers(&["<a/>", "--header", "content-type=application/xml"]),
@@ -330,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_twice_is_refused() {
+    fn a_duplicate_header_is_refused() {
         for line in [
             ["--content-type", "a/b", "--header", "content-type=c/d"],
             ["--header", "x-a=1", "--header", "X-A=2"],

@@ -1,12 +1,12 @@
-//! `millrace parked …`: the events that a subscription's plugin failed on, or that came while the
-//! subscription was paused.
+//! `millrace parked`: lists, redrives and discards parked events. A subscription parks an event if
+//! its plugin fails on it, or while it is paused.
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::client::response::decode;
+use crate::client::response::{Page, decode};
 use crate::client::steps::Steps;
 use crate::client::{Client, Endpoint, Group};
 use crate::input::values::Subscription;
@@ -16,18 +16,33 @@ use crate::resource::Fields;
 /// The broker counts parked events up to this number.
 const COUNTED_MAX: u64 = 1_000;
 
-/// Says how many events stay parked after a resume or a rollback, and how to deliver them. The
-/// command has succeeded by then, so an error only omits the note.
+#[derive(Deserialize)]
+struct SubscriptionUsage {
+    counters: Option<Counters>,
+}
+
+#[derive(Deserialize)]
+struct Counters {
+    parked: u64,
+}
+
+/// Returns the number of a subscription's parked events, up to [`COUNTED_MAX`].
+pub(crate) async fn count(client: &mut Client, on: &Subscription) -> Result<u64> {
+    // Only the list has counters. A name sorts before all others that begin with it.
+    let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"]);
+    let list = list.query("prefix", Some(&on.name)).query("limit", Some(1));
+    let page: Page<SubscriptionUsage> = client.get_as(list.query("usage", Some(true))).await?;
+    let counters = page.items.first().and_then(|it| it.counters.as_ref());
+    Ok(counters.map_or(0, |it| it.parked))
+}
+
+/// Notes how many events stay parked after a resume or a rollback, and how to deliver them. The
+/// command has already succeeded, so errors are ignored.
 pub(crate) async fn note_remaining(client: &mut Client, on: &Subscription) {
     if on.is_admission() {
         return;
     }
-    // Only the list has counters. A name sorts before all others that begin with it.
-    let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"]);
-    let list = list.query("prefix", Some(&on.name)).query("limit", Some(1));
-    let page = client.get(list.query("usage", Some(true))).await;
-    let count = page.unwrap_or_default()["items"][0]["counters"]["parked"].as_u64();
-    let count = count.unwrap_or_default();
+    let count = count(client, on).await.unwrap_or_default();
     if count > 0 {
         let operand = format!("{}/{}", on.topic, on.name);
         crate::failure::note(&format!(
@@ -39,9 +54,9 @@ pub(crate) async fn note_remaining(client: &mut Client, on: &Subscription) {
     }
 }
 
-/// Which parked events are meant.
+/// The options that select parked events by their cause.
 #[derive(Debug, Default, Args, Serialize)]
-struct Reasons {
+struct Selection {
     /// Only events parked with this error code
     #[arg(long, value_name = "CODE")]
     code: Option<String>,
@@ -50,14 +65,14 @@ struct Reasons {
     plugin: Option<String>,
 }
 
-impl Reasons {
-    fn are_given(&self) -> bool {
+impl Selection {
+    fn is_given(&self) -> bool {
         self.code.is_some() || self.plugin.is_some()
     }
 
-    /// The request body that selects these events, among `sequences` if there are any.
+    /// Builds the request body that selects these events, among `sequences` if there are any.
     fn body(&self, sequences: &[u64]) -> Fields {
-        Fields::of(self).with("sequences", Some(sequences).filter(|it| !it.is_empty()))
+        Fields::non_null(self).with("sequences", Some(sequences).filter(|it| !it.is_empty()))
     }
 }
 
@@ -91,7 +106,7 @@ pub(crate) struct ListArgs {
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<String>,
     #[command(flatten)]
-    reasons: Reasons,
+    selection: Selection,
 }
 
 #[derive(Debug, Args)]
@@ -108,7 +123,7 @@ pub(crate) struct RedriveArgs {
     #[arg(long, value_name = "SEQUENCE")]
     after: Option<u64>,
     #[command(flatten)]
-    reasons: Reasons,
+    selection: Selection,
 }
 
 #[derive(Debug, Args)]
@@ -123,7 +138,7 @@ pub(crate) struct DiscardArgs {
     #[arg(long, conflicts_with_all = ["code", "plugin"])]
     all: bool,
     #[command(flatten)]
-    reasons: Reasons,
+    selection: Selection,
 }
 
 /// The commands of the first release, below `plugin`.
@@ -169,7 +184,7 @@ impl DeprecatedVerb {
                     on: Subscription::new(topic, subscription),
                     limit,
                     after,
-                    reasons: Reasons::default(),
+                    selection: Selection::default(),
                 };
                 list.run(client, out).await
             }
@@ -183,7 +198,7 @@ impl DeprecatedVerb {
                     sequences: Vec::new(),
                     max: Some(max),
                     after: None,
-                    reasons: Reasons::default(),
+                    selection: Selection::default(),
                 };
                 redrive.run(client, out).await
             }
@@ -200,7 +215,6 @@ const COLUMNS: [&str; 6] = [
     "event/id",
 ];
 
-/// Runs a `parked` command.
 pub(crate) async fn run(args: Group<ParkedVerb>) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let client = &mut client;
@@ -221,15 +235,16 @@ impl ListArgs {
         let endpoint = endpoint
             .query("limit", self.limit)
             .query("after", self.after.as_ref())
-            .query("code", self.reasons.code.as_ref())
-            .query("plugin", self.reasons.plugin.as_ref());
-        let answer = client.get_events(endpoint).await?;
-        let is_part = self.after.is_some() || self.reasons.are_given();
-        let empty = match is_part {
-            true => "no parked event matches",
-            false => "no event is parked",
+            .query("code", self.selection.code.as_ref())
+            .query("plugin", self.selection.plugin.as_ref());
+        let response = client.get_events(endpoint).await?;
+        let is_filtered = self.after.is_some() || self.selection.is_given();
+        let empty = if is_filtered {
+            "no parked event matches"
+        } else {
+            "no event is parked"
         };
-        out.event_rows(&answer, "items", &COLUMNS, empty)
+        out.event_rows(&response, "items", &COLUMNS, empty)
     }
 }
 
@@ -248,15 +263,15 @@ struct Purged {
 
 impl RedriveArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let body = self.reasons.body(&self.sequences);
+        let body = self.selection.body(&self.sequences);
         let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");
-        let (steps, mut stay) = (Steps::new("redriving", None), 0);
+        let (steps, mut still_parked) = (Steps::new("redriving", None), 0);
         let redriving = async {
             loop {
                 let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
                 steps.advance(step.redriven);
-                stay += step.parked;
+                still_parked += step.parked;
                 if step.next.is_none() || self.max.is_some() {
                     return Ok(step.next);
                 }
@@ -268,28 +283,28 @@ impl RedriveArgs {
                 Some(most) => {
                     format!("up to {most} events may have been redriven; see `parked list`")
                 }
-                None => resumption(it, "redriven"),
+                None => resume_advice(it, "redriven"),
             })
             .await?;
         let events = output::count(steps.done(), "event");
-        let mut said = format!("{events} redriven, tried but still parked: {stay}");
-        if stay > 0 {
-            said += "\nan event stays parked if it fails again, if a destination is full, or while \
-                     the subscription is paused; `millrace parked list` has the reasons";
+        let mut summary = format!("{events} redriven, tried but still parked: {still_parked}");
+        if still_parked > 0 {
+            summary += "\nan event stays parked if it fails again, if a destination is full, or \
+                        while the subscription is paused; `millrace parked list` has the reasons";
         }
         if let Some(next) = next {
-            said += &format!("\nmore: --after {next}");
+            summary += &format!("\nmore: --after {next}");
         }
         out.done(
-            &said,
-            &json!({"redriven": steps.done(), "parked": stay, "next": next}),
+            &summary,
+            &json!({"redriven": steps.done(), "parked": still_parked, "next": next}),
         )
     }
 }
 
 impl DiscardArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let mut body = self.reasons.body(&self.sequences);
+        let mut body = self.selection.body(&self.sequences);
         let endpoint = || self.on.endpoint("parked").then("purge");
         let steps = Steps::new("discarding", None);
         let discarding = async {
@@ -303,7 +318,7 @@ impl DiscardArgs {
             }
         };
         steps
-            .run(discarding, |it| resumption(it, "discarded"))
+            .run(discarding, |it| resume_advice(it, "discarded"))
             .await?;
         let purged = steps.done();
         out.done(
@@ -313,7 +328,7 @@ impl DiscardArgs {
     }
 }
 
-fn resumption(count: u64, done: &str) -> String {
+fn resume_advice(count: u64, done: &str) -> String {
     let events = output::count(count, "event");
     format!("{events} {done}, and perhaps more by the last request; repeat the command to finish")
 }

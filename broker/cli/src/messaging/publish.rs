@@ -1,4 +1,4 @@
-//! `millrace publish` and `millrace send`.
+//! `millrace publish` and `millrace send`: post one event, or a file of events.
 
 mod batch;
 
@@ -29,7 +29,7 @@ pub struct PublishArgs {
     /// Name of the topic
     topic: String,
     #[command(flatten)]
-    what: What,
+    input: Input,
     /// Show how each subscription handled the event
     #[arg(long)]
     explain: bool,
@@ -47,12 +47,12 @@ pub struct SendArgs {
     /// Name of the queue
     queue: String,
     #[command(flatten)]
-    what: What,
+    input: Input,
 }
 
 /// One event, or a file of them.
 #[derive(Debug, Args)]
-struct What {
+struct Input {
     #[command(flatten)]
     event: EventArgs,
     /// File of CloudEvents: JSON Lines, a JSON array, or concatenated JSON values; `-` is standard
@@ -73,15 +73,15 @@ struct What {
     delay_seconds: Option<u64>,
 }
 
-impl What {
-    /// The headers that concern the whole request.
+impl Input {
+    /// Returns the headers that concern the whole request.
     fn headers(&self) -> Result<Headers, Usage> {
         let mut headers = Headers::default();
         if let Some(key) = &self.idempotency_key {
-            headers.give("--idempotency-key", "idempotency-key", key.clone())?;
+            headers.insert("--idempotency-key", "idempotency-key", key.clone())?;
         }
         if let Some(delay) = self.delay_seconds {
-            headers.give(
+            headers.insert(
                 "--delay-seconds",
                 "millrace-delay-seconds",
                 delay.to_string(),
@@ -90,14 +90,14 @@ impl What {
         Ok(headers)
     }
 
-    /// Posts the event to `place` and gives the answer, or posts the file of events and prints what
-    /// became of them. `place` is the path of the topic or queue, without its version.
+    /// Posts a single event and returns the response, or posts a batch file, prints its summary and
+    /// returns `None`. `default_source` is the path of the topic or queue.
     async fn post(
         &self,
         client: &mut Client,
         out: Output,
         endpoint: Endpoint,
-        place: &str,
+        default_source: &str,
     ) -> Result<Option<Value>> {
         let headers = self.headers()?;
         if let Some(file) = &self.batch_file {
@@ -115,34 +115,37 @@ impl What {
             .await?;
             return Ok(None);
         }
-        let request = self.event.request(headers, place)?;
+        let request = self.event.request(headers, default_source)?;
         let headers = request.headers.pairs();
-        let answer = client
+        let response = client
             .send(Method::POST, endpoint, &headers, request.body)
             .await?;
-        answer.json().map(Some)
+        response.json().map(Some)
     }
 }
 
-/// Runs `publish`.
 pub(crate) async fn publish(args: PublishArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let endpoint = Endpoint::of(["v1", "topics", &args.topic, "messages"])
         .query("explain", args.explain.then_some(true));
-    let place = format!("/topics/{}", args.topic);
-    let Some(answer) = args.what.post(&mut client, out, endpoint, &place).await? else {
+    let default_source = format!("/topics/{}", args.topic);
+    let Some(response) = args
+        .input
+        .post(&mut client, out, endpoint, &default_source)
+        .await?
+    else {
         return Ok(());
     };
     if args.explain {
-        return explain::print(out, &answer);
+        return explain::print(out, &response);
     }
     out.rows(
-        &answer,
+        &response,
         "messages",
         &["id", "sequence", "deliveries"],
-        NOTHING,
+        NO_EVENTS,
     )?;
-    print_notes(out, &answer, true)
+    print_notes(out, &response, true)
 }
 
 /// Runs `publish --explain`, under its other name `plugin explain`.
@@ -151,15 +154,18 @@ pub(crate) async fn explain(mut args: PublishArgs) -> Result<()> {
     publish(args).await
 }
 
-/// Runs `send`.
 pub(crate) async fn send(args: SendArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let endpoint = Endpoint::of(["v1", "queues", &args.queue, "messages"]);
-    let place = format!("/queues/{}", args.queue);
-    match args.what.post(&mut client, out, endpoint, &place).await? {
-        Some(answer) => {
-            out.rows(&answer, "messages", &["id", "sequence"], NOTHING)?;
-            print_notes(out, &answer, false)
+    let default_source = format!("/queues/{}", args.queue);
+    match args
+        .input
+        .post(&mut client, out, endpoint, &default_source)
+        .await?
+    {
+        Some(response) => {
+            out.rows(&response, "messages", &["id", "sequence"], NO_EVENTS)?;
+            print_notes(out, &response, false)
         }
         None => Ok(()),
     }
@@ -181,5 +187,5 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
     Ok(())
 }
 
-/// The text for an answer without events, which no broker gives.
-const NOTHING: &str = "no events were accepted";
+/// The text for a response without events, which a broker never sends.
+const NO_EVENTS: &str = "no events were accepted";

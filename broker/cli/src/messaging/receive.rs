@@ -1,4 +1,4 @@
-//! `millrace receive`.
+//! `millrace receive`: receives events, prints them, and optionally acknowledges them.
 
 mod follow;
 
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::settle;
-use crate::client::response::decode;
+use crate::client::response::{Queue, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure;
 use crate::output::{self, Output, Verbatim};
@@ -61,7 +61,6 @@ struct Message {
     event: Value,
 }
 
-/// Receives, prints, and acknowledges if asked.
 pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     if args.follow {
@@ -74,56 +73,56 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         .with("visibility_seconds", args.visibility)
         .with("attempt", args.attempt.as_ref());
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
-    let answer = client.post_json(endpoint.then("receive"), &body).await?;
-    let answer = answer.verbatim()?;
-    let is_empty = matches!(answer.member("messages"), Some(Verbatim::Array(it)) if it.is_empty());
+    let response = client.post_json(endpoint.then("receive"), &body).await?;
+    let response = response.verbatim()?;
+    let is_empty =
+        matches!(response.member("messages"), Some(Verbatim::Array(it)) if it.is_empty());
     let empty = if is_empty && !out.is_json() {
-        why_empty(&mut client, &args.queue).await
+        explain_empty(&mut client, &args.queue).await
     } else {
         String::new()
     };
-    out.event_rows(&answer, "messages", &COLUMNS, &empty)?;
-    let receipts = receipts(&answer.into_items("messages"))?;
+    out.event_rows(&response, "messages", &COLUMNS, &empty)?;
+    let receipts = receipts(&response.into_items("messages"))?;
     if receipts.is_empty() {
         return Ok(());
     }
     if !args.ack {
-        return tell_receipts(&client, out, &args.queue, &receipts);
+        return print_ack_command(&client, out, &args.queue, &receipts);
     }
     let fields = Fields::default();
     let acked = settle::post(&mut client, &args.queue, "ack", &receipts, fields).await;
-    if acked.as_ref().is_err_and(failure::may_pass) {
+    if acked.as_ref().is_err_and(failure::is_transient) {
         failure::note("these messages may have been acked; if not, they are delivered again");
     }
     settle::check(&acked?)
 }
 
-/// A consumer may lack the right to read the queue, and gets the general text then.
-async fn why_empty(client: &mut Client, name: &str) -> String {
-    let queue = client.get(Endpoint::of(["v1", "queues", name])).await;
-    let queue = queue.unwrap_or_default();
-    let has_ready = queue["counters"]["ready"].as_u64() > Some(0);
-    if queue["paused"] == true {
+/// Explains why a receive returned nothing. A consumer that may not read the queue gets the general
+/// text.
+async fn explain_empty(client: &mut Client, name: &str) -> String {
+    let queue = client.get_as(Endpoint::of(["v1", "queues", name])).await;
+    let queue: Option<Queue> = queue.ok();
+    let is_at_lease_limit = |queue: &Queue| {
+        let has_ready = queue.counters.is_some_and(|it| it.ready > 0);
+        has_ready && queue.max_leased.or(queue.max_leased_per_key).is_some()
+    };
+    if queue.as_ref().is_some_and(|it| it.paused) {
         let resume = client.hints.command("queue resume", &[name]);
         format!("{name} is paused; `{resume}` resumes it")
-    } else if has_ready
-        && queue
-            .get("max_leased")
-            .or(queue.get("max_leased_per_key"))
-            .is_some()
-    {
+    } else if queue.as_ref().is_some_and(is_at_lease_limit) {
         format!("{name} has reached its limit on leased events; --wait 20 waits for an ack")
     } else {
         format!("no event is ready in {name}; --wait 20 waits for one")
     }
 }
 
-/// The id would leave no room for the data on a terminal of 80 columns.
+/// The id is omitted, so that the data fits into a terminal of 80 columns.
 const COLUMNS: [&str; 4] = ["sequence", "receive_count", "event/type", "event/data"];
 
-/// Prints the receipts for people, as the command that needs them: a cell of the table would break
-/// them at a narrow terminal.
-fn tell_receipts(client: &Client, out: Output, queue: &str, receipts: &[String]) -> Result<()> {
+/// Prints the `ack` command for the receipts. In a table, a narrow terminal would break them across
+/// lines.
+fn print_ack_command(client: &Client, out: Output, queue: &str, receipts: &[String]) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }

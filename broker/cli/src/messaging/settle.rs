@@ -1,4 +1,5 @@
-//! `millrace ack`, `nack`, `release`, `reject` and `extend`: what becomes of received events.
+//! `millrace ack`, `nack`, `release`, `reject` and `extend`: settle received events or extend their
+//! leases.
 
 use anyhow::Result;
 use clap::Args;
@@ -7,10 +8,10 @@ use serde_json::Value;
 
 use crate::client::response::decode;
 use crate::client::{Client, ClientArgs, Endpoint};
-use crate::failure::{Judged, Usage};
+use crate::failure::{Usage, Verdict};
 use crate::resource::Fields;
 
-/// Receipts of one request (the contract's limit).
+/// The API's limit on the receipts of one request.
 const RECEIPTS_MAX: usize = 1000;
 
 #[derive(Debug, Args)]
@@ -95,10 +96,10 @@ struct FailedReceipt {
 impl Receipts {
     async fn settle(&self, verb: &str, done: &str, fields: Fields) -> Result<()> {
         let (mut client, out) = self.client.open()?;
-        let answer = post(&mut client, &self.queue, verb, &self.receipts()?, fields).await?;
-        let count = decode::<Settled>(&answer)?.count;
-        out.done(&format!("{count} {done}"), &answer)?;
-        check(&answer)
+        let response = post(&mut client, &self.queue, verb, &self.receipts()?, fields).await?;
+        let count = decode::<Settled>(&response)?.count;
+        out.done(&format!("{count} {done}"), &response)?;
+        check(&response)
     }
 
     fn receipts(&self) -> Result<Vec<String>> {
@@ -123,7 +124,7 @@ impl Receipts {
     }
 }
 
-/// Posts receipts to a verb of a queue.
+/// Posts `receipts` to a queue's route `verb`, such as `ack`.
 pub(crate) async fn post(
     client: &mut Client,
     queue: &str,
@@ -137,35 +138,33 @@ pub(crate) async fn post(
         .await
 }
 
-/// Makes receipts that were no longer valid a failure.
-pub(crate) fn check(answer: &Value) -> Result<()> {
-    let Settled { failed, .. } = decode(answer)?;
+/// Fails if the response lists receipts that were no longer valid.
+pub(crate) fn check(response: &Value) -> Result<()> {
+    let Settled { failed, .. } = decode(response)?;
     if failed.is_empty() {
         return Ok(());
     }
     let lines: Vec<String> = failed
         .iter()
-        .map(|one| format!("\n  {}: {}", one.receipt, one.code))
+        .map(|it| format!("\n  {}: {}", it.receipt, it.code))
         .collect();
     let receipts = match failed.len() {
         1 => "1 receipt is".to_owned(),
-        some => format!("{some} receipts are"),
+        count => format!("{count} receipts are"),
     };
     let sentence = format!(
         "{receipts} not valid: the event was already acknowledged, or its lease expired and it \
          will be redelivered with a new receipt{}",
         lines.concat()
     );
-    Err(Judged::new(1, sentence).into())
+    Err(Verdict::new(1, sentence).into())
 }
 
-/// Runs `ack`.
 pub(crate) async fn ack(args: AckArgs) -> Result<()> {
     let fields = Fields::default().with("late", args.late.then_some(true));
     args.events.settle("ack", "acked", fields).await
 }
 
-/// Runs `nack`.
 pub(crate) async fn nack(args: NackArgs) -> Result<()> {
     let fields = Fields::default()
         .with("delay_seconds", args.delay_seconds)
@@ -173,19 +172,16 @@ pub(crate) async fn nack(args: NackArgs) -> Result<()> {
     args.events.settle("nack", "nacked", fields).await
 }
 
-/// Runs `release`.
 pub(crate) async fn release(args: ReleaseArgs) -> Result<()> {
     let fields = Fields::default();
     args.events.settle("release", "released", fields).await
 }
 
-/// Runs `reject`.
 pub(crate) async fn reject(args: RejectArgs) -> Result<()> {
     let fields = Fields::default().with("reason", args.reason);
     args.events.settle("reject", "rejected", fields).await
 }
 
-/// Runs `extend`.
 pub(crate) async fn extend(args: ExtendArgs) -> Result<()> {
     let fields = Fields::default()
         .with("visibility_seconds", Some(args.visibility_seconds))

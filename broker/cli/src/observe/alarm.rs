@@ -1,4 +1,4 @@
-//! `millrace alarm …`
+//! `millrace alarm`: manages alarms, and shows their states and log.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -9,7 +9,7 @@ use crate::client::response::{Named, decode};
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
-use crate::resource::{Collection, Fields, Kind, ReadOnly, Resource, Verbs};
+use crate::resource::{ArgHelp, Collection, Fields, Kind, ReadOnly, Resource, Verbs};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -36,19 +36,19 @@ pub(crate) enum AlarmVerb {
         #[arg(long, value_enum)]
         state: Option<State>,
         #[command(flatten)]
-        page: Page,
+        page: PageArgs,
     },
     /// List alarm state changes and their notifications, newest first
     Log {
         /// Name of the alarm [default: all]
         name: Option<String>,
         #[command(flatten)]
-        page: Page,
+        page: PageArgs,
     },
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Page {
+pub(crate) struct PageArgs {
     /// Maximum number of rows
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
@@ -206,11 +206,11 @@ impl Resource for AlarmConfig {
         ],
         empty: Some("there are no alarms"),
         examples: Some(EXAMPLES),
-        unset: Some((
+        unset: Some(ArgHelp::new(
             "FIELD",
             "Reset a setting to its default, such as clear_threshold",
         )),
-        delete_advice: Some(("already_exists", SHIPPED)),
+        delete_advice: Some(("already_exists", BUILT_IN_ADVICE)),
         ..Kind::new("alarm", "alarms")
     };
 
@@ -221,15 +221,15 @@ impl Resource for AlarmConfig {
             _ => None,
         };
         let notify = Some(&self.notify).filter(|notify| !notify.is_empty());
-        Ok(Fields::of(self)
+        Ok(Fields::non_null(self)
             .with("comparison", comparison)
             .with("threshold", self.above.as_ref().or(self.below.as_ref()))
             .with("notify", notify))
     }
 
     async fn create(&self, alarms: &mut Collection, name: &str) -> Result<()> {
-        alarms.create(name, self.whole()?).await?;
-        if let Some(sentence) = idle(&mut alarms.client, self).await {
+        alarms.create(name, self.new_fields()?).await?;
+        if let Some(sentence) = unmatched_note(&mut alarms.client, self).await {
             failure::note(&sentence);
         }
         Ok(())
@@ -237,15 +237,15 @@ impl Resource for AlarmConfig {
 }
 
 impl AlarmConfig {
-    /// The fields of a new alarm.
+    /// Returns the fields of a new alarm.
     ///
     /// # Errors
-    /// [`Usage`] when something is missing.
-    fn whole(&self) -> Result<Fields, Usage> {
+    /// [`Usage`] without a metric or a threshold.
+    fn new_fields(&self) -> Result<Fields, Usage> {
         if self.metric.is_none() || (self.above.is_none() && self.below.is_none()) {
-            let what =
+            let why =
                 "a metric and a threshold are required, such as --metric queue.ready --above 10000";
-            return Err(Usage::new(what));
+            return Err(Usage::new(why));
         }
         self.fields(&Value::Null)
     }
@@ -260,33 +260,33 @@ impl Verbs for AlarmVerb {
                 config,
                 hours,
             } => {
-                let present = match &name {
+                let current = match &name {
                     Some(name) => {
                         let shown = alarms.get(name).await?;
                         let read_only = ReadOnly::fetch(&mut alarms.client).await;
                         read_only.settings(AlarmConfig::KIND.path, &shown).into()
                     }
-                    None => Value::Object(config.whole()?.0),
+                    None => Value::Object(config.new_fields()?.0),
                 };
-                check(&mut alarms.client, out, (&present, &config), hours).await
+                check(&mut alarms.client, out, &current, &config, hours).await
             }
             Self::States { name, state, page } => {
                 let endpoint = Endpoint::of(["v1", "alarm-states"])
                     .query("alarm", name)
                     .query("state", state);
-                let answer = client.get(page.of(endpoint)).await?;
-                out.items(&answer, &STATE_COLUMNS, "no alarms are firing")
+                let response = client.get(page.add_to(endpoint)).await?;
+                out.items(&response, &STATE_COLUMNS, "no alarms are firing")
             }
             Self::Log { name, page } => {
                 let endpoint = Endpoint::of(["v1", "alarm-log"]).query("alarm", name);
-                log(out, client.get(page.of(endpoint)).await?)
+                print_log(out, client.get(page.add_to(endpoint)).await?)
             }
         }
     }
 }
 
-impl Page {
-    fn of(&self, endpoint: Endpoint) -> Endpoint {
+impl PageArgs {
+    fn add_to(&self, endpoint: Endpoint) -> Endpoint {
         let endpoint = endpoint.query("limit", self.limit);
         endpoint.query("after", self.after.as_ref())
     }
@@ -313,10 +313,10 @@ struct Notification {
     state: String,
 }
 
-/// Says that an alarm watches nothing, as one with a mistyped name does.
-async fn idle(client: &mut Client, config: &AlarmConfig) -> Option<String> {
+/// Returns a note if an alarm watches no object, which suggests a mistyped name.
+async fn unmatched_note(client: &mut Client, config: &AlarmConfig) -> Option<String> {
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", Some(1));
-    let rule = config.whole().ok()?;
+    let rule = config.new_fields().ok()?;
     let check: Check = decode(&client.post(endpoint, &rule).await.ok()?).ok()?;
     let (kind, _) = config.metric.as_ref()?.split_once('.')?;
     let names = config.matches.as_deref().unwrap_or("*");
@@ -326,30 +326,31 @@ async fn idle(client: &mut Client, config: &AlarmConfig) -> Option<String> {
 async fn check(
     client: &mut Client,
     out: Output,
-    (present, config): (&Value, &AlarmConfig),
+    current: &Value,
+    config: &AlarmConfig,
     hours: Option<u64>,
 ) -> Result<()> {
-    let Fields(mut rule) = Fields::kept(present);
-    rule.extend(config.fields(present)?.0);
+    let Fields(mut rule) = Fields::from_stored(current);
+    rule.extend(config.fields(current)?.0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
-    let answer = client.post(endpoint, &Value::Object(rule)).await?;
+    let response = client.post(endpoint, &Value::Object(rule)).await?;
     let Check {
         objects,
         would_fire,
         partial,
-    } = decode(&answer)?;
+    } = decode(&response)?;
     let times = match would_fire.len() {
         1 => "once".to_owned(),
         count => format!("{count} times"),
     };
     let more = if partial { ", or more" } else { "" };
     let sentence = format!("{objects} watched; the alarm would have fired {times}{more}");
-    out.headed_rows(&sentence, &would_fire, &CHECK_COLUMNS, &answer)
+    out.headed_rows(&sentence, &would_fire, &CHECK_COLUMNS, &response)
 }
 
-/// Prints records, for people with names and notifiers on one line.
-fn log(out: Output, mut answer: Value) -> Result<()> {
-    let rows = answer["items"].as_array_mut().into_iter().flatten();
+/// Prints the alarm log. A table has the objects and the notifiers of a record in one cell each.
+fn print_log(out: Output, mut response: Value) -> Result<()> {
+    let rows = response["items"].as_array_mut().into_iter().flatten();
     for row in rows.filter(|_| !out.is_json()) {
         let record: Record = decode(row)?;
         let mut objects = Vec::from_iter(record.objects.into_iter().map(|it| it.name)).join(", ");
@@ -365,11 +366,11 @@ fn log(out: Output, mut answer: Value) -> Result<()> {
             notified.join(", ").into()
         };
     }
-    out.items(&answer, &LOG_COLUMNS, "no alarm has fired yet")
+    out.items(&response, &LOG_COLUMNS, "no alarm has fired yet")
 }
 
-/// What to do about an alarm that every account has.
-const SHIPPED: &str = "`millrace alarm update NAME --enabled false` disables it.";
+/// The advice for an attempt to delete a built-in alarm.
+const BUILT_IN_ADVICE: &str = "`millrace alarm update NAME --enabled false` disables it.";
 
 const CHECK_COLUMNS: [&str; 4] = ["object", "from", "to", "peak"];
 
@@ -386,30 +387,30 @@ mod tests {
     use crate::testing::parse;
 
     #[tokio::test]
-    async fn an_alarm_that_watches_nothing_is_told_from_others() {
+    async fn only_an_alarm_without_objects_gets_a_note() {
         let words = "--metric queue.ready --above -1 --match order-*";
         let config: AlarmConfig = parse(&Vec::from_iter(words.split(' ')));
         let check = |count| json!({"objects": count, "would_fire": [], "partial": false});
-        let answers = [0, 2].map(|count| reply(200, &check(count).to_string()));
-        let server = Scripted::start(answers.into()).await;
+        let responses = [0, 2].map(|count| reply(200, &check(count).to_string()));
+        let server = Scripted::start(responses.into()).await;
         let mut client = Client::new(&server.url).expect("an address");
-        let told = idle(&mut client, &config).await;
-        assert_eq!(told.as_deref(), Some("no queue matches order-* yet"));
-        assert_eq!(idle(&mut client, &config).await, None);
+        let note = unmatched_note(&mut client, &config).await;
+        assert_eq!(note.as_deref(), Some("no queue matches order-* yet"));
+        assert_eq!(unmatched_note(&mut client, &config).await, None);
         assert_eq!(server.requests()[0].json()["threshold"], -1);
     }
 
     #[test]
-    fn a_new_alarm_says_what_is_too_much() {
-        let line = |line: &[&str]| parse::<AlarmConfig>(line).whole();
-        let whole = ["--metric", "queue.ready", "--above", "5", "--notify", "ops"];
-        let Fields(fields) = line(&whole).expect("all is there");
+    fn a_new_alarm_needs_a_metric_and_a_threshold() {
+        let line = |line: &[&str]| parse::<AlarmConfig>(line).new_fields();
+        let new_fields = ["--metric", "queue.ready", "--above", "5", "--notify", "ops"];
+        let Fields(fields) = line(&new_fields).expect("all required options are given");
         let expected = json!({
             "metric": "queue.ready", "comparison": ">", "threshold": 5, "notify": ["ops"],
         });
         assert_eq!(Value::Object(fields), expected);
         for (from, to) in [(0, 2), (2, 6)] {
-            assert!(line(&whole[from..to]).is_err());
+            assert!(line(&new_fields[from..to]).is_err());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What each subscription did with an event: told of a publish, or of an event that a topic keeps.
+//! `millrace explain` and `publish --explain`: show how each subscription handled an event.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -40,29 +40,31 @@ struct Event {
 }
 
 #[derive(Deserialize)]
-struct Stored {
+struct RetainedEvent {
     sequence: u64,
 }
 
+/// A destination of the event, with its current state there.
 #[derive(Deserialize)]
 struct Place {
     topic: Option<String>,
     queue: Option<String>,
     sequence: Option<u64>,
     state: Option<String>,
+    /// Where the event is now, if it has left this destination.
     found: Option<Box<Place>>,
-    dead_letter: Option<Letter>,
+    dead_letter: Option<DeadLetter>,
     #[serde(default)]
     search_incomplete: bool,
 }
 
 #[derive(Deserialize)]
-struct Letter {
+struct DeadLetter {
     reason: String,
     detail: Option<String>,
 }
 
-/// Prints what became of an event that a topic keeps.
+/// Prints how a retained event was routed and delivered.
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let number = args.event.parse::<u64>().ok().filter(|_| !args.id);
@@ -97,15 +99,15 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let (id, at, topic) = (explained.event.id, explained.accepted_at, &args.topic);
     let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
     out.done(&sentence, &Value::Null)?;
-    let rows = explained.subscriptions.iter().map(|it| {
-        let name = match (&it.topic, &it.name) {
+    let rows = explained.subscriptions.iter().map(|decision| {
+        let name = match (&decision.topic, &decision.name) {
             (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),
             (_, name) => name.clone(),
         };
-        let to = Vec::from_iter(it.to.iter().map(place));
+        let to = Vec::from_iter(decision.to.iter().map(describe));
         json!({
-            "name": name, "outcome": it.outcome, "to": to, "plugin": it.plugin, "reason": it.reason,
-            "config_digest": it.config_digest,
+            "name": name, "outcome": decision.outcome, "to": to, "plugin": decision.plugin,
+            "reason": decision.reason, "config_digest": decision.config_digest,
         })
     });
     let mut columns = COLUMNS.to_vec();
@@ -126,8 +128,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     output::write(text.as_bytes())
 }
 
-/// The sequence of the newest event with an id. The search is limited in each request; `next` says
-/// where to go on.
+/// Finds the sequence of the newest event with this id. Each request searches only a part of the
+/// topic, so this follows `next`.
 async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
     let mut after = None;
     loop {
@@ -135,7 +137,7 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
             .query("id", Some(id))
             .query("limit", Some(1))
             .query("after", after.as_ref());
-        let page: Page<Stored> = decode(&client.get_events(endpoint).await?.view())?;
+        let page: Page<RetainedEvent> = decode(&client.get_events(endpoint).await?.view())?;
         if let Some(event) = page.items.first() {
             return Ok(event.sequence);
         }
@@ -146,19 +148,19 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
     }
 }
 
-/// A place in words: `eu 17 (ready)`, `topic audit`, `parked 3`.
-fn place(place: &Place) -> String {
+/// Formats a destination: `eu 17 (ready)`, `topic audit`, `parked 3`.
+fn describe(place: &Place) -> String {
     if let Some(topic) = &place.topic {
         return format!("topic {topic}");
     }
-    let doubt = if place.search_incomplete {
+    let caveat = if place.search_incomplete {
         "; not searched fully"
     } else {
         ""
     };
     if let Some(found) = &place.found {
         let Some(letter) = &found.dead_letter else {
-            return self::place(found) + doubt;
+            return describe(found) + caveat;
         };
         let why = letter
             .detail
@@ -167,44 +169,42 @@ fn place(place: &Place) -> String {
                 "receives" => "too many receives",
                 other => other,
             });
-        return format!("a dead letter in {}: {why}{doubt}", self::place(found));
+        return format!("a dead letter in {}: {why}{caveat}", describe(found));
     }
-    let (queue, state, sequence) = (
-        place.queue.as_deref(),
-        place.state.as_deref(),
-        place.sequence,
-    );
-    let number = sequence.map_or_else(String::new, |sequence| format!(" {sequence}"));
-    match (queue, state.unwrap_or_default()) {
-        (None, "parked") => format!("parked{number}"),
-        (queue, state) => format!("{}{number} ({state}{doubt})", queue.unwrap_or("parked")),
+    let number = place
+        .sequence
+        .map_or_else(String::new, |it| format!(" {it}"));
+    let state = place.state.as_deref().unwrap_or_default();
+    match place.queue.as_deref() {
+        None if state == "parked" => format!("parked{number}"),
+        queue => format!("{}{number} ({state}{caveat})", queue.unwrap_or("parked")),
     }
 }
 
-const NOBODY: &str = "the topic has no subscription that runs during a publish; one with \
+const NO_SUBSCRIPTIONS: &str = "the topic has no subscription that runs during a publish; one with \
                       `run: from_events` takes the event later";
 
 const WHY_FILTERED: &str = "`millrace explain TOPIC EVENT` shows why a filter did not match";
 
-/// Prints one row for each event and subscription; JSON output is the answer as it came.
-pub(crate) fn print(out: Output, answer: &Value) -> Result<()> {
+/// Prints the response to a publish, with one row for each event and subscription.
+pub(crate) fn print(out: Output, response: &Value) -> Result<()> {
     if out.is_json() {
-        return out.object(answer);
+        return out.object(response);
     }
     let (mut items, mut lacks_reasons) = (Vec::new(), false);
-    for message in decode::<Published>(answer)?.messages {
-        for it in message.subscriptions {
-            lacks_reasons |= it.outcome == "filtered" && it.reason.is_none();
+    for message in decode::<Published>(response)?.messages {
+        for decision in message.subscriptions {
+            lacks_reasons |= decision.outcome == "filtered" && decision.reason.is_none();
             items.push(json!({
-                "event": message.id, "name": it.name, "outcome": it.outcome, "to": it.to,
-                "plugin": it.plugin, "reason": it.reason,
+                "event": message.id, "name": decision.name, "outcome": decision.outcome,
+                "to": decision.to, "plugin": decision.plugin, "reason": decision.reason,
             }));
         }
     }
     let columns = ["event", "name", "outcome", "to", "plugin", "reason"];
-    out.items(&json!({ "items": items }), &columns, NOBODY)?;
+    out.items(&json!({ "items": items }), &columns, NO_SUBSCRIPTIONS)?;
     if lacks_reasons {
-        out.done(WHY_FILTERED, answer)?;
+        out.done(WHY_FILTERED, response)?;
     }
     Ok(())
 }
@@ -214,18 +214,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_told_in_words() {
-        let told = |value: Value| place(&decode(&value).expect("a place"));
+    fn destinations_are_formatted() {
+        let text = |value: Value| describe(&decode(&value).expect("a place"));
         let queue = json!({"queue": "eu", "sequence": 17, "state": "ready"});
-        assert_eq!(told(queue), "eu 17 (ready)");
+        assert_eq!(text(queue), "eu 17 (ready)");
         assert_eq!(
-            told(json!({"queue": "eu", "state": "carried"})),
+            text(json!({"queue": "eu", "state": "carried"})),
             "eu (carried)"
         );
-        assert_eq!(told(json!({"topic": "audit"})), "topic audit");
-        assert_eq!(told(json!({"sequence": 3, "state": "parked"})), "parked 3");
+        assert_eq!(text(json!({"topic": "audit"})), "topic audit");
+        assert_eq!(text(json!({"sequence": 3, "state": "parked"})), "parked 3");
         assert_eq!(
-            told(json!({"sequence": 3, "state": "gone"})),
+            text(json!({"sequence": 3, "state": "gone"})),
             "parked 3 (gone)"
         );
     }

@@ -1,6 +1,6 @@
 //! Commands that monitor a broker: alarms, notifiers, silences, `top` and `explain`.
 //!
-//! May use `resource` and the folders below it, but no other commands.
+//! May use `resource`, `input` and `client`, but no other commands.
 
 pub(crate) mod alarm;
 pub(crate) mod explain;

@@ -1,4 +1,4 @@
-//! `millrace notifier …`
+//! `millrace notifier`: manages and tests the targets of alarm notifications.
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
@@ -9,8 +9,8 @@ use crate::client::response::decode;
 use crate::failure::Usage;
 use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 
-/// The places that a notifier can tell: it tells one.
-const PLACES: [&str; 5] = ["webhook", "slack", "email", "topic", "queue"];
+/// The fields for the kinds of target. A notifier has exactly one of them.
+const TARGETS: [&str; 5] = ["webhook", "slack", "email", "topic", "queue"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -77,57 +77,59 @@ impl Resource for NotifierConfig {
         ..Kind::new("notifier", "notifiers")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         let url = self.webhook.as_deref();
         let url = url.or_else(|| {
-            present["webhook"]["url"]
+            current["webhook"]["url"]
                 .as_str()
-                .filter(|_| self.is_secret())
+                .filter(|_| self.has_only_secret())
         });
-        let place =
-            |name: &str, field, value| Fields::kept(&present[name]).with(field, Some(value));
+        let target =
+            |name: &str, field, value| Fields::from_stored(&current[name]).with(field, Some(value));
         let secrets = Some(&self.secret).filter(|it| !it.is_empty());
-        let webhook = url.map(|url| place("webhook", "url", json!(url)).with("secrets", secrets));
+        let webhook = url.map(|url| target("webhook", "url", json!(url)).with("secrets", secrets));
         let slack = self
             .slack
             .as_ref()
-            .map(|url| place("slack", "url", json!(url)));
-        let email = (!self.email.is_empty()).then(|| place("email", "to", json!(self.email)));
+            .map(|url| target("slack", "url", json!(url)));
+        let email = (!self.email.is_empty()).then(|| target("email", "to", json!(self.email)));
         let fields = Fields::default()
             .with("webhook", webhook)
             .with("slack", slack)
             .with("email", email)
             .with("topic", self.topic.as_ref())
             .with("queue", self.queue.as_ref());
-        let is_placed = !fields.0.is_empty() || !present.is_null();
+        let has_target = !fields.0.is_empty() || !current.is_null();
         let fields = fields
             .with("emergency", self.emergency)
             .with("heartbeat_seconds", self.heartbeat_seconds);
-        if fields.0.is_empty() || !is_placed {
-            let what = "a destination is required, such as --webhook https://example.com/alarms or \
+        if fields.0.is_empty() || !has_target {
+            let why = "a destination is required, such as --webhook https://example.com/alarms or \
                  --topic ops";
-            return Err(Usage::new(what));
+            return Err(Usage::new(why));
         }
         Ok(fields)
     }
 
-    /// A notifier has one target, so a new target replaces one of another kind.
+    /// Returns the other kinds of target, because a notifier has only one.
     fn replaced(&self) -> Vec<&str> {
-        // A new secret goes with the present webhook URL.
-        let own = self.place().or(self.is_secret().then_some("webhook"));
-        let is_replaced = |place: &&str| own.is_some_and(|own| own != *place);
-        PLACES.into_iter().filter(is_replaced).collect()
+        // A new secret keeps the current webhook URL.
+        let given = self
+            .target()
+            .or(self.has_only_secret().then_some("webhook"));
+        let is_replaced = |target: &&str| given.is_some_and(|given| given != *target);
+        TARGETS.into_iter().filter(is_replaced).collect()
     }
 }
 
 impl NotifierConfig {
-    /// Whether only the secret of a webhook is given.
-    fn is_secret(&self) -> bool {
-        !self.secret.is_empty() && self.place().is_none()
+    /// Returns whether only the secret of a webhook is given.
+    fn has_only_secret(&self) -> bool {
+        !self.secret.is_empty() && self.target().is_none()
     }
 
-    /// The field of the target that is given.
-    fn place(&self) -> Option<&'static str> {
+    /// Returns the field of the target that is given.
+    fn target(&self) -> Option<&'static str> {
         let given = [
             self.webhook.is_some(),
             self.slack.is_some(),
@@ -135,13 +137,14 @@ impl NotifierConfig {
             self.topic.is_some(),
             self.queue.is_some(),
         ];
-        Some(PLACES[given.iter().position(|it| *it)?])
+        Some(TARGETS[given.iter().position(|it| *it)?])
     }
 }
 
 #[derive(Deserialize)]
 struct TestResult {
-    told: bool,
+    #[serde(rename = "told")]
+    delivered: bool,
     reason: Option<String>,
 }
 
@@ -150,9 +153,12 @@ impl Verbs for NotifierVerb {
         let Self::Test { name } = self;
         let endpoint = notifiers.item(&name).then("test");
         let json = notifiers.client.post(endpoint, &json!({})).await?;
-        let TestResult { told, reason } = decode(&json)?;
+        let TestResult { delivered, reason } = decode(&json)?;
         let reason = reason.unwrap_or_default();
-        ensure!(told, "the test notification to {name} failed: {reason}");
+        ensure!(
+            delivered,
+            "the test notification to {name} failed: {reason}"
+        );
         let sentence = format!("test notification sent to {name}");
         notifiers.out.done(&sentence, &json)
     }
@@ -165,30 +171,30 @@ mod tests {
     use crate::testing::{parse, try_parse};
 
     #[test]
-    fn a_notifier_tells_one_place_and_a_secret_changes_alone() {
+    fn a_notifier_has_one_target_and_its_secret_can_change_alone() {
         let read = parse::<NotifierConfig>;
         let (url, secret) = (
             "https://example.com/a",
             "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
         );
-        let present = json!({"webhook": {"url": url}});
-        let fields = read(&["--secret", secret]).fields(&present);
+        let current = json!({"webhook": {"url": url}});
+        let fields = read(&["--secret", secret]).fields(&current);
         let expected = json!({"webhook": {"url": url, "secrets": [secret]}});
-        assert_eq!(Value::Object(fields.expect("enough").0), expected);
-        let moved = read(&["--topic", "ops"]).fields(&present);
+        assert_eq!(Value::Object(fields.expect("valid options").0), expected);
+        let moved = read(&["--topic", "ops"]).fields(&current);
         assert_eq!(
-            Value::Object(moved.expect("enough").0),
+            Value::Object(moved.expect("valid options").0),
             json!({"topic": "ops"})
         );
         let people = read(&["--email", "a@b.org", "--email", "c@b.org"]).fields(&Value::Null);
         assert_eq!(
-            Value::Object(people.expect("enough").0),
+            Value::Object(people.expect("valid options").0),
             json!({"email": {"to": ["a@b.org", "c@b.org"]}})
         );
         assert!(read(&[]).fields(&Value::Null).is_err());
         let urgent = read(&["--emergency", "true"]);
         assert!(urgent.fields(&Value::Null).is_err());
-        let fields = urgent.fields(&present).expect("enough").0;
+        let fields = urgent.fields(&current).expect("valid options").0;
         assert_eq!(Value::Object(fields), json!({"emergency": true}));
         assert!(try_parse::<NotifierConfig>(&["--topic", "a", "--queue", "b"]).is_err());
     }

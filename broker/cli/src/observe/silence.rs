@@ -1,4 +1,4 @@
-//! `millrace silence …`
+//! `millrace silence`: manages the periods in which alarms send no notifications.
 
 use anyhow::Result;
 use clap::Args;
@@ -58,15 +58,15 @@ impl Resource for SilenceConfig {
         Ok(Fields::default()
             .with("alarm", self.alarm.as_ref())
             .with("object", self.object.as_ref())
-            .with("from", self.from.map(text))
-            .with("to", self.to.or(to).map(text))
+            .with("from", self.from.map(format_time))
+            .with("to", self.to.or(to).map(format_time))
             .with("reason", self.reason.as_ref()))
     }
 
     async fn create(&self, silences: &mut Collection, name: &str) -> Result<()> {
         if self.minutes.is_none() && self.to.is_none() {
-            let when = "an end time is required, such as --minutes 30";
-            return Err(Usage::new(when).into());
+            let why = "an end time is required, such as --minutes 30";
+            return Err(Usage::new(why).into());
         }
         let (fields, endpoint) = (self.fields(&Value::Null)?, silences.item(name));
         delete_expired(&mut silences.client, endpoint).await;
@@ -74,12 +74,12 @@ impl Resource for SilenceConfig {
     }
 }
 
-/// A time as the broker shows it.
 fn timestamp(text: &str) -> Result<Timestamp, jiff::Error> {
     crate::input::values::full_time(text).parse()
 }
 
-fn text(time: Timestamp) -> String {
+/// Formats a time as the broker does, with milliseconds.
+fn format_time(time: Timestamp) -> String {
     format!("{time:.3}")
 }
 
@@ -90,11 +90,11 @@ struct Silence {
 
 /// Deletes an expired silence of the same name, so that each deployment can use the name again.
 async fn delete_expired(client: &mut Client, endpoint: Endpoint) {
-    let present = client.get(endpoint.clone()).await;
-    let present = present.and_then(|json| decode::<Silence>(&json));
-    let to = present.ok().and_then(|it| it.to.parse().ok());
+    let current = client.get(endpoint.clone()).await;
+    let current = current.and_then(|json| decode::<Silence>(&json));
+    let to = current.ok().and_then(|it| it.to.parse().ok());
     if to.is_some_and(|to: Timestamp| to <= Timestamp::now()) {
-        // If that fails, the next request tells why.
+        // If this fails, the creation reports that the silence exists.
         let _ = client.delete(endpoint).await;
     }
 }
@@ -107,26 +107,26 @@ mod tests {
     use crate::testing::try_parse;
 
     #[test]
-    fn a_silence_ends_later() {
-        let is_right = |words: &[&str]| {
+    fn a_silence_must_end_in_the_future() {
+        let is_valid = |words: &[&str]| {
             let config = try_parse::<SilenceConfig>(words);
             config.is_ok_and(|config| config.fields(&Value::Null).is_ok())
         };
-        assert!(is_right(&["--minutes", "1"]) && is_right(&["--to", "2999-01-01T00:00:00Z"]));
-        assert!(!is_right(&["--minutes", "0"]));
-        assert!(!is_right(&["--to", "2020-01-01T00:00:00Z"]));
+        assert!(is_valid(&["--minutes", "1"]) && is_valid(&["--to", "2999-01-01T00:00:00Z"]));
+        assert!(!is_valid(&["--minutes", "0"]));
+        assert!(!is_valid(&["--to", "2020-01-01T00:00:00Z"]));
     }
 
     #[tokio::test]
-    async fn a_silence_that_is_over_makes_room_and_another_one_stays() {
+    async fn only_an_expired_silence_is_deleted() {
         let ends = ["2999-01-01T00:00:00Z", "2020-01-01T00:00:00Z"];
         let shown = ends.map(|to| reply(200, &format!(r#"{{"to": "{to}"}}"#)));
-        let answers = shown.into_iter().chain([reply(204, "")]);
-        let server = Scripted::start(answers.collect()).await;
+        let responses = shown.into_iter().chain([reply(204, "")]);
+        let server = Scripted::start(responses.collect()).await;
         let mut client = Client::new(&server.url).expect("an address");
-        for asked in [1, 3] {
+        for requests in [1, 3] {
             delete_expired(&mut client, Endpoint::of(["v1", "silences", "deploy"])).await;
-            assert_eq!(server.requests().len(), asked);
+            assert_eq!(server.requests().len(), requests);
         }
         assert!(server.requests()[2].head.starts_with("DELETE "));
     }

@@ -1,4 +1,4 @@
-//! `millrace top`: the busiest queues, again and again.
+//! `millrace top`: periodically prints the busiest queues.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,15 +10,15 @@ use clap::{Args, ValueEnum};
 use serde::Deserialize;
 use serde_json::{Number, Value, json};
 
-use crate::client::response::{self, Counters, Live, decode};
+use crate::client::response::{self, Counters, Live};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure;
 use crate::output::{self, Output};
 
-/// Most objects in one request to `/v1/live`.
-const TOLD_MAX: usize = 200;
+/// The most objects in one request to `/v1/live`.
+const OBJECTS_PER_REQUEST: usize = 200;
 
-/// How many of the longest queues are watched. Any of them may come first a moment later.
+/// The number of longest queues that are watched. With the two totals, they fit into one request.
 const LONGEST_MAX: usize = 198;
 
 /// How many queues are watched when sorting by a rate: the list of queues has no rates.
@@ -26,15 +26,15 @@ const FASTEST_MAX: usize = 2_000;
 
 /// All queues are listed again after this multiple of the time that the last listing took, so that
 /// `top` does not keep the broker busy.
-const LIST_EVERY: u32 = 10;
+const RELIST_FACTOR: u32 = 10;
 
-/// Most tries to list queues while some of them are being deleted.
+/// The most attempts to list and sample queues while some of them are being deleted.
 const TRIES_MAX: usize = 5;
 
-/// Most characters of a name that are shown.
+/// The most characters of a name that are shown.
 const NAME_MAX: usize = 40;
 
-/// Clears a terminal, and begins at its top.
+/// Clears the terminal, and moves the cursor to its top.
 const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
@@ -80,7 +80,7 @@ impl Sort {
         }
     }
 
-    /// The counter in the list of queues by which the watched queues are chosen.
+    /// Returns the counter in the list of queues by which the watched queues are chosen.
     fn counter(self, counters: Counters) -> Option<u64> {
         match self {
             Self::Ready | Self::In | Self::Out => Some(counters.ready),
@@ -110,18 +110,17 @@ struct Stats {
 
 type Sample = Live<Stats>;
 
-/// Runs `top`.
 pub(crate) async fn run(args: TopArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let clears = !args.once && !out.is_json() && io::stdout().is_terminal();
     let mut watched = None;
-    let mut before = args.look(&mut client, &mut watched).await?;
-    let mut looked = Instant::now();
+    let mut before = args.sample(&mut client, &mut watched).await?;
+    let mut sampled_at = Instant::now();
     loop {
         tokio::time::sleep(Duration::from_secs(args.every)).await;
-        let now = args.look(&mut client, &mut watched).await?;
-        let seconds = looked.elapsed().as_secs_f64();
-        looked = Instant::now();
+        let now = args.sample(&mut client, &mut watched).await?;
+        let seconds = sampled_at.elapsed().as_secs_f64();
+        sampled_at = Instant::now();
         if clears {
             output::write(CLEAR)?;
         }
@@ -133,72 +132,74 @@ pub(crate) async fn run(args: TopArgs) -> Result<()> {
     }
 }
 
-/// The queues that are looked at closely.
+/// The queues whose live statistics are sampled.
 struct Watched {
     names: Vec<String>,
-    /// When they were found among all.
-    found: Instant,
-    /// How long that took.
-    took: Duration,
+    listed_at: Instant,
+    listing_time: Duration,
 }
 
 impl Watched {
     fn is_old(&self) -> bool {
-        self.found.elapsed() >= self.took * LIST_EVERY
+        self.listed_at.elapsed() >= self.listing_time * RELIST_FACTOR
     }
 
-    /// The live figures of the watched queues, and the totals of all queues and topics.
-    async fn look(&self, client: &mut Client) -> Result<Sample> {
+    /// Fetches the statistics of the watched queues, and the totals of all queues and topics.
+    async fn sample(&self, client: &mut Client) -> Result<Sample> {
         let sums = ["queues".to_owned(), "topics".to_owned()].into_iter();
         let queues = self.names.iter().map(|name| format!("queue:{name}"));
         let objects: Vec<_> = sums.chain(queues).collect();
-        let (mut at, mut looks) = (String::new(), BTreeMap::new());
-        for objects in objects.chunks(TOLD_MAX) {
+        let (mut at, mut stats) = (String::new(), BTreeMap::new());
+        for objects in objects.chunks(OBJECTS_PER_REQUEST) {
             let live = Endpoint::of(["v1", "live"]).query("watch", Some(objects.join(",")));
-            let sample: Sample = decode(&client.get(live).await?)?;
+            let sample: Sample = client.get_as(live).await?;
             at = sample.at;
-            looks.extend(sample.objects);
+            stats.extend(sample.objects);
         }
-        Ok(Live { at, objects: looks })
+        Ok(Live { at, objects: stats })
     }
 }
 
 impl TopArgs {
-    /// The live figures of the queues that may come first, and the totals.
-    async fn look(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Sample> {
+    /// Fetches a sample, and first selects the watched queues again if the selection is old.
+    async fn sample(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Sample> {
         let mut tries = 1;
         loop {
             let known = match watched.take().filter(|it| !it.is_old()) {
                 Some(known) => known,
-                None => self.find(client).await?,
+                None => self.select_queues(client).await?,
             };
-            match known.look(client).await {
-                // It was deleted since it was listed.
-                Err(error) if failure::is(&error, "queue_not_found") && tries < TRIES_MAX => {
+            match known.sample(client).await {
+                // A watched queue was deleted after the listing.
+                Err(error) if failure::has_code(&error, "queue_not_found") && tries < TRIES_MAX => {
                     tries += 1;
                 }
-                looked => {
+                result => {
                     *watched = Some(known);
-                    return looked;
+                    return result;
                 }
             }
         }
     }
 
-    /// Finds the queues that may come first among all.
-    async fn find(&self, client: &mut Client) -> Result<Watched> {
+    /// Lists all queues, and selects those that may rank highest.
+    async fn select_queues(&self, client: &mut Client) -> Result<Watched> {
         let began = Instant::now();
         let queues = response::queues(client, self.prefix.as_deref()).await?;
-        let mut found = Vec::from_iter(queues.into_iter().map(|queue| {
+        let mut ranked = Vec::from_iter(queues.into_iter().map(|queue| {
             let size = queue.counters.and_then(|it| self.sort.counter(it));
             (Reverse(size), queue.name)
         }));
-        found.sort_unstable();
+        ranked.sort_unstable();
         let most = self.sort.watched_max().max(self.limit);
         Ok(Watched {
-            names: found.into_iter().take(most).map(|(_, name)| name).collect(),
-            found: Instant::now(),
-            took: began.elapsed(),
+            names: ranked
+                .into_iter()
+                .take(most)
+                .map(|(_, name)| name)
+                .collect(),
+            listed_at: Instant::now(),
+            listing_time: began.elapsed(),
         })
     }
 
@@ -217,7 +218,7 @@ impl TopArgs {
             .map(|(_, row)| row.clone())
             .collect();
         let all = rows.get("queues").cloned().unwrap_or_default();
-        let published = change(now, before, "topics", |it| it.published) / seconds;
+        let published = increase(now, before, "topics", |it| it.published) / seconds;
         let sentence = format!(
             "{published:.1} published, {} in, {} out per second; {} ready, {} leased, {} delayed",
             all["in_per_second"],
@@ -227,7 +228,7 @@ impl TopArgs {
             all["delayed"],
         );
         let json = json!({"at": now.at, "all": all, "queues": shown});
-        let rows: Vec<_> = shown.into_iter().map(clipped).collect();
+        let rows: Vec<_> = shown.into_iter().map(shorten_name).collect();
         out.headed_rows(&sentence, &rows, &COLUMNS, &json)
     }
 }
@@ -242,7 +243,7 @@ const COLUMNS: [&str; 7] = [
     "out_per_second",
 ];
 
-/// A row for each object with queues, by its name.
+/// Builds a row for each sampled queue and for the total, by the object's name.
 fn rows(now: &Sample, before: &Sample, seconds: f64) -> BTreeMap<String, Value> {
     let entries = |stats: &Stats| {
         let counts = [&stats.ready, &stats.leased, &stats.delayed].into_iter();
@@ -251,16 +252,16 @@ fn rows(now: &Sample, before: &Sample, seconds: f64) -> BTreeMap<String, Value> 
     let row = |name: &String| {
         let stats = stats_of(now, name)?;
         // Events out = events in, less the growth of the queue.
-        let came = change(now, before, name, |it| it.incoming);
-        let grew = entries(stats) - stats_of(before, name).map_or(0.0, entries);
+        let incoming = increase(now, before, name, |it| it.incoming);
+        let growth = entries(stats) - stats_of(before, name).map_or(0.0, entries);
         let row = json!({
             "queue": name.strip_prefix("queue:"),
             "ready": stats.ready,
             "leased": stats.leased,
             "delayed": stats.delayed,
             "oldest_seconds": stats.oldest_seconds,
-            "in_per_second": tenths(came / seconds),
-            "out_per_second": tenths((came - grew).max(0.0) / seconds),
+            "in_per_second": tenths(incoming / seconds),
+            "out_per_second": tenths((incoming - growth).max(0.0) / seconds),
         });
         Some((name.clone(), row))
     };
@@ -271,8 +272,8 @@ fn stats_of<'a>(sample: &'a Sample, object: &str) -> Option<&'a Stats> {
     sample.objects.get(object)?.as_ref()
 }
 
-/// A row whose name leaves room for the figures.
-fn clipped(mut row: Value) -> Value {
+/// Shortens a long queue name, so that the numbers fit beside it.
+fn shorten_name(mut row: Value) -> Value {
     let name = row["queue"].as_str().unwrap_or_default();
     if let Some((end, _)) = name.char_indices().nth(NAME_MAX) {
         row["queue"] = format!("{}…", &name[..end]).into();
@@ -280,15 +281,15 @@ fn clipped(mut row: Value) -> Value {
     row
 }
 
-/// By how much a total of an object has grown; 0 if it was not known before.
-fn change(now: &Sample, before: &Sample, object: &str, series: fn(&Stats) -> Option<f64>) -> f64 {
+/// Returns the growth of a counter between two samples, or 0 if one of them lacks it.
+fn increase(now: &Sample, before: &Sample, object: &str, series: fn(&Stats) -> Option<f64>) -> f64 {
     let total = |sample| stats_of(sample, object).and_then(series);
     total(now)
         .zip(total(before))
         .map_or(0.0, |(now, before)| (now - before).max(0.0))
 }
 
-/// A number with one digit behind the point.
+/// Rounds to one decimal place.
 fn tenths(number: f64) -> f64 {
     (number * 10.0).round() / 10.0
 }
@@ -297,6 +298,7 @@ fn tenths(number: f64) -> f64 {
 mod tests {
 
     use super::*;
+    use crate::client::response::decode;
     use crate::client::scripted::{Scripted, reply};
     use crate::testing::parse;
 
@@ -312,26 +314,29 @@ mod tests {
             json!({"items": [queue("y", 1), queue("z", 9)]}),
             json!({"at": "now", "objects": {"queue:z": {"ready": 9}}}),
         ];
-        let answers = pages.map(|page| reply(200, &page.to_string()));
-        let server = Scripted::start(answers.into()).await;
+        let responses = pages.map(|page| reply(200, &page.to_string()));
+        let server = Scripted::start(responses.into()).await;
         let mut client = Client::new(&server.url).expect("an address");
         let args: TopArgs = parse(&[]);
-        let looked = args.look(&mut client, &mut None).await.expect("answers");
-        let stats = stats_of(&looked, "queue:z").expect("a queue");
+        let result = args
+            .sample(&mut client, &mut None)
+            .await
+            .expect("the script has a response");
+        let stats = stats_of(&result, "queue:z").expect("a queue");
         assert_eq!(stats.ready, Some(9.into()));
-        let asked = server.requests();
-        assert!(asked[1].head.contains("after=b"), "{}", asked[1].head);
+        let requests = server.requests();
+        assert!(requests[1].head.contains("after=b"), "{}", requests[1].head);
         let watched = "queues%2Ctopics%2Cqueue%3Az%2Cqueue%3Ab%2Cqueue%3Ay%2Cqueue%3Aa";
-        assert!(asked[2].head.contains(watched), "{}", asked[2].head);
+        assert!(requests[2].head.contains(watched), "{}", requests[2].head);
     }
 
     #[test]
-    fn speeds_follow_from_two_looks() {
-        let look = |total: u64, ready: u64| {
+    fn rates_follow_from_two_samples() {
+        let sample = |total: u64, ready: u64| {
             let stats = json!({"in": total, "ready": ready, "leased": 1, "delayed": 0});
             decode(&json!({"at": "now", "objects": {"queue:a": stats}})).expect("a sample")
         };
-        let rows = rows(&look(150, 30), &look(100, 10), 10.0);
+        let rows = rows(&sample(150, 30), &sample(100, 10), 10.0);
         let row = &rows["queue:a"];
         assert_eq!((&row["queue"], &row["ready"]), (&json!("a"), &json!(30)));
         assert_eq!(row["in_per_second"], 5.0);

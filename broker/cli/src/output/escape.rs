@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// Control characters, line separators, and characters that change the direction of text.
+/// Returns whether `character` is a control character, a line separator, or a bidirectional mark.
 fn is_unsafe(character: char) -> bool {
     let is_bidirectional = matches!(
         character,
@@ -16,7 +16,7 @@ pub(crate) fn harmless(text: &str) -> String {
     text.replace(|it| is_unsafe(it) && !matches!(it, '\n' | '\t'), "\u{fffd}")
 }
 
-/// The text as one line, with control and bidirectional characters escaped: `\n`, `\u{1b}`.
+/// Returns `text` as one line, with unsafe characters escaped: `\n`, `\u{1b}`.
 pub fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
@@ -29,8 +29,8 @@ pub fn one_line(text: &str) -> String {
     line
 }
 
-/// Equivalent JSON with control and bidirectional characters escaped. JSON encoders leave those
-/// above U+001F as they are.
+/// Escapes the unsafe characters in `json` without changing its value. JSON encoders escape only
+/// those up to U+001F.
 pub fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
     for character in json.chars() {
@@ -54,7 +54,7 @@ mod tests {
     const HOSTILE: &str = "a\tb\nü \u{1b}[2J\u{9b}1m\u{202e}\r";
 
     #[test]
-    fn what_an_event_holds_cannot_steer_the_terminal() {
+    fn control_characters_are_replaced_or_escaped() {
         assert_eq!(
             harmless(HOSTILE),
             "a\tb\nü \u{fffd}[2J\u{fffd}1m\u{fffd}\u{fffd}"

@@ -1,4 +1,4 @@
-//! A line that a plugin wrote, for people.
+//! Formats the lines of a plugin's log.
 
 use serde::Deserialize;
 
@@ -15,18 +15,18 @@ pub(crate) struct LogLine {
     events: u64,
 }
 
-/// The line as it is printed: `2026-01-31T12:00:00.000Z warn orders/route order-17: no tenant`.
+/// Formats a line, as in `2026-01-31T12:00:00.000Z warn orders/route order-17: no tenant`.
 pub(crate) fn format(line: &LogLine) -> String {
     let subscription = line.subscription.as_deref().unwrap_or_default();
     let topic = line.topic.as_ref();
-    let place = topic.map_or_else(String::new, |topic| format!(" {topic}/{subscription}"));
-    let about = match (&line.event, line.events) {
+    let source = topic.map_or_else(String::new, |topic| format!(" {topic}/{subscription}"));
+    let events_part = match (&line.event, line.events) {
         (Some(event), _) => format!(" {event}"),
         (None, 0) => String::new(),
         (None, events) => format!(" ({})", output::count(events, "event")),
     };
     let (at, level, text) = (&line.at, &line.level, &line.text);
-    output::one_line(&format!("{at} {level}{place}{about}: {text}"))
+    output::one_line(&format!("{at} {level}{source}{events_part}: {text}"))
 }
 
 #[cfg(test)]
@@ -36,27 +36,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_who_wrote_it_about_what() {
-        let told = |line: &Value| format(&LogLine::deserialize(line).expect("a line"));
+    fn a_line_names_its_subscription_and_event() {
+        let formatted = |line: &Value| format(&LogLine::deserialize(line).expect("a line"));
         let mut line = json!({
             "at": "2026-01-31T12:00:00.000Z", "level": "warn", "text": "no tenant", "node": 1,
             "topic": "orders", "subscription": "route", "event": "order-17", "events": 1,
         });
         let head = "2026-01-31T12:00:00.000Z warn";
         assert_eq!(
-            told(&line),
+            formatted(&line),
             format!("{head} orders/route order-17: no tenant")
         );
         line["event"] = Value::Null;
         line["events"] = 64.into();
         assert_eq!(
-            told(&line),
+            formatted(&line),
             format!("{head} orders/route (64 events): no tenant")
         );
         line["topic"] = Value::Null;
         line["events"] = 0.into();
-        assert_eq!(told(&line), format!("{head}: no tenant"));
+        assert_eq!(formatted(&line), format!("{head}: no tenant"));
         line["text"] = "x\nFORGED".into();
-        assert_eq!(told(&line), format!("{head}: x\\nFORGED"));
+        assert_eq!(formatted(&line), format!("{head}: x\\nFORGED"));
     }
 }

@@ -21,7 +21,7 @@ const SHOWN_AS_JSON: [&str; 2] = [DATA, "answer"];
 /// How deep responses nest event data. The bound also limits the recursion of the parser.
 const LEVELS_MAX: usize = 8;
 
-/// Significant digits that tell each double from all others.
+/// The significant digits that are needed to distinguish all doubles.
 const DOUBLE_DIGITS: usize = 17;
 
 /// A JSON document in which every member named `data` or `changes` keeps its text.
@@ -36,10 +36,10 @@ pub(crate) enum Verbatim {
 
 impl Verbatim {
     pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
-        Self::nested(serde_json::from_slice(json)?, 0)
+        Self::parse_nested(serde_json::from_slice(json)?, 0)
     }
 
-    fn nested(json: &RawValue, level: usize) -> serde_json::Result<Self> {
+    fn parse_nested(json: &RawValue, level: usize) -> serde_json::Result<Self> {
         let text = json.get();
         match text.bytes().next().filter(|_| level < LEVELS_MAX) {
             Some(b'{') => {
@@ -48,7 +48,7 @@ impl Verbatim {
                     let value = if name == DATA || name == CHANGES {
                         Self::Data(value.to_owned())
                     } else {
-                        Self::nested(value, level + 1)?
+                        Self::parse_nested(value, level + 1)?
                     };
                     members.insert(name, value);
                 }
@@ -56,7 +56,7 @@ impl Verbatim {
             }
             Some(b'[') => {
                 let items = serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter();
-                let items = items.map(|item| Self::nested(item, level + 1));
+                let items = items.map(|item| Self::parse_nested(item, level + 1));
                 items.collect::<Result<_, _>>().map(Self::Array)
             }
             _ => serde_json::from_str(text).map(Self::Other),
@@ -89,7 +89,7 @@ impl Verbatim {
         }
     }
 
-    /// The items of the array member `list`; none if there is no such member.
+    /// Returns the items of the array member `list`, or none if that member is missing.
     pub(crate) fn into_items(self, list: &str) -> Vec<Self> {
         let Self::Object(mut members) = self else {
             return Vec::new();
@@ -100,8 +100,8 @@ impl Verbatim {
         }
     }
 
-    /// The document for tables and lookups. Event data is a string there: its JSON text without
-    /// white space, or its content if it is a JSON string.
+    /// Converts the document for tables and decoding. Event data becomes a string: its compact JSON
+    /// text, or its content if it is a JSON string.
     pub(crate) fn view(&self) -> Value {
         match self {
             Self::Object(members) => {
@@ -124,7 +124,7 @@ impl Verbatim {
     }
 }
 
-/// The characters of JSON text, each with whether it belongs to a string.
+/// Iterates over the characters of `json`, each with whether it is inside a string.
 fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
     let (mut in_string, mut is_escaped) = (false, false);
     json.chars().map(move |character| {
@@ -135,13 +135,13 @@ fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
     })
 }
 
-/// JSON text without the white space between its tokens.
+/// Removes the white space between the tokens of `json`.
 pub(crate) fn compact(json: &str) -> String {
     let kept = characters(json).filter(|(it, in_string)| *in_string || !it.is_ascii_whitespace());
     kept.map(|(character, _)| character).collect()
 }
 
-/// JSON text with each member and item on a line of its own.
+/// Indents `json`, with each member and item on its own line.
 pub(crate) fn indented(json: &str) -> String {
     let (mut text, mut level, mut previous) = (String::new(), 0, ' ');
     for (character, in_string) in characters(&compact(json)) {
@@ -161,7 +161,7 @@ pub(crate) fn indented(json: &str) -> String {
     text
 }
 
-/// The first number of JSON text that a [`Value`] would change.
+/// Returns the first number in `json` that a [`Value`] would change.
 pub(crate) fn inexact_number(json: &str) -> Option<String> {
     let blanked = characters(json).map(|(it, in_string)| if in_string { ' ' } else { it });
     let blanked: String = blanked.collect();

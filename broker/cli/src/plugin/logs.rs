@@ -1,4 +1,4 @@
-//! What a plugin wrote.
+//! `plugin logs`: prints the lines that a plugin version has logged.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::client::{Client, Endpoint};
 use crate::input::values::{PluginChoice, PluginVersion};
 use crate::output::{self, Output, log_line};
 
-/// Pause before nodes that did not answer are asked again.
+/// The pause between polls while a node does not respond.
 const MISSING_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -53,8 +53,8 @@ impl LogsArgs {
     /// Prints the lines that the nodes have. With `--follow`, prints new lines as they come.
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         let plugin = self.plugin.resolve(client).await;
-        let mut log: Log = decode(&client.get(self.endpoint(&plugin, false)).await?)?;
-        tell_missing(&log);
+        let mut log: Log = client.get_as(self.endpoint(&plugin, false)).await?;
+        note_missing_nodes(&log);
         if !self.follow {
             return print(out, &log, "the plugin has no retained log lines");
         }
@@ -64,7 +64,7 @@ impl LogsArgs {
             if log.missing.is_some() {
                 tokio::time::sleep(MISSING_PAUSE).await;
             }
-            log = decode(&client.get(self.endpoint(&plugin, true)).await?)?;
+            log = client.get_as(self.endpoint(&plugin, true)).await?;
         }
     }
 
@@ -84,7 +84,7 @@ impl LogsArgs {
     }
 }
 
-/// A time as the broker reads it; `10m` is ten minutes ago.
+/// Parses `--since`: a time, or an age such as `10m`.
 fn since(text: &str) -> Result<String, String> {
     let time = crate::input::values::full_time(text);
     if time.parse::<Timestamp>().is_ok() {
@@ -97,12 +97,12 @@ fn since(text: &str) -> Result<String, String> {
     })
 }
 
-/// Says on standard error whose lines are missing.
-fn tell_missing(log: &Log) {
+/// Notes the nodes whose lines are missing.
+fn note_missing_nodes(log: &Log) {
     if let Some(nodes) = &log.missing {
         let nodes: Vec<_> = nodes.iter().map(u64::to_string).collect();
         let nodes = nodes.join(", ");
-        output::tell(&format!(
+        output::eprint_line(&format!(
             "no response from node {nodes}: its lines are missing"
         ));
     }
@@ -130,14 +130,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_may_be_told_as_how_long_ago() {
+    fn since_takes_a_time_or_an_age() {
         let time = "2026-01-31T12:00:00Z";
         assert_eq!(since(time).as_deref(), Ok(time));
         let ago: Timestamp = since("10m").expect("a time").parse().expect("a time");
         let seconds = Timestamp::now().duration_since(ago).as_secs();
         assert!((600..610).contains(&seconds), "{seconds}");
-        for wrong in ["", "yesterday", "10", "2026"] {
-            assert!(since(wrong).is_err(), "{wrong}");
+        for invalid in ["", "yesterday", "10", "2026"] {
+            assert!(since(invalid).is_err(), "{invalid}");
         }
     }
 }

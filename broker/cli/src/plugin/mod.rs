@@ -1,5 +1,7 @@
-//! `millrace plugin …`: the author's side (new, build, test) and the broker's side (push, list,
-//! show, check, …).
+//! The `millrace plugin` command. This folder stores, inspects and tries plugin versions, and edits
+//! their state.
+//!
+//! The other subcommands are in `authoring` and `rollout`, which it may use.
 
 mod logs;
 mod remote;
@@ -86,7 +88,6 @@ pub(crate) enum PluginVerb {
     Deprecated(DeprecatedVerb),
 }
 
-/// Runs a `plugin` command.
 pub(crate) async fn run(args: Group<PluginVerb>) -> Result<()> {
     match args.verb {
         PluginVerb::New(args) => new::run(&args),
@@ -102,7 +103,7 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
     let client = &mut client;
     match verb {
         PluginVerb::Push { plugin, file, sign } => {
-            remote::push(client, out, &plugin, (file, sign)).await
+            remote::push(client, out, &plugin, file, sign).await
         }
         PluginVerb::List(list) => remote::list(client, out, &list).await,
         PluginVerb::Show(args) => args.run(client, out).await,
@@ -121,6 +122,6 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
         PluginVerb::Logs(args) => args.run(client, out).await,
         PluginVerb::State(verb) => verb.run(client, out).await,
         PluginVerb::Deprecated(verb) => verb.run(client, out).await,
-        other => unreachable!("{other:?} does not get here"),
+        other => unreachable!("{other:?} is handled by `run`"),
     }
 }

@@ -1,4 +1,4 @@
-//! Plugins in the broker.
+//! `plugin push`, `check`, `list`, `show` and `delete`: manage the plugin versions in a broker.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,12 @@ use anyhow::{Context, Result};
 use clap::Args;
 use hyper::Method;
 use millrace_trust::{sign_plugin, text};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::authoring::project;
-use crate::client::{Answer, Client, Endpoint, Payload, shipped};
+use crate::client::response::decode;
+use crate::client::{Client, Endpoint, HttpResponse, Payload};
 use crate::failure::{self, Usage};
 use crate::input::values::{PluginChoice, PluginVersion, Subscription};
 use crate::output::{self, Output};
@@ -22,44 +24,44 @@ const SHIPPED_COLUMNS: [&str; 5] = ["name", "version", "world", "is_stored", "de
 
 const SHIPPED: &str = "Shipped with the broker, and stored at first use:";
 
-const NONE: &str =
+const NO_PLUGINS: &str =
     "no plugin is stored yet; upload your own with `millrace plugin push NAME@VERSION FILE`";
 
-/// What can be done about the users of a version.
-const USERS: &str = "\
+const IN_USE_ADVICE: &str = "\
 `millrace subscription update TOPIC NAME --plugin NAME@VERSION` switches to another version;
   `millrace subscription update TOPIC NAME --unset plugin` removes the plugin.";
 
-/// Stores a component under a name and version, signed if there is a key, and says what it may do.
+/// Stores a component as a version, signed with `key` if there is one, and prints its capabilities.
 pub(super) async fn push(
     client: &mut Client,
     out: Output,
     plugin: &PluginVersion,
-    (file, key): (Option<PathBuf>, Option<PathBuf>),
+    file: Option<PathBuf>,
+    key: Option<PathBuf>,
 ) -> Result<()> {
     let file = match file {
         Some(file) => file,
-        None => project::built(Path::new("."))?,
+        None => project::compile(Path::new("."))?,
     };
     let name = format!("{}@{}", plugin.name, plugin.version);
     let signature = key.map(|key| signature(&key, &name, &file)).transpose()?;
-    let answer = upload(client, Method::PUT, plugin.endpoint(), &file, signature).await?;
+    let response = upload(client, Method::PUT, plugin.endpoint(), &file, signature).await?;
     let stored = format!("{name} is stored");
-    capabilities::show(out, &stored, &answer.json()?)
+    capabilities::show(out, &stored, &response.json()?)
 }
 
-/// The signature of a component as a version of a plugin.
+/// Signs a component as the version `plugin`, written `NAME@VERSION`.
 fn signature(key: &Path, plugin: &str, component: &Path) -> Result<String> {
     let pem = millrace_trust::pem::read_key(key).map_err(Usage::new)?;
     let signed = sign_plugin(pem.as_bytes(), plugin, &text::read_bytes(component)?);
     signed.map_err(|why| Usage::new(format!("{}: {why}", key.display())).into())
 }
 
-/// Asks the broker what it thinks of a component.
+/// Has the broker validate a component, without storing it.
 pub(super) async fn check(client: &mut Client, out: Output, file: &Path) -> Result<()> {
     let endpoint = Endpoint::of(["v1", "plugins", "check"]);
-    let answer = upload(client, Method::POST, endpoint, file, None).await?;
-    out.object(&answer.json()?)
+    let response = upload(client, Method::POST, endpoint, file, None).await?;
+    out.object(&response.json()?)
 }
 
 /// Sends the component in this file.
@@ -69,7 +71,7 @@ pub(super) async fn upload(
     endpoint: Endpoint,
     file: &Path,
     signature: Option<String>,
-) -> Result<Answer> {
+) -> Result<HttpResponse> {
     let bytes = text::read_bytes(file)?;
     let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
     let body = Payload::bytes(bytes).with_progress(bar);
@@ -78,22 +80,30 @@ pub(super) async fn upload(
     client.send(method, endpoint, &headers, body).await
 }
 
+#[derive(Deserialize)]
+struct PluginPage {
+    items: Vec<Value>,
+    /// Brokers of release 0.1.0 list none.
+    #[serde(default)]
+    shipped: Vec<Value>,
+}
+
 /// Lists the stored plugins, and below them the shipped ones.
 pub(super) async fn list(client: &mut Client, out: Output, list: &ListArgs) -> Result<()> {
     let page = client
         .get(list.query(Endpoint::of(["v1", "plugins"])))
         .await?;
-    let shipped = shipped::listed(&page);
-    let has_stored = page["items"].as_array().is_some_and(|it| !it.is_empty());
-    let empty = list.empty(NONE);
-    // "No name begins with" would be wrong above a shipped plugin that does.
-    if has_stored || shipped.is_empty() || out.is_json() || empty == NONE {
+    let PluginPage { items, shipped } = decode(&page)?;
+    let has_stored = !items.is_empty();
+    let empty = list.empty(NO_PLUGINS);
+    // The message "no name begins with" would be wrong above a shipped plugin that matches.
+    if has_stored || shipped.is_empty() || out.is_json() || empty == NO_PLUGINS {
         out.items(&page, &["name", "versions"], &empty)?;
     }
     if shipped.is_empty() || out.is_json() {
         return Ok(());
     }
-    out.headed_rows(SHIPPED, shipped, &SHIPPED_COLUMNS, &page)
+    out.headed_rows(SHIPPED, &shipped, &SHIPPED_COLUMNS, &page)
 }
 
 #[derive(Debug, Args)]
@@ -111,8 +121,7 @@ pub(crate) struct ShowArgs {
 }
 
 impl ShowArgs {
-    /// Shows a plugin, one version of it, or what that version may do; or writes its component to a
-    /// file.
+    /// Shows a plugin, one version or that version's permissions, or downloads its component.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let needs_version = self.wasm.is_some() || self.on.is_some();
         let version = match self.plugin.parse::<PluginChoice>() {
@@ -121,22 +130,22 @@ impl ShowArgs {
                 return Err(Usage::new(format!("a version is required: {how}")).into());
             }
             _ => {
-                let mut answer = client
+                let mut response = client
                     .get(Endpoint::of(["v1", "plugins", &self.plugin]))
                     .await?;
-                let versions = answer.get_mut("versions").and_then(Value::as_array_mut);
+                let versions = response.get_mut("versions").and_then(Value::as_array_mut);
                 for version in versions.into_iter().flatten() {
                     hide_missing_upload(out, version);
                 }
                 let empty = "the plugin has no versions";
-                return out.rows(&answer, "versions", &VERSION_COLUMNS, empty);
+                return out.rows(&response, "versions", &VERSION_COLUMNS, empty);
             }
         };
         match (self.wasm, self.on) {
             (Some(file), _) => download(client, out, &version, &file).await,
             (None, Some(on)) => {
-                let asked = json!({"name": version.name, "version": version.version});
-                out.object(&client.post(on.endpoint("permissions"), &asked).await?)
+                let request = json!({"name": version.name, "version": version.version});
+                out.object(&client.post(on.endpoint("permissions"), &request).await?)
             }
             (None, None) => {
                 let mut shown = client.get(version.endpoint()).await?;
@@ -147,7 +156,7 @@ impl ShowArgs {
     }
 }
 
-/// In a table, replaces the placeholder date of a shipped version that is not stored.
+/// Replaces the placeholder date of a shipped version that is not stored, except in JSON output.
 fn hide_missing_upload(out: Output, version: &mut Value) {
     if !out.is_json() && version["is_stored"] == false {
         version["uploaded_at"] = json!("shipped, not stored");
@@ -161,19 +170,22 @@ async fn download(
     file: &Path,
 ) -> Result<()> {
     let endpoint = plugin.endpoint().query("format", Some("wasm"));
-    let answer = client.fetch(endpoint).await?;
-    std::fs::write(file, &answer.body)
+    let response = client.fetch(endpoint).await?;
+    std::fs::write(file, &response.body)
         .with_context(|| format!("cannot write {}", file.display()))?;
-    let json = json!({ "file": file, "bytes": answer.body.len() });
+    let json = json!({ "file": file, "bytes": response.body.len() });
     out.done(
-        &format!("{} bytes written to {}", answer.body.len(), file.display()),
+        &format!(
+            "{} bytes written to {}",
+            response.body.len(),
+            file.display()
+        ),
         &json,
     )
 }
 
-/// Deletes a version.
 pub(super) async fn delete(client: &mut Client, out: Output, plugin: &PluginVersion) -> Result<()> {
     let name = format!("{}@{}", plugin.name, plugin.version);
     let deleted = resource::delete(client, out, plugin.endpoint(), &name).await;
-    deleted.map_err(|error| failure::advised(error, "in_use", USERS))
+    deleted.map_err(|error| failure::with_advice(error, "in_use", IN_USE_ADVICE))
 }

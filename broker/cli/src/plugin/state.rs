@@ -1,4 +1,4 @@
-//! `millrace plugin state …`: what the plugin of a subscription remembers.
+//! `millrace plugin state`: inspects and edits the key-value state and timers of a plugin.
 
 mod import;
 
@@ -6,6 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::client::response::{Page, Pages, decode};
@@ -14,9 +16,8 @@ use crate::client::{Client, Endpoint};
 use crate::input::values::Target;
 use crate::output::{self, Output};
 use crate::resource::ListArgs;
-use import::import;
+use import::{ImportOptions, import};
 
-/// What can be done with the state of a subscription.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateVerb {
     /// List keys and their values
@@ -97,14 +98,14 @@ impl StateVerb {
                 if decode::<Page<Value>>(&found)?.items.is_empty() {
                     bail!("the plugin has no pending timer {key}");
                 }
-                let answer = client
+                let response = client
                     .post(endpoint(&on), &json!({"cancel_timers": [key]}))
                     .await?;
-                out.done("the timer was cancelled", &answer)
+                out.done("the timer was cancelled", &response)
             }
             Self::Get { on, key } => {
-                let answer = client.get(endpoint(&on).query("key", Some(&key))).await?;
-                match decode::<Page<Value>>(&answer)?.items.first() {
+                let response = client.get(endpoint(&on).query("key", Some(&key))).await?;
+                match decode::<Page<Value>>(&response)?.items.first() {
                     Some(item) => out.object(item),
                     None => bail!("the plugin's state has no key {key}"),
                 }
@@ -115,10 +116,16 @@ impl StateVerb {
                 file,
                 reset,
                 adopt_timers,
-            } => import(client, out, on.on.path(), (&file, reset, adopt_timers)).await,
+            } => {
+                let options = ImportOptions {
+                    resets: reset,
+                    adopts_timers: adopt_timers,
+                };
+                import(client, out, on.on.path(), &file, options).await
+            }
             Self::Reset(on) => {
-                let answer = client.post(endpoint(&on), &json!({"reset": true})).await?;
-                out.done("the plugin's state was reset", &answer)
+                let response = client.post(endpoint(&on), &json!({"reset": true})).await?;
+                out.done("the plugin's state was reset", &response)
             }
         }
     }
@@ -132,12 +139,18 @@ fn timers(state: Endpoint) -> Endpoint {
     state.query("timers", Some(true))
 }
 
+#[derive(Deserialize)]
+struct StateSummary {
+    timers: Option<IgnoredAny>,
+}
+
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
     let steps = Steps::new("exporting", None);
     let exporting = async {
         // An older broker has no timers, and refuses the parameter.
-        let summary = client.get(endpoint.clone().query("limit", Some(1))).await?;
-        let timers = summary.get("timers").map(|_| timers(endpoint.clone()));
+        let first_key = endpoint.clone().query("limit", Some(1));
+        let summary: StateSummary = client.get_as(first_key).await?;
+        let timers = summary.timers.map(|_| timers(endpoint.clone()));
         for mut pages in [endpoint.clone()].into_iter().chain(timers).map(Pages::new) {
             while let Some(items) = pages.next(client).await? {
                 let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
@@ -147,6 +160,6 @@ async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
         }
         Ok(())
     };
-    let resumption = |count| format!("the export is incomplete: it has {count} keys; repeat it");
-    steps.run(exporting, resumption).await
+    let resume_advice = |count| format!("the export is incomplete: it has {count} keys; repeat it");
+    steps.run(exporting, resume_advice).await
 }

@@ -1,5 +1,5 @@
-//! `millrace plugin test`: the tests of a plugin in its own language, and cases that the plugin
-//! decides in the sandbox of the broker.
+//! `millrace plugin test`: runs a plugin's native tests, and its test cases in the sandbox of a
+//! temporary broker.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -20,7 +21,7 @@ use crate::failure::Usage;
 use crate::input::values::{PluginChoice, PluginVersion};
 use crate::output::{Output, Verbatim};
 
-/// Where a plugin has its cases.
+/// The directory of a project's test cases.
 const FOLDER: &str = "tests";
 
 #[derive(Debug, Args)]
@@ -53,7 +54,7 @@ pub(crate) struct TestArgs {
 const COLUMNS: [&str; 5] = ["file", "name", "answer", "fuel", "is_expected"];
 
 impl TestArgs {
-    /// Runs the tests in the language of the plugin, then all cases, and fails if any of them does.
+    /// Runs the plugin's native tests and then its cases. Fails if any of them fails.
     pub(super) async fn run(self, out: Output) -> Result<()> {
         let is_directory = self.plugin.is_dir();
         if is_directory {
@@ -62,23 +63,27 @@ impl TestArgs {
             crate::failure::note("the arguments after `--` have no effect without a directory");
         }
         let files = match self.cases.as_slice() {
-            [] if is_directory => found(&self.plugin.join(FOLDER))?,
+            [] if is_directory => case_files(&self.plugin.join(FOLDER))?,
             [] => return Err(Usage::new("testing a component file requires --cases FILE").into()),
             files => files.to_vec(),
         };
         if files.is_empty() {
             return Ok(());
         }
-        let component = match is_directory {
-            true => project::built(&self.plugin)?,
-            false => self.plugin.clone(),
+        let component = if is_directory {
+            project::compile(&self.plugin)?
+        } else {
+            self.plugin.clone()
         };
-        let (bytes, decided) = decide(&component, &files, self.update).await?;
-        let rows: Vec<_> = decided.iter().map(Verbatim::view).collect();
+        let TestRun {
+            component_bytes: bytes,
+            results: all_results,
+        } = run_cases(&component, &files, self.update).await?;
+        let rows: Vec<_> = all_results.iter().map(Verbatim::view).collect();
         let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
         let json = BTreeMap::from([
             ("bytes", Verbatim::Other(bytes.into())),
-            ("results", Verbatim::Array(decided)),
+            ("results", Verbatim::Array(all_results)),
         ]);
         out.headed_rows(
             &summary(&component, bytes, &results),
@@ -89,12 +94,12 @@ impl TestArgs {
         if self.update {
             return Ok(());
         }
-        trial::judge(&results)
+        trial::check_results(&results)
     }
 }
 
-/// The JSON files of a folder, by name.
-fn found(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Lists the JSON files in `folder`, sorted by name.
+fn case_files(folder: &Path) -> Result<Vec<PathBuf>> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Ok(Vec::new());
     };
@@ -109,13 +114,19 @@ fn found(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Starts a temporary broker, and runs the component there on the cases of all files. Returns the
-/// component's size, and the result of each case with the name of its file.
-async fn decide(
-    component: &Path,
-    files: &[PathBuf],
-    updates: bool,
-) -> Result<(u64, Vec<Verbatim>)> {
+struct TestRun {
+    component_bytes: u64,
+    /// The result of each case, with the name of its file.
+    results: Vec<Verbatim>,
+}
+
+#[derive(Deserialize)]
+struct PluginSize {
+    bytes: u64,
+}
+
+/// Starts a temporary broker, and runs the component there on the cases of all files.
+async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result<TestRun> {
     let trials = files.iter().map(|file| trial::read(file));
     let trials = trials.collect::<Result<Vec<_>>>()?;
     let data = TempDir::with_prefix("millrace-test-")
@@ -123,13 +134,13 @@ async fn decide(
     let broker = Process::broker(data.path()).await?;
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
-    let plugin = provide(&mut client, component).await?;
-    let bytes = client.get(plugin.endpoint()).await?["bytes"].as_u64();
-    let mut decided = Vec::new();
+    let plugin = upload_or_resolve(&mut client, component).await?;
+    let PluginSize { bytes } = client.get_as(plugin.endpoint()).await?;
+    let mut all_results = Vec::new();
     for (file, cases) in files.iter().zip(trials) {
-        let answer = trial::run(&mut client, &plugin, &cases).await;
-        let answer = answer.with_context(|| format!("cannot run {}", file.display()))?;
-        let results = answer.into_items("results");
+        let response = trial::run(&mut client, &plugin, &cases).await;
+        let response = response.with_context(|| format!("cannot run {}", file.display()))?;
+        let results = response.into_items("results");
         if updates {
             trial::update(file, &cases, &results)?;
         }
@@ -138,15 +149,19 @@ async fn decide(
                 let name = json!(file.file_name().map(|name| name.to_string_lossy()));
                 members.insert("file".to_owned(), Verbatim::Other(name));
             }
-            decided.push(result);
+            all_results.push(result);
         }
     }
     broker.kill().await?;
-    Ok((bytes.unwrap_or_default(), decided))
+    Ok(TestRun {
+        component_bytes: bytes,
+        results: all_results,
+    })
 }
 
-/// Uploads the file `component`. If there is none, it may name a shipped version.
-async fn provide(client: &mut Client, component: &Path) -> Result<PluginVersion> {
+/// Uploads the file `component`, or resolves it as the name of a shipped plugin if no such file
+/// exists.
+async fn upload_or_resolve(client: &mut Client, component: &Path) -> Result<PluginVersion> {
     let name = component.to_str().filter(|_| !component.exists());
     let name = name.filter(|name| !name.contains('/') && !name.ends_with(".wasm"));
     if let Some(shipped) = name.and_then(|name| name.parse::<PluginChoice>().ok()) {
@@ -178,11 +193,11 @@ mod tests {
         for name in ["b.json", "behaviour.rs", "a.json"] {
             fs::write(folder.path().join(name), "{}").expect("written");
         }
-        let files = found(folder.path()).expect("readable");
+        let files = case_files(folder.path()).expect("readable");
         let names = files.iter().filter_map(|file| file.file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["a.json", "b.json"]);
         assert!(
-            found(&folder.path().join("none"))
+            case_files(&folder.path().join("none"))
                 .expect("no folder is no error")
                 .is_empty()
         );

@@ -1,4 +1,4 @@
-//! Runs a plugin version of the broker on events, without delivering any.
+//! `plugin try`: runs a stored plugin version on events, without delivering them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,7 +70,7 @@ const STORED_FLAGS: [&str; 5] = ["topic", "from_sequence", "limit", "config", "d
 
 const COLUMNS: [&str; 5] = ["name", "event", "answer", "fuel", "is_expected"];
 
-/// Advice to the author of a plugin whose answers depend on the other events of a call.
+/// The advice for a plugin whose results depend on the other events in a call.
 const IMPURE: &str = "when run one at a time: the plugin must not keep state between events";
 
 #[derive(Deserialize)]
@@ -82,7 +82,7 @@ pub(super) struct CaseResult {
 }
 
 impl TryArgs {
-    /// Prints the answers of the plugin. Fails if one of them is not the expected one.
+    /// Prints the plugin's results. Fails if one of them differs from the expected result.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let (plugin, config) = match (&self.plugin, self.jq.as_ref().or(self.jq_file.as_ref())) {
             (Some(plugin), _) => (plugin.resolve(client).await, json!(self.config)),
@@ -97,18 +97,18 @@ impl TryArgs {
             Some(file) => read(file)?,
             None => self.stored(&config).to_string(),
         };
-        let answer = run(client, &plugin, &trial).await?;
-        out.event_rows(&answer, "results", &COLUMNS, "there are no events")?;
-        let results = answer.into_items("results");
+        let response = run(client, &plugin, &trial).await?;
+        out.event_rows(&response, "results", &COLUMNS, "there are no events")?;
+        let results = response.into_items("results");
         match self.file.filter(|_| self.update) {
             Some(file) => update(&file, &trial, &results),
-            None => judge(&decode::<Vec<_>>(
+            None => check_results(&decode::<Vec<_>>(
                 &results.iter().map(Verbatim::view).collect(),
             )?),
         }
     }
 
-    /// A trial on events that a topic keeps.
+    /// Builds the request for a trial on retained events.
     fn stored(&self, config: &Value) -> Value {
         let stored =
             json!({"topic": self.topic, "from_sequence": self.from_sequence, "limit": self.limit});
@@ -128,7 +128,7 @@ pub(super) async fn run(
     Ok(Verbatim::parse(&response.await?.body)?)
 }
 
-/// The trial in this file. It stays JSON text, because a `Value` would change the events.
+/// Reads a file of test cases. It stays JSON text, because a `Value` would change the events.
 pub(super) fn read(file: &Path) -> Result<String> {
     let trial = text::read(file)?;
     let parsed = serde_json::from_str::<&RawValue>(&trial);
@@ -138,7 +138,7 @@ pub(super) fn read(file: &Path) -> Result<String> {
     Ok(trial)
 }
 
-/// Writes the answers into the file of the trial, as what is expected from now on.
+/// Writes the actual results into the file, as the new expected ones.
 pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<()> {
     type Members = BTreeMap<String, Box<RawValue>>;
     let name = file.display();
@@ -157,8 +157,8 @@ pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<(
     fs::write(file, text).with_context(|| format!("cannot write {name}"))
 }
 
-/// Fails when an answer is not the expected one, or depends on the neighbours of its event.
-pub(super) fn judge(results: &[CaseResult]) -> Result<()> {
+/// Fails if a result is not the expected one, or depends on the other events in its batch.
+pub(super) fn check_results(results: &[CaseResult]) -> Result<()> {
     let impure = results.iter().filter(|it| it.alone.is_some()).count();
     if impure > 0 {
         let events = output::count(impure as u64, "event");
@@ -180,19 +180,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unexpected_and_impure_answers_fail() {
+    fn unexpected_and_impure_results_fail() {
         let fine = json!({"fuel": 1, "is_expected": true});
         let open = json!({"fuel": 1});
         let wrong = json!({"fuel": 1, "is_expected": false});
         let impure = json!({"fuel": 1, "alone": {"to": ["eu"]}, "is_expected": false});
-        let judge = |results: &[Value]| judge(&decode::<Vec<_>>(&json!(results))?);
-        judge(&[fine.clone(), open]).expect("nothing is wrong");
-        let said = |results: &[Value]| judge(results).expect_err("wrong").to_string();
+        let check_results = |results: &[Value]| check_results(&decode::<Vec<_>>(&json!(results))?);
+        check_results(&[fine.clone(), open]).expect("nothing is wrong");
+        let error = |results: &[Value]| check_results(results).expect_err("wrong").to_string();
         assert_eq!(
-            said(&[fine.clone(), wrong.clone()]),
+            error(&[fine.clone(), wrong.clone()]),
             "1 of 2 results differ from the expected ones"
         );
-        assert!(said(&[wrong, impure]).starts_with("different results for 1 event when"));
+        assert!(error(&[wrong, impure]).starts_with("different results for 1 event when"));
     }
 
     #[test]

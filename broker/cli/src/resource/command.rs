@@ -1,5 +1,5 @@
-//! The command of a named resource: `create`, `list`, `show`, `update` and `delete`, and the verbs
-//! that only this kind has.
+//! Builds and runs the command of a named resource: the standard verbs `create`, `list`, `show`,
+//! `update` and `delete`, and the kind's own verbs.
 
 use std::marker::PhantomData;
 
@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use serde_json::Value;
 
-use super::{Collection, Fields, Kind, ListArgs, missing};
+use super::{ArgHelp, Collection, Fields, Kind, ListArgs, missing};
 use crate::client::{Client, ClientArgs};
 use crate::failure::Usage;
 use crate::input::values;
@@ -16,10 +16,11 @@ use crate::input::values;
 pub(crate) trait Resource: Args {
     const KIND: Kind;
 
-    /// The fields that were given. `present` is the current configuration, or `null` in `create`.
-    fn fields(&self, present: &Value) -> Result<Fields, Usage>;
+    /// Returns the fields that were given. `current` is the stored configuration, or `null` in
+    /// `create`.
+    fn fields(&self, current: &Value) -> Result<Fields, Usage>;
 
-    /// The fields that an update removes, because the given ones exclude them.
+    /// Returns the fields that an update removes, because the given ones exclude them.
     fn replaced(&self) -> Vec<&str> {
         Vec::new()
     }
@@ -27,14 +28,14 @@ pub(crate) trait Resource: Args {
     /// Prints notes after a `create` or an `update`. `topic` is set if the kind belongs to topics.
     async fn note(&self, _client: &mut Client, _topic: Option<&String>, _name: &str) {}
 
-    async fn create(&self, all: &mut Collection, name: &str) -> Result<()> {
-        all.create(name, self.fields(&Value::Null)?).await
+    async fn create(&self, collection: &mut Collection, name: &str) -> Result<()> {
+        collection.create(name, self.fields(&Value::Null)?).await
     }
 }
 
-/// Additional verbs of a kind. One with the name of a standard verb replaces it.
+/// The additional verbs of a kind. A verb with a standard verb's name replaces that verb.
 pub(crate) trait Verbs: Subcommand {
-    async fn run(self, all: &mut Collection) -> Result<()>;
+    async fn run(self, collection: &mut Collection) -> Result<()>;
 }
 
 #[derive(Debug, Subcommand)]
@@ -46,51 +47,55 @@ impl Verbs for NoVerbs {
     }
 }
 
-/// A parsed command. It is not derived, since its flags depend on the [`Kind`].
+/// A parsed command. Its clap traits are not derived, because its flags depend on the [`Kind`].
 #[derive(Debug)]
 pub(crate) struct ResourceArgs<R, V = NoVerbs>(ArgMatches, PhantomData<(R, V)>);
 
 impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
     pub(crate) async fn run(self) -> Result<()> {
-        let mut all = Collection::open(&ClientArgs::from_arg_matches(&self.0)?, &R::KIND)?;
+        let mut collection = Collection::open(&ClientArgs::from_arg_matches(&self.0)?, &R::KIND)?;
         let (verb, given) = self.0.subcommand().context("a subcommand is required")?;
         if V::has_subcommand(verb) {
-            return V::from_arg_matches(&self.0)?.run(&mut all).await;
+            return V::from_arg_matches(&self.0)?.run(&mut collection).await;
         }
         if verb == "list" {
-            return all.list(&ListArgs::from_arg_matches(given)?).await;
+            return collection.list(&ListArgs::from_arg_matches(given)?).await;
         }
-        let name = given.get_one::<String>(name(&R::KIND).get_id().as_str());
+        let name = given.get_one::<String>(name_arg(&R::KIND).get_id().as_str());
         let name = name.context("a name is required")?;
         let topic = R::KIND.is_per_topic.then(|| given.get_one::<String>(TOPIC));
         let topic = topic.flatten();
         if let Some(topic) = topic {
-            all.endpoint = all.of_topic(topic);
+            collection.endpoint = collection.topic_endpoint(topic);
             if verb == "create" && given.get_flag(CREATE_MISSING) {
                 let fields = R::from_arg_matches(given)?.fields(&Value::Null)?;
-                missing::create(&mut all, topic, &fields).await?;
+                missing::create(&mut collection, topic, &fields).await?;
             }
         }
         match verb {
             "create" => {
                 let config = R::from_arg_matches(given)?;
-                config.create(&mut all, name).await?;
-                config.note(&mut all.client, topic, name).await;
+                config.create(&mut collection, name).await?;
+                config.note(&mut collection.client, topic, name).await;
                 Ok(())
             }
-            "show" => all.show(name).await,
+            "show" => collection.show(name).await,
             "update" => {
                 let config = R::from_arg_matches(given)?;
                 let unset = R::KIND.unset.and_then(|_| given.get_many::<String>(UNSET));
                 let mut unset = Vec::from_iter(unset.into_iter().flatten().map(String::as_str));
                 unset.extend(config.replaced());
-                all.update(name, |it| config.fields(it), &unset).await?;
-                config.note(&mut all.client, topic, name).await;
+                collection
+                    .update(name, |it| config.fields(it), &unset)
+                    .await?;
+                config.note(&mut collection.client, topic, name).await;
                 Ok(())
             }
             _ => {
-                let flag = R::KIND.delete_flag.map(|(flag, _)| flag);
-                all.delete(name, flag.filter(|it| given.get_flag(it))).await
+                let flag = R::KIND.delete_flag.map(|flag| flag.name);
+                collection
+                    .delete(name, flag.filter(|it| given.get_flag(it)))
+                    .await
             }
         }
     }
@@ -124,7 +129,7 @@ impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
     }
 }
 
-/// Whether `config` and `import` cover a collection.
+/// Returns whether `config` and `import` cover a collection.
 const fn is_listed(path: &str) -> bool {
     let mut kinds = &crate::KINDS as &[&str];
     while let [kind, rest @ ..] = kinds {
@@ -141,16 +146,17 @@ const TOPIC: &str = "topic";
 const UNSET: &str = "unset";
 const CREATE_MISSING: &str = "create-missing";
 
+/// Adds the standard `verbs` and the kind's `own` ones, which replace those of the same name.
 fn with_verbs(parent: Command, mut verbs: Vec<Command>, own: &Command) -> Command {
     for verb in own.get_subcommands().cloned() {
         match verbs.iter().position(|it| it.get_name() == verb.get_name()) {
-            Some(at) => verbs[at] = verb,
+            Some(index) => verbs[index] = verb,
             None => verbs.push(verb),
         }
     }
     let verbs = verbs.into_iter().enumerate();
     ClientArgs::augment_args(parent)
-        .subcommands(verbs.map(|(at, verb)| verb.display_order(at)))
+        .subcommands(verbs.map(|(index, verb)| verb.display_order(index)))
         .subcommand_required(true)
         .arg_required_else_help(true)
 }
@@ -160,13 +166,13 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         let topic = Arg::new(TOPIC).required(true).value_parser(values::topic);
         topic.value_name("TOPIC").help("Name of the topic")
     });
-    let named = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name(kind));
-    let unset = kind.unset.map(|(value_name, help)| {
+    let named = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name_arg(kind));
+    let unset = kind.unset.map(|ArgHelp { name, help }| {
         let unset = Arg::new(UNSET).long(UNSET).action(ArgAction::Append);
-        unset.value_name(value_name).help(help).help_heading(None)
+        unset.value_name(name).help(help).help_heading(None)
     });
-    let flag = kind.delete_flag.map(|(flag, help)| {
-        let flag = Arg::new(flag).long(flag).action(ArgAction::SetTrue);
+    let flag = kind.delete_flag.map(|ArgHelp { name, help }| {
+        let flag = Arg::new(name).long(name).action(ArgAction::SetTrue);
         flag.help(help)
     });
     let missing = kind.is_per_topic.then(|| {
@@ -178,27 +184,27 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
     let update = options(named("update")).after_help(kind.update_examples);
     let list = ListArgs::augment_args(Command::new("list"));
     let is_vowel = kind.noun.starts_with(['a', 'e', 'i', 'o']);
-    let one = format!("{} {}", if is_vowel { "an" } else { "a" }, kind.noun);
+    let a_noun = format!("{} {}", if is_vowel { "an" } else { "a" }, kind.noun);
     let verbs = [
-        (create, format!("Create {one}")),
+        (create, format!("Create {a_noun}")),
         (list, format!("List {}", kind.path)),
-        (named("show"), format!("Show {one}")),
-        (update.args(unset), format!("Update {one}")),
-        (named("delete").args(flag), format!("Delete {one}")),
+        (named("show"), format!("Show {a_noun}")),
+        (update.args(unset), format!("Update {a_noun}")),
+        (named("delete").args(flag), format!("Delete {a_noun}")),
     ];
     Vec::from(verbs.map(|(verb, default)| {
-        let own = kind.help.iter().find(|(name, _)| *name == verb.get_name());
-        let own = own.map(|(_, text)| *text);
-        let summary = own.and_then(|text| text.split(".\n\n").next());
+        let custom = kind.help.iter().find(|(name, _)| *name == verb.get_name());
+        let custom = custom.map(|(_, text)| *text);
+        let summary = custom.and_then(|text| text.split(".\n\n").next());
         verb.about(summary.map_or(default, str::to_owned))
-            .long_about(own.filter(|_| own != summary))
+            .long_about(custom.filter(|_| custom != summary))
     }))
 }
 
-/// The argument that names a resource.
-fn name(kind: &Kind) -> Arg {
+/// Returns the argument that names a resource.
+fn name_arg(kind: &Kind) -> Arg {
     let (id, value_name, help) = match kind.name {
-        Some((value_name, help)) => (value_name, value_name, help.to_owned()),
+        Some(ArgHelp { name, help }) => (name, name, help.to_owned()),
         None => ("name", "NAME", format!("Name of the {}", kind.noun)),
     };
     let name = Arg::new(id).required(true);

@@ -7,7 +7,11 @@ use super::{Collection, Fields};
 use crate::client::Endpoint;
 
 /// Creates `topic` and the destinations in `fields` with default settings, unless they exist.
-pub(super) async fn create(all: &mut Collection, topic: &str, fields: &Fields) -> Result<()> {
+pub(super) async fn create(
+    collection: &mut Collection,
+    topic: &str,
+    fields: &Fields,
+) -> Result<()> {
     // Without a destination the subscription is refused, so nothing is created for it.
     let Some(to) = fields.0.get("to") else {
         return Ok(());
@@ -17,18 +21,19 @@ pub(super) async fn create(all: &mut Collection, topic: &str, fields: &Fields) -
     let destinations = destinations.filter_map(destination);
     for (noun, name) in [("topic", topic)].into_iter().chain(destinations) {
         let endpoint = Endpoint::of(["v1", &format!("{noun}s"), name]);
-        let created = all.client.create(endpoint, &json!({})).await;
+        let created = collection.client.create(endpoint, &json!({})).await;
         let created = created.with_context(|| format!("cannot create {noun} {name}"))?;
         // JSON output is one document: the subscription.
-        if created.is_some() && !all.out.is_json() {
-            all.out
+        if created.is_some() && !collection.out.is_json() {
+            collection
+                .out
                 .done(&format!("{noun} {name} created"), &Value::Null)?;
         }
     }
     Ok(())
 }
 
-/// The kind and name of a destination, unless it belongs to another account.
+/// Returns the kind and name of a destination, unless it belongs to another account.
 fn destination(to: &Value) -> Option<(&'static str, &str)> {
     let named = |noun: &'static str| Some((noun, to[noun].as_str()?));
     let found = named("queue").or_else(|| named("topic"));

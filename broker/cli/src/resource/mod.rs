@@ -1,4 +1,7 @@
-//! List, show, create, update and delete for named resources, such as topics, queues and users.
+//! Lists, shows, creates, updates and deletes named resources, such as topics, queues and users.
+//!
+//! Configurations stay generic JSON here, so an update keeps the settings that this version does
+//! not know. May use `input` and `client`.
 
 mod command;
 mod missing;
@@ -16,31 +19,32 @@ use crate::output::Output;
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 pub(crate) use read_only::ReadOnly;
 
-/// Settings that a `PUT` changes only by naming them. Those at the top level are switches.
+/// Settings that a `PUT` keeps if it omits them. `--unset` sends `false` for those at the top
+/// level.
 pub(crate) const KEPT_IF_OMITTED: [&str; 2] = ["drop_oldest", "absence"];
 
 /// The fields that no update can change: the kind of a queue, and the ends of a link.
 const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
 
-/// The fields of a configuration, as far as they were given.
+/// The fields of a configuration or request that the user has given.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Fields(pub(crate) Map<String, Value>);
 
 impl Fields {
-    /// The options that were given and that serialize as fields of the same name.
-    pub(crate) fn of(options: &impl Serialize) -> Self {
+    /// Serializes `options`, and drops those that were not given.
+    pub(crate) fn non_null(options: &impl Serialize) -> Self {
         let mut fields = json!(options).as_object().cloned().unwrap_or_default();
         fields.retain(|_, value| !value.is_null());
         Self(fields)
     }
 
-    /// The fields of a setting as the broker has it, including those that this version does not
-    /// know. An option that changes a part of a setting starts from them.
-    pub(crate) fn kept(present: &Value) -> Self {
-        Self(present.as_object().cloned().unwrap_or_default())
+    /// Copies the fields of a stored setting, including those that this version does not know. An
+    /// option that changes part of a setting starts from this copy.
+    pub(crate) fn from_stored(current: &Value) -> Self {
+        Self(current.as_object().cloned().unwrap_or_default())
     }
 
-    /// With this field, if it has a value.
+    /// Sets the field `name`, unless `value` is `None`.
     pub(crate) fn with(mut self, name: &str, value: Option<impl Serialize>) -> Self {
         if let Some(value) = value {
             self.0.insert(name.to_owned(), json!(value));
@@ -49,7 +53,7 @@ impl Fields {
     }
 }
 
-/// The part of a list that is wanted.
+/// The options that select a page of a list.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
     /// Only names with this prefix
@@ -64,8 +68,7 @@ pub(crate) struct ListArgs {
 }
 
 impl ListArgs {
-    /// Asks for the list, and prints these columns of it; `empty` is said when there is nothing at
-    /// all.
+    /// Fetches a page and prints its `columns`. `empty` is the message if the whole list is empty.
     pub(crate) async fn run(
         &self,
         client: &mut Client,
@@ -78,7 +81,7 @@ impl ListArgs {
         out.items(&page, columns, &self.empty(empty))
     }
 
-    /// The request for this part of a list.
+    /// Adds the options to `endpoint` as query parameters.
     pub(crate) fn query(&self, endpoint: Endpoint) -> Endpoint {
         endpoint
             .query("prefix", self.prefix.as_ref())
@@ -86,13 +89,26 @@ impl ListArgs {
             .query("after", self.after.as_ref())
     }
 
-    /// The message for an empty page; `empty` if the whole list was asked for.
+    /// Returns the message for an empty page, which is `empty` if the whole list was requested.
     pub(crate) fn empty(&self, empty: &str) -> String {
         match (&self.prefix, &self.after) {
             (Some(prefix), _) => format!("no name begins with {prefix}"),
             (None, Some(name)) => format!("no name comes after {name}"),
             (None, None) => empty.to_owned(),
         }
+    }
+}
+
+/// The name and help text of a command-line argument.
+#[derive(Clone, Copy)]
+pub(crate) struct ArgHelp {
+    name: &'static str,
+    help: &'static str,
+}
+
+impl ArgHelp {
+    pub(crate) const fn new(name: &'static str, help: &'static str) -> Self {
+        Self { name, help }
     }
 }
 
@@ -108,25 +124,25 @@ pub(crate) struct Kind {
     pub(crate) fields: &'static [&'static str],
     /// The columns of `list`.
     pub(crate) columns: &'static [&'static str],
-    /// The message for an empty list, if it is not to refer to `create --help`.
+    /// The message for an empty list. The default refers to `create --help`.
     pub(crate) empty: Option<&'static str>,
     /// The value name and help of the argument that names a resource, if that is not `NAME`.
-    pub(crate) name: Option<(&'static str, &'static str)>,
-    /// The standard verbs whose help is not the usual one, such as "Create a team".
+    pub(crate) name: Option<ArgHelp>,
+    /// The standard verbs with custom help, each with its text.
     pub(crate) help: &'static [(&'static str, &'static str)],
     /// The end of the help of `create`.
     pub(crate) examples: Option<&'static str>,
     pub(crate) update_examples: Option<&'static str>,
     /// The value name and help of `update --unset`, if the kind has it.
-    pub(crate) unset: Option<(&'static str, &'static str)>,
+    pub(crate) unset: Option<ArgHelp>,
     /// A flag of `delete`, with its help. It sets the query parameter of the same name.
-    pub(crate) delete_flag: Option<(&'static str, &'static str)>,
+    pub(crate) delete_flag: Option<ArgHelp>,
     /// An error code of `delete`, and the advice to print with it.
     pub(crate) delete_advice: Option<(&'static str, &'static str)>,
 }
 
 impl Kind {
-    /// A kind with the usual help, and no fields yet.
+    /// Creates a kind with the default help and no fields.
     pub(crate) const fn new(noun: &'static str, path: &'static str) -> Self {
         Self {
             noun,
@@ -166,7 +182,7 @@ impl Collection {
         })
     }
 
-    pub(crate) fn of_topic(&self, topic: &str) -> Endpoint {
+    pub(crate) fn topic_endpoint(&self, topic: &str) -> Endpoint {
         Endpoint::of(["v1", "topics", topic, self.kind.path])
     }
 
@@ -176,8 +192,11 @@ impl Collection {
 
     pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
         let (endpoint, Kind { noun, path, .. }) = (self.endpoint.clone(), self.kind);
-        let usual = format!("there are no {path}; see `millrace {noun} create --help`");
-        let (columns, empty) = (self.kind.columns, self.kind.empty.unwrap_or(&usual));
+        let default_message = format!("there are no {path}; see `millrace {noun} create --help`");
+        let (columns, empty) = (
+            self.kind.columns,
+            self.kind.empty.unwrap_or(&default_message),
+        );
         list.run(&mut self.client, self.out, endpoint, columns, empty)
             .await
     }
@@ -194,35 +213,35 @@ impl Collection {
         self.out.object(&shown)
     }
 
-    /// Creates a resource. An existing one is left unchanged, and must have these fields.
+    /// Creates a resource. If it exists, this changes nothing, and fails unless it has `fields`.
     pub(crate) async fn create(&mut self, name: &str, fields: Fields) -> Result<()> {
         let (noun, out, mut wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
         if shorthand::is_used(&wanted) {
             let endpoint = self.item(name);
-            let present = shorthand::present(&mut self.client, endpoint).await?;
-            shorthand::resolve(&mut self.client, &mut wanted, &present, Purpose::Create).await;
+            let current = shorthand::fetch_current(&mut self.client, endpoint).await?;
+            shorthand::resolve(&mut self.client, &mut wanted, &current, Purpose::Create).await;
         }
         if let Some(created) = self.client.create(self.item(name), &wanted).await? {
             return out.done(&format!("{noun} {name} created"), &created.json()?);
         }
-        let present = self.get(name).await?;
-        if has(&present, &wanted) {
-            return out.done(&format!("{noun} {name} already exists"), &present);
+        let current = self.get(name).await?;
+        if has(&current, &wanted) {
+            return out.done(&format!("{noun} {name} already exists"), &current);
         }
         let fields = wanted.as_object().into_iter().flatten();
-        let different = fields.filter(|(field, value)| !has_field(&present, field, value));
+        let different = fields.filter(|(field, value)| !has_field(&current, field, value));
         let different = different.map(|(field, value)| {
             let value = without_secrets(field, value);
-            match &present[field] {
+            match &current[field] {
                 Value::Null => format!("{field} has its default, not {value}"),
-                own => format!("{field} is {own}, not {value}"),
+                stored => format!("{field} is {stored}, not {value}"),
             }
         });
         let different = different.collect::<Vec<_>>().join("; ");
         let is_fixed = |field: &&str| {
             wanted
                 .get(field)
-                .is_some_and(|it| !has_field(&present, field, it))
+                .is_some_and(|it| !has_field(&current, field, it))
         };
         let advice = match FIXED_FIELDS.into_iter().find(is_fixed) {
             Some(field) => format!("Its {field} cannot be changed: choose another name."),
@@ -247,7 +266,7 @@ impl Collection {
         self.out.done(&sentence, &updated)
     }
 
-    /// As [`Self::update`], but returns the resource instead of printing it.
+    /// Like [`Self::update`], but returns the resource instead of printing it.
     pub(crate) async fn change(
         &mut self,
         name: &str,
@@ -256,8 +275,8 @@ impl Collection {
     ) -> Result<Value> {
         let (endpoint, Kind { fields, .. }) = (self.item(name), self.kind);
         let client = &mut self.client;
-        let current = client.fetch(endpoint.clone()).await?;
-        let mut config = read_only::put_body(&current.json()?);
+        let fetched = client.fetch(endpoint.clone()).await?;
+        let mut config = read_only::put_body(&fetched.json()?);
         for &field in unset {
             if !fields.contains(&field) {
                 let known = fields.join(", ");
@@ -267,8 +286,8 @@ impl Collection {
                 config.insert(field.to_owned(), false.into());
             }
         }
-        let present = Value::Object(config.clone());
-        let Fields(given) = changes(&present)?;
+        let current = Value::Object(config.clone());
+        let Fields(given) = changes(&current)?;
         let named = given
             .keys()
             .map(String::as_str)
@@ -276,11 +295,11 @@ impl Collection {
         let names_plugins = named.into_iter().any(crate::input::trial::is_version_field);
         config.extend(given);
         let mut config = Value::Object(config);
-        shorthand::resolve(client, &mut config, &present, Purpose::Update).await;
+        shorthand::resolve(client, &mut config, &current, Purpose::Update).await;
         if names_plugins {
             crate::input::trial::check_update(&config)?;
         }
-        let updated = client.put(endpoint, &config, current.etag.as_deref());
+        let updated = client.put(endpoint, &config, fetched.etag.as_deref());
         updated.await?.json()
     }
 
@@ -290,7 +309,7 @@ impl Collection {
         let endpoint = self.item(name).query(&parameter, flag.map(|_| true));
         let deleted = self.client.delete(endpoint).await;
         deleted.map_err(|error| match self.kind.delete_advice {
-            Some((code, advice)) => failure::advised(error, code, advice),
+            Some((code, advice)) => failure::with_advice(error, code, advice),
             None => error,
         })?;
         let sentence = format!("{} {name} deleted", self.kind.noun);
@@ -298,7 +317,7 @@ impl Collection {
     }
 }
 
-/// The value of a field as a message may quote it.
+/// Returns the value of a field with its secrets hidden, for an error message.
 fn without_secrets(field: &str, value: &Value) -> Value {
     let mut value = value.clone();
     for pointer in [
@@ -327,39 +346,40 @@ const DOCUMENTS: [&str; 6] = [
     "data",
 ];
 
-/// Whether `present` contains `wanted`. Objects in `present` may have extra fields, since the
-/// broker adds some. The `DOCUMENTS` must be equal.
-pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
+/// Returns whether `current` contains `wanted`. Objects in `current` may have extra fields, since
+/// the broker adds some. The `DOCUMENTS` must be equal.
+pub(crate) fn has(current: &Value, wanted: &Value) -> bool {
     match wanted {
         Value::Object(fields) => {
             let mut fields = fields.iter();
-            present.is_object() && fields.all(|(name, value)| has_field(present, name, value))
+            current.is_object() && fields.all(|(name, value)| has_field(current, name, value))
         }
-        _ => present == wanted,
+        _ => current == wanted,
     }
 }
 
-/// Whether the field `name` of `present` contains `wanted`.
-fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
-    if let ("plugins" | "then", Value::Array(own), Value::Array(stages)) =
-        (name, &present[name], wanted)
+/// Returns whether the field `name` of `current` contains `wanted`.
+fn has_field(current: &Value, name: &str, wanted: &Value) -> bool {
+    if let ("plugins" | "then", Value::Array(stored), Value::Array(stages)) =
+        (name, &current[name], wanted)
     {
-        let mut pairs = own.iter().zip(stages);
-        return own.len() == stages.len() && pairs.all(|(own, stage)| has(own, stage));
+        let mut pairs = stored.iter().zip(stages);
+        return stored.len() == stages.len() && pairs.all(|(stored, stage)| has(stored, stage));
     }
-    if KEPT_IF_OMITTED.contains(&name) && present[name].is_null() && *wanted == false {
+    if KEPT_IF_OMITTED.contains(&name) && current[name].is_null() && *wanted == false {
         return true;
     }
-    if name == "admission" && wanted["then"].is_null() && present[name]["then"].is_array() {
+    if name == "admission" && wanted["then"].is_null() && current[name]["then"].is_array() {
         return false;
     }
-    match DOCUMENTS.contains(&name) {
-        true => present[name] == *wanted,
-        false => has(&present[name], wanted),
+    if DOCUMENTS.contains(&name) {
+        current[name] == *wanted
+    } else {
+        has(&current[name], wanted)
     }
 }
 
-/// Deletes something that is not in a [`Collection`], such as a key.
+/// Deletes a resource that is not in a [`Collection`], such as a key.
 pub(crate) async fn delete(
     client: &mut Client,
     out: Output,
@@ -395,7 +415,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_update_sends_the_rest_back_over_the_version_it_saw() {
+    async fn an_update_keeps_other_fields_and_is_conditional() {
         let changes = Fields::default().with("visibility_seconds", Some(60));
         let (result, server) = update_with(changes, &[]).await;
         result.expect("updated");

@@ -1,4 +1,4 @@
-//! Tells the fields that only responses have from the settings of a resource.
+//! Separates the read-only fields of a response from the settings of a resource.
 //!
 //! Every other field counts as a setting, so that those of a newer broker are not lost.
 
@@ -25,8 +25,8 @@ const KNOWN: [&str; 13] = [
     "project",
 ];
 
-/// A response as the body of a `PUT`. The read-only fields of a newer broker may stay, because a
-/// `PUT` ignores those of its own `GET`.
+/// Turns a response into the body of a `PUT`. The read-only fields of a newer broker may remain,
+/// because that broker ignores them.
 pub(super) fn put_body(shown: &Value) -> Map<String, Value> {
     let mut fields = shown.as_object().cloned().unwrap_or_default();
     fields.retain(|field, _| !KNOWN.contains(&field.as_str()));
@@ -37,15 +37,15 @@ pub(super) fn put_body(shown: &Value) -> Map<String, Value> {
 pub(crate) struct ReadOnly(BTreeMap<String, BTreeSet<String>>);
 
 impl ReadOnly {
-    /// Reads them from the broker's OpenAPI document. If a proxy hides that, only the known ones
-    /// count.
+    /// Reads the fields from the broker's OpenAPI document. If a proxy blocks that document, only
+    /// the [`KNOWN`] fields are treated as read-only.
     pub(crate) async fn fetch(client: &mut Client) -> Self {
         let document = client.get(Endpoint::of(["openapi.json"])).await;
-        Self::described(&document.unwrap_or_default())
+        Self::from_openapi(&document.unwrap_or_default())
     }
 
-    /// The fields that the response of a `PUT` has, and its request does not.
-    fn described(document: &Value) -> Self {
+    /// Collects the fields that the response of each `PUT` has, and its request lacks.
+    fn from_openapi(document: &Value) -> Self {
         let properties = |body: &Value| {
             let reference = body["content"]["application/json"]["schema"]["$ref"].as_str()?;
             document.pointer(reference.strip_prefix('#')?)?["properties"].as_object()
@@ -62,7 +62,7 @@ impl ReadOnly {
         Self(kinds.collect())
     }
 
-    /// The settings in a response from this path.
+    /// Returns the settings in a response from this path.
     pub(crate) fn settings(&self, path: &str, shown: &Value) -> Map<String, Value> {
         let mut fields = put_body(shown);
         for field in self.0.get(path).into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! Compares a plugin version with that of a subscription, on events that the topic keeps.
+//! `plugin backtest`: compares a version with the deployed one on a topic's retained events.
 
 mod report;
 
@@ -17,7 +17,7 @@ use super::candidate::Candidate;
 use crate::client::job::{Task, TaskState, Wait, wait_for_task};
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
-use crate::failure::{self, Judged};
+use crate::failure::{self, Verdict};
 use crate::input::values::Subscription;
 use crate::output::{self, Output};
 
@@ -27,7 +27,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The error code for a range without retained events.
 const NO_EVENTS: &str = "event_not_kept";
 
-/// What the conditions mean, for the help of commands that take them.
+/// The explanation of `--fail-if` in the help.
 const CONDITIONS: &str = "\
 A condition is a metric, then > or <, then a number or percentage. The metrics are events,
 rerouted, edited, newly_failing, newly_passing, changed (any of those four), fuel, and fuel_p99
@@ -63,7 +63,7 @@ pub(crate) struct BacktestArgs {
     #[arg(long, value_name = "SEQUENCE")]
     to_sequence: Option<u64>,
     #[command(flatten)]
-    judgement: Judgement,
+    backtest_options: BacktestOptions,
 }
 
 pub(crate) const LIST_EXAMPLE: &str = "\
@@ -72,9 +72,9 @@ Example:
 
 `millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` cancels one.";
 
-/// On which events versions are compared, and what is too much of a change.
+/// The events that a backtest compares, and the conditions under which it fails.
 #[derive(Debug, Args)]
-pub(crate) struct Judgement {
+pub(crate) struct BacktestOptions {
     /// Number of recent events to compare [default: 10000]
     #[arg(long, value_name = "N")]
     last: Option<u64>,
@@ -86,18 +86,18 @@ pub(crate) struct Judgement {
     fail_if: Vec<Condition>,
 }
 
-/// What makes the command fail.
+/// A condition of `--fail-if`, such as `changed>0.1%`.
 #[derive(Debug, Clone)]
 struct Condition {
     text: String,
-    figure: String,
+    metric: String,
     is_above: bool,
     limit: f64,
     is_percentage: bool,
 }
 
-/// The figures that a condition may name.
-const FIGURES: [&str; 8] = [
+/// The metrics that a condition may name.
+const METRICS: [&str; 8] = [
     "events",
     "changed",
     "rerouted",
@@ -112,48 +112,49 @@ impl FromStr for Condition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "expected a condition such as 'changed>0.1%', with one of {}",
-                FIGURES.join(", ")
+                METRICS.join(", ")
             )
         };
-        let at = text.find(['>', '<']).ok_or_else(wrong)?;
-        let (figure, limit) = (text[..at].trim(), text[at + 1..].trim());
+        let at = text.find(['>', '<']).ok_or_else(invalid)?;
+        let (metric, limit) = (text[..at].trim(), text[at + 1..].trim());
         let number = limit.strip_suffix('%');
         let value = number.unwrap_or(limit).trim().parse::<f64>();
         match value {
-            Ok(value) if value >= 0.0 && FIGURES.contains(&figure) => Ok(Self {
+            Ok(value) if value >= 0.0 && METRICS.contains(&metric) => Ok(Self {
                 text: text.to_owned(),
-                figure: figure.to_owned(),
+                metric: metric.to_owned(),
                 is_above: text[at..].starts_with('>'),
                 limit: value,
                 is_percentage: number.is_some(),
             }),
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         }
     }
 }
 
 impl Condition {
     fn holds(&self, report: &Report) -> bool {
-        let taken = report.events.saturating_sub(report.filtered);
-        let (passed, taken) = (taken, taken.saturating_sub(report.stored()));
-        let (value, whole) = match self.figure.as_str() {
+        let passed = report.events.saturating_sub(report.filtered);
+        let compared = passed.saturating_sub(report.stored());
+        let (value, total) = match self.metric.as_str() {
             "events" => (passed, report.events),
-            "rerouted" => (report.rerouted.count, taken),
-            "edited" => (report.edited.count, taken),
-            "newly_failing" => (report.newly_failing.count, taken),
-            "newly_passing" => (report.newly_passing.count, taken),
+            "rerouted" => (report.rerouted.count, compared),
+            "edited" => (report.edited.count, compared),
+            "newly_failing" => (report.newly_failing.count, compared),
+            "newly_passing" => (report.newly_passing.count, compared),
             "fuel" => (report.fuel.to, report.fuel.from),
             "fuel_p99" => (report.costs.fuel_p99.to, report.costs.fuel_p99.from),
-            _ => (report.changed, taken),
+            _ => (report.changed, compared),
         };
-        let (value, whole) = (value as f64, whole as f64);
-        let value = match self.is_percentage {
-            true if whole == 0.0 => 0.0,
-            true => 100.0 * value / whole,
-            false => value,
+        let value = if !self.is_percentage {
+            value as f64
+        } else if total == 0 {
+            0.0
+        } else {
+            100.0 * value as f64 / total as f64
         };
         if self.is_above {
             value > self.limit
@@ -164,15 +165,16 @@ impl Condition {
 }
 
 impl Candidate {
-    /// Compares the plugin with that of its subscription on a range of events.
+    /// Runs a backtest of this version on a range of events, and returns its report.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         self.add_to(&mut range)?;
-        let (endpoint, mut whole) = (self.on.endpoint("backtests"), range.clone());
-        whole["fire_pending"] = json!(true);
-        let mut started = client.post_json(endpoint.clone(), &whole).await;
+        let (endpoint, mut request) = (self.on.endpoint("backtests"), range.clone());
+        request["fire_pending"] = json!(true);
+        let mut started = client.post_json(endpoint.clone(), &request).await;
+        // An older broker does not know `fire_pending`.
         if started
             .as_ref()
-            .is_err_and(|it| failure::is_unknown(it, "/fire_pending"))
+            .is_err_and(|it| failure::is_unknown_field(it, "/fire_pending"))
         {
             started = client.post_json(endpoint, &range).await;
         }
@@ -186,17 +188,24 @@ impl Candidate {
             deadline: None,
             hint: Some(hint),
         };
-        ended(wait_for_task(client, self.endpoint_of(&id.to_string()), started, wait).await?)
+        into_report(
+            wait_for_task(
+                client,
+                self.backtest_endpoint(&id.to_string()),
+                started,
+                wait,
+            )
+            .await?,
+        )
     }
 
-    /// Where the backtest with this number is found.
-    fn endpoint_of(&self, id: &str) -> Endpoint {
+    fn backtest_endpoint(&self, id: &str) -> Endpoint {
         self.on.endpoint("backtests").then(id)
     }
 }
 
-/// The report of a backtest that has ended.
-fn ended(mut json: Value) -> Result<Value> {
+/// Extracts the report of a backtest that has ended. Fails unless it is complete.
+fn into_report(mut json: Value) -> Result<Value> {
     let task: Task = decode(&json)?;
     match task.state {
         TaskState::Done => Ok(json["report"].take()),
@@ -204,42 +213,44 @@ fn ended(mut json: Value) -> Result<Value> {
             let (processed, total) = (task.processed, task.total);
             let sentence =
                 format!("the backtest was cancelled after {processed} of {total} events");
-            Err(Judged::new(4, sentence).into())
+            Err(Verdict::new(4, sentence).into())
         }
         _ => Err(anyhow!("the backtest failed: {}", task.failure())),
     }
 }
 
 impl BacktestArgs {
-    /// Prints what would change, and judges it.
+    /// Runs the backtest, prints its report, and checks the conditions.
     pub(crate) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
-            let endpoint = self.candidate.endpoint_of(&id.to_string());
+            let endpoint = self.candidate.backtest_endpoint(&id.to_string());
             let task = client.delete(endpoint).await?.verbatim()?;
             let Task {
                 processed, total, ..
             } = decode(&task.view())?;
-            let said = format!("backtest {id} compared {processed} of {total} events");
-            return out.headed_rows(&said, &[], &[], &task);
+            let sentence = format!("backtest {id} compared {processed} of {total} events");
+            return out.headed_rows(&sentence, &[], &[], &task);
         }
         self.candidate.resolve(client).await?;
         let until = self
             .follow
             .map(|seconds| Instant::now() + Duration::from_secs(seconds));
         let range = json!({"from_sequence": self.from_sequence, "to_sequence": self.to_sequence});
-        let compared = self.judgement.compare(client, &self.candidate, range);
+        let compared = self
+            .backtest_options
+            .compare(client, &self.candidate, range);
         let mut report = match compared.await {
-            // There may be events later.
-            Err(error) if until.is_some() && failure::is(&error, NO_EVENTS) => Value::Null,
+            // With `--follow`, events may still arrive.
+            Err(error) if until.is_some() && failure::has_code(&error, NO_EVENTS) => Value::Null,
             compared => compared?,
         };
         while let Some(until) = until
             && Instant::now() < until
         {
             let so_far: Option<Report> = decode(&report)?;
-            let behind = so_far.as_ref().map(|it| it.to_sequence + 1);
+            let next_sequence = so_far.as_ref().map(|it| it.to_sequence + 1);
             let so_far = so_far.unwrap_or_default();
-            if self.judgement.broken(&so_far).is_some() {
+            if self.backtest_options.first_met(&so_far).is_some() {
                 break;
             }
             if so_far.state.is_some() {
@@ -250,10 +261,10 @@ impl BacktestArgs {
                 return Err(failure::Usage::new(why).into());
             }
             sleep(FOLLOW_INTERVAL).await;
-            let from = behind.or(self.from_sequence);
-            let range = json!({"from_sequence": from, "sample": self.judgement.sample});
+            let from = next_sequence.or(self.from_sequence);
+            let range = json!({"from_sequence": from, "sample": self.backtest_options.sample});
             match self.candidate.compare(client, range).await {
-                Err(error) if failure::is(&error, NO_EVENTS) => {}
+                Err(error) if failure::has_code(&error, NO_EVENTS) => {}
                 more => report::add(&mut report, more?),
             }
         }
@@ -261,7 +272,7 @@ impl BacktestArgs {
             return out.done("there were no events", &report);
         }
         show(out, &self.candidate.on, &report)?;
-        self.judgement.judge(&report)
+        self.backtest_options.check_report(&report)
     }
 }
 
@@ -281,13 +292,13 @@ pub(crate) async fn list(client: &mut Client, out: Output, on: &Subscription) ->
     out.event_rows(&backtests, "items", &columns, empty)
 }
 
-impl Judgement {
-    /// Whether there is anything to be judged.
-    pub(crate) fn is_asked(&self) -> bool {
+impl BacktestOptions {
+    /// Returns whether any of the options is given.
+    pub(crate) fn is_requested(&self) -> bool {
         !self.fail_if.is_empty() || self.last.is_some() || self.sample.is_some()
     }
 
-    /// Compares a version with that of its subscription, on the newest events of a range.
+    /// Runs a backtest of `candidate` on the newest events of `range`.
     pub(crate) async fn compare(
         &self,
         client: &mut Client,
@@ -299,18 +310,18 @@ impl Judgement {
         candidate.compare(client, range).await
     }
 
-    /// The first condition that holds.
-    fn broken(&self, report: &Report) -> Option<&Condition> {
-        self.fail_if.iter().find(|one| one.holds(report))
+    /// Returns the first condition that is met.
+    fn first_met(&self, report: &Report) -> Option<&Condition> {
+        self.fail_if.iter().find(|it| it.holds(report))
     }
 
-    /// Fails when a report tells of too many changes, or of a part of the events alone.
-    pub(crate) fn judge(&self, report: &Value) -> Result<()> {
+    /// Fails if a condition is met, or if some events of the range are no longer retained.
+    pub(crate) fn check_report(&self, report: &Value) -> Result<()> {
         let report = decode(report)?;
-        if let Some(broken) = self.broken(&report) {
-            return Err(Judged::new(3, format!("condition {} is met", broken.text)).into());
+        if let Some(met) = self.first_met(&report) {
+            return Err(Verdict::new(3, format!("condition {} is met", met.text)).into());
         }
-        let is_ratio = |one: &&Condition| one.is_percentage && one.figure.starts_with("fuel");
+        let is_ratio = |it: &&Condition| it.is_percentage && it.metric.starts_with("fuel");
         if let (None, Some(ratio)) = (&report.from, self.fail_if.iter().find(is_ratio)) {
             let sentence = format!(
                 "condition {} cannot be evaluated, because there is no current plugin to compare \
@@ -323,7 +334,7 @@ impl Judgement {
             gone @ 1.. => {
                 let gone = output::count(gone, "event");
                 let sentence = format!("the topic no longer retains {gone} of the range");
-                Err(Judged::new(4, sentence).into())
+                Err(Verdict::new(4, sentence).into())
             }
             _ => Ok(()),
         }
@@ -362,13 +373,13 @@ mod tests {
         let line = "p@2 --on t/s --from-sequence 41 --follow 600 --fail-if changed>0";
         let args: BacktestArgs = parse(&Vec::from_iter(line.split(' ')));
         let out = Output::new(OutputForm::Json);
-        let ended = args.run(&mut client, out).await;
-        assert!(ended.expect_err("the condition holds").is::<Judged>());
+        let result = args.run(&mut client, out).await;
+        assert!(result.expect_err("the condition holds").is::<Verdict>());
         assert_eq!(broker.requests()[1].json()["from_sequence"], 41);
     }
 
     #[test]
-    fn conditions_name_a_figure_and_a_limit() {
+    fn conditions_name_a_metric_and_a_limit() {
         let report = decode(&report()).expect("a report");
         let holds = |text: &str| text.parse::<Condition>().unwrap().holds(&report);
         for held in [
@@ -389,7 +400,7 @@ mod tests {
         ] {
             assert!(!holds(broken), "{broken}");
         }
-        for wrong in [
+        for invalid in [
             "changed",
             "changed>",
             "colour>1",
@@ -397,7 +408,7 @@ mod tests {
             "changed=1",
             "fuel>1x",
         ] {
-            wrong.parse::<Condition>().unwrap_err();
+            invalid.parse::<Condition>().unwrap_err();
         }
     }
 }

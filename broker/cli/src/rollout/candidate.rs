@@ -10,7 +10,7 @@ use crate::input::destination::{self, Destination};
 use crate::input::stages::VersionArgs;
 use crate::input::values::Subscription;
 
-/// A version for a subscription. The parts that it does not name stay.
+/// A new version for a subscription. The parts that it does not name are kept.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("named")
     .args(VersionArgs::IDS)
@@ -37,28 +37,29 @@ pub(crate) struct Candidate {
     no_filter: bool,
     /// The field `filter` of the request, once it is resolved.
     #[arg(skip)]
-    own_filter: Option<Value>,
+    resolved_filter: Option<Value>,
 }
 
 impl Candidate {
     /// Chooses the versions that were not named, and completes the filter from the current one.
     pub(crate) async fn resolve(&mut self, client: &mut Client) -> Result<()> {
-        self.own_filter = self.no_filter.then_some(Value::Null);
+        self.resolved_filter = self.no_filter.then_some(Value::Null);
         if self.filter.is_given() {
-            let present = match self.on.is_admission() {
-                true => Value::Null,
-                false => client.get(self.on.path()).await?,
+            let current = if self.on.is_admission() {
+                Value::Null
+            } else {
+                client.get(self.on.path()).await?
             };
-            let tried = present["canary"].get("filter").filter(|it| !it.is_null());
-            self.own_filter = self.filter.filter(tried.unwrap_or(&present["filter"]))?;
+            let tried = current["canary"].get("filter").filter(|it| !it.is_null());
+            self.resolved_filter = self.filter.filter(tried.unwrap_or(&current["filter"]))?;
         }
         self.version.resolve(client, &self.on).await
     }
 
-    /// Adds the parts that it names to a request.
+    /// Adds the named stages, filter and destinations to a request.
     pub(crate) fn add_to(&self, request: &mut Value) -> Result<()> {
         self.version.add_to(request, "plugin");
-        if let Some(filter) = &self.own_filter {
+        if let Some(filter) = &self.resolved_filter {
             request["filter"] = filter.clone();
         }
         if let Some(to) = destination::field(self.to.as_ref(), &self.destination)? {

@@ -1,4 +1,4 @@
-//! What a plugin version may do, as people see it below what `push` and `deploy` did.
+//! Prints the permissions and limits of a plugin version after `plugin push` and `plugin deploy`.
 
 use anyhow::Result;
 use indicatif::HumanCount;
@@ -9,9 +9,10 @@ use crate::client::response::decode;
 use crate::output::Output;
 
 #[derive(Deserialize)]
-struct Response {
+struct WithPermissions {
     permissions: Option<Permissions>,
-    present: Option<Present>,
+    #[serde(rename = "present")]
+    replaced: Option<ReplacedVersion>,
 }
 
 #[derive(Deserialize)]
@@ -38,15 +39,15 @@ struct Limits {
 
 /// The version that the permissions are compared with, and where it runs.
 #[derive(Deserialize)]
-struct Present {
+struct ReplacedVersion {
     topic: String,
     subscription: Option<String>,
     version: String,
 }
 
-/// The table, row by row.
+/// The printed table, with one row for each field.
 #[derive(Debug, Serialize)]
-struct Sheet {
+struct Capabilities {
     kind: String,
     imports: Vec<String>,
     reads: Value,
@@ -59,44 +60,49 @@ struct Sheet {
     new_permissions: Vec<String>,
 }
 
-/// Prints what was done, and what the version may do if the broker's answer tells it. Programs get
-/// the answer as it is.
-pub(crate) fn show(out: Output, done: &str, answer: &Value) -> Result<()> {
-    let Response {
+/// Prints the sentence `done`, and the version's capabilities if the response has them. JSON output
+/// is the unchanged response.
+pub(crate) fn show(out: Output, done: &str, response: &Value) -> Result<()> {
+    let WithPermissions {
         permissions,
-        present,
-    } = decode(answer)?;
+        replaced,
+    } = decode(response)?;
     match permissions {
-        Some(may) if !out.is_json() => out.headed_object(done, &Sheet::new(may, present)),
-        _ => out.done(done, answer),
+        Some(permissions) if !out.is_json() => {
+            out.headed_object(done, &Capabilities::new(permissions, replaced))
+        }
+        _ => out.done(done, response),
     }
 }
 
-impl Sheet {
-    fn new(may: Permissions, present: Option<Present>) -> Self {
-        let replaces = present.map(|it| {
+impl Capabilities {
+    fn new(permissions: Permissions, replaced: Option<ReplacedVersion>) -> Self {
+        let replaces = replaced.map(|it| {
             let subscription = it
                 .subscription
                 .map_or_else(String::new, |name| format!("/{name}"));
             format!("version {} in {}{subscription}", it.version, it.topic)
         });
-        let data = may.data.then(|| "data".to_owned());
-        let reads = may
+        let data = permissions.data.then(|| "data".to_owned());
+        let reads = permissions
             .attributes
             .map(|names| names.into_iter().chain(data).collect());
-        let sends_to = (!may.destinations.is_empty()).then(|| may.destinations.into());
+        let sends_to =
+            (!permissions.destinations.is_empty()).then(|| permissions.destinations.into());
         // An admission plugin chooses no destinations.
-        let sends_to = sends_to.or((may.world == "admission").then_some(Value::Null));
+        let sends_to = sends_to.or((permissions.world == "admission").then_some(Value::Null));
         let as_configured = || json!("as configured");
         Self {
-            kind: may.world,
-            imports: may.imports,
+            kind: permissions.world,
+            imports: permissions.imports,
             reads: reads.unwrap_or_else(as_configured),
             sends_to: sends_to.unwrap_or_else(as_configured),
-            migrates: may.migrates.then_some("the state of another version"),
-            limits: limits(&may.limits),
+            migrates: permissions
+                .migrates
+                .then_some("the state of another version"),
+            limits: limits(&permissions.limits),
             replaces,
-            new_permissions: may.added,
+            new_permissions: permissions.added,
         }
     }
 }
@@ -117,20 +123,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sheet_has_what_matters_to_whoever_pushes() {
+    fn the_table_shows_permissions_limits_and_the_replaced_version() {
         let limits = json!({
             "component_bytes": 64 << 20, "memory_bytes": 64 << 20, "output_bytes": 8 << 20,
             "call_ms": 100, "call_fuel": 1_000_000_000,
         });
-        let mut may = json!({
+        let mut permissions = json!({
             "world": "router", "imports": [], "destinations": [], "attributes": ["type"],
             "data": true, "limits": limits, "added": ["data"], "migrates": false,
         });
-        let present = json!({"topic": "orders", "subscription": "route", "version": "1.0.0"});
-        let sheet = |may: &Value, present: &Value| {
-            json!(Sheet::new(decode(may).unwrap(), decode(present).unwrap()))
+        let replaced = json!({"topic": "orders", "subscription": "route", "version": "1.0.0"});
+        let capabilities = |permissions: &Value, replaced: &Value| {
+            json!(Capabilities::new(
+                decode(permissions).unwrap(),
+                decode(replaced).unwrap()
+            ))
         };
-        let shown = sheet(&may, &present);
+        let shown = capabilities(&permissions, &replaced);
         let limits = "component 64 MiB, memory 64 MiB; per call 100 ms, 1,000,000,000 \
                       instructions, 8 MiB of output";
         let expected = json!({
@@ -140,8 +149,8 @@ mod tests {
         });
         assert_eq!(shown, expected);
 
-        (may["attributes"], may["destinations"]) = (Value::Null, json!(["eu"]));
-        let first = sheet(&may, &Value::Null);
+        (permissions["attributes"], permissions["destinations"]) = (Value::Null, json!(["eu"]));
+        let first = capabilities(&permissions, &Value::Null);
         assert_eq!(
             (&first["reads"], &first["sends_to"], first.get("replaces")),
             (&json!("as configured"), &json!(["eu"]), None)

@@ -1,17 +1,18 @@
-//! `plugin deploy`, `promote`, `rollback` and `progress`.
+//! `plugin deploy`, `promote`, `rollback` and `progress`: start, end and follow deployments.
 
 use std::str::FromStr;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value, json};
 
-use super::backtest::{self, Judgement};
+use super::backtest::{self, BacktestOptions};
 use super::candidate::Candidate;
 use super::capabilities;
 use super::progress::{self, Status};
-use crate::client::response::{decode, numbered_name};
+use crate::client::response::{Binding, decode, numbered_name};
 use crate::client::{Client, Endpoint};
 use crate::input::destination;
 use crate::input::stages::timers;
@@ -85,10 +86,10 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "PERMISSION")]
     accept: Vec<String>,
     #[command(flatten)]
-    judgement: Judgement,
+    backtest_options: BacktestOptions,
 }
 
-/// How a version takes the place of another one.
+/// How a new version replaces the one in force.
 #[derive(Debug, Clone, Copy, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 enum Mode {
@@ -116,7 +117,7 @@ enum OldState {
 #[derive(Debug, Clone)]
 struct Guard(Value);
 
-/// The parts of a guard, and what the API calls them.
+/// The names of a guard's parts in `--guard` and in the API.
 const GUARD_PARTS: [(&str, &str); 5] = [
     ("failures", "failures_percent"),
     ("drift", "drift_percent"),
@@ -155,7 +156,7 @@ impl FromStr for Guard {
 #[derive(Debug, Args)]
 pub(crate) struct EndArgs {
     #[command(flatten)]
-    which: Which,
+    selected: DeploymentArgs,
     /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
@@ -179,15 +180,15 @@ pub(crate) struct RollbackArgs {
 Prints a line on every change. The exit code is 3 if the deployment is rolled back.")]
 pub(crate) struct ProgressArgs {
     #[command(flatten)]
-    which: Which,
+    selected: DeploymentArgs,
     /// Print the current state and exit
     #[arg(long)]
     once: bool,
 }
 
-/// A deployment.
+/// The arguments that select a deployment.
 #[derive(Debug, Args)]
-struct Which {
+struct DeploymentArgs {
     /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
     #[arg(value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
     on: Subscription,
@@ -196,28 +197,29 @@ struct Which {
     deployment: Option<u64>,
 }
 
-impl Which {
-    /// Where the deployment is found.
+impl DeploymentArgs {
+    /// Returns the endpoint of the selected deployment, by default the latest.
     fn endpoint(&self) -> Endpoint {
         let id = self.deployment.map(|id| id.to_string());
-        self.endpoint_of(id.as_deref().unwrap_or("latest"))
+        self.endpoint_by_id(id.as_deref().unwrap_or("latest"))
     }
 
-    /// Where the deployment of this id is found.
-    fn endpoint_of(&self, id: &str) -> Endpoint {
+    fn endpoint_by_id(&self, id: &str) -> Endpoint {
         self.on.endpoint("deployments").then(id)
     }
 }
 
 impl DeployArgs {
-    /// Compares if that is asked for, and deploys. Programs get one object: the deployment, or the
-    /// comparison that forbids it.
+    /// Runs the backtest if one is requested, and deploys. JSON output is one object: the
+    /// deployment, or the report that prevented it.
     pub(crate) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         self.candidate.resolve(client).await?;
-        if self.judgement.is_asked() {
-            let report = self.judgement.compare(client, &self.candidate, json!({}));
+        if self.backtest_options.is_requested() {
+            let report = self
+                .backtest_options
+                .compare(client, &self.candidate, json!({}));
             let report = report.await?;
-            let verdict = self.judgement.judge(&report);
+            let verdict = self.backtest_options.check_report(&report);
             if verdict.is_err() || !out.is_json() {
                 backtest::show(out, &self.candidate.on, &report)?;
             }
@@ -233,14 +235,14 @@ impl DeployArgs {
             .with("reason", self.reason)
             .with("state", Some(self.state.unwrap_or_default()))
             .with("accept", Some(self.accept));
-        let mut asked = Value::Object(fields.0);
-        self.candidate.add_to(&mut asked)?;
+        let mut request = Value::Object(fields.0);
+        self.candidate.add_to(&mut request)?;
         let endpoint = self.candidate.on.endpoint("deployments");
-        let deployment = client.post(endpoint, &asked).await?;
+        let deployment = client.post(endpoint, &request).await?;
         let Status { id, state, .. } = decode(&deployment)?;
         let follows = self.follow && state == "running";
         if !follows || !out.is_json() {
-            deployed(out, &deployment)?;
+            print_deployment(out, &deployment)?;
         }
         timers::warn(client, &self.candidate.on).await;
         if !follows {
@@ -252,20 +254,20 @@ impl DeployArgs {
 
 impl ProgressArgs {
     pub(crate) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let mut json = client.get(self.which.endpoint()).await?;
+        let mut json = client.get(self.selected.endpoint()).await?;
         let mut status: Status = decode(&json)?;
-        // The broker ends a trial with a deployment of its own, which says nothing of the outcome.
-        let is_end = json["by"] == "broker" && status.state != "running";
-        if self.which.deployment.is_none() && is_end && status.id > 1 {
-            let trial = self.which.endpoint_of(&(status.id - 1).to_string());
+        // The broker ends a trial with a deployment of its own. The outcome is in the one before.
+        let is_end = status.by.as_deref() == Some("broker") && status.state != "running";
+        if self.selected.deployment.is_none() && is_end && status.id > 1 {
+            let trial = self.selected.endpoint_by_id(&(status.id - 1).to_string());
             json = client.get(trial).await?;
             status = decode(&json)?;
         }
         if self.once {
             return out.line(&json, || status.line());
         }
-        // The newest deployment may be another one soon.
-        progress::follow(client, out, &self.which.on, status.id).await
+        // Follow it by id, because another deployment may become the latest.
+        progress::follow(client, out, &self.selected.on, status.id).await
     }
 }
 
@@ -274,21 +276,30 @@ impl EndArgs {
         self.end(client, out, "promote", Fields::default()).await
     }
 
-    async fn end(&self, client: &mut Client, out: Output, verb: &str, own: Fields) -> Result<()> {
-        let asked = own.with("reason", self.reason.as_ref());
-        let asked = asked.with("adopt_timers", self.adopt_timers.then_some(true));
-        let endpoint = self.which.endpoint().then(verb);
-        deployed(out, &client.post(endpoint, &Value::Object(asked.0)).await?)?;
-        timers::warn(client, &self.which.on).await;
+    async fn end(
+        &self,
+        client: &mut Client,
+        out: Output,
+        verb: &str,
+        fields: Fields,
+    ) -> Result<()> {
+        let request = fields.with("reason", self.reason.as_ref());
+        let request = request.with("adopt_timers", self.adopt_timers.then_some(true));
+        let endpoint = self.selected.endpoint().then(verb);
+        print_deployment(
+            out,
+            &client.post(endpoint, &Value::Object(request.0)).await?,
+        )?;
+        timers::warn(client, &self.selected.on).await;
         Ok(())
     }
 }
 
 impl RollbackArgs {
     pub(crate) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let own = Fields::default().with("use_version", self.use_version);
-        self.end.end(client, out, "rollback", own).await?;
-        crate::messaging::parked::note_remaining(client, &self.end.which.on).await;
+        let fields = Fields::default().with("use_version", self.use_version);
+        self.end.end(client, out, "rollback", fields).await?;
+        crate::messaging::parked::note_remaining(client, &self.end.selected.on).await;
         Ok(())
     }
 }
@@ -309,21 +320,24 @@ struct Deployment {
     #[serde(default)]
     unchanged: bool,
     destinations: Option<Value>,
+    /// The replaced plugin, or with `from_plugins` the replaced pipeline.
+    from: Option<IgnoredAny>,
+    from_plugins: Option<IgnoredAny>,
+    permissions: Option<Permissions>,
 }
 
 #[derive(Deserialize)]
-struct Binding {
-    name: String,
-    version: String,
+struct Permissions {
+    added: Vec<String>,
 }
 
-fn deployed(out: Output, json: &Value) -> Result<()> {
+fn print_deployment(out: Output, json: &Value) -> Result<()> {
     let deployment: Deployment = decode(json)?;
     let stages = deployment.to.iter().chain(&deployment.plugins);
     let stages = Vec::from_iter(stages.map(|it| format!("{}@{}", it.name, it.version)));
-    let had_plugins = json.get("from").or(json.get("from_plugins")).is_some();
+    let had_plugins = deployment.from.is_some() || deployment.from_plugins.is_some();
     let name = |label: &str| numbered_name(label, deployment.version);
-    let mut said = match &stages[..] {
+    let mut sentence = match &stages[..] {
         [] if let Some(number) = deployment.version
             && had_plugins
             && deployment.state != "running" =>
@@ -336,19 +350,19 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
         stages => format!("{} is deployed", name(&stages.join(" | "))),
     };
     if deployment.old_state.as_deref() == Some("migrate") && deployment.state == "running" {
-        said += " once it has migrated the state";
+        sentence += " once it has migrated the state";
     } else if deployment.mode == "shadow" {
-        said += " as a shadow";
+        sentence += " as a shadow";
     } else if deployment.share_percent != 100 {
-        said += &format!(" for {} % of the events", deployment.share_percent);
+        sentence += &format!(" for {} % of the events", deployment.share_percent);
     } else if deployment.state == "running" {
-        said += " on trial";
+        sentence += " on trial";
     }
     let later = deployment
         .steps
         .iter()
         .filter(|it| **it > deployment.share_percent);
-    said.extend(later.map(|share| format!(", then {share} %")));
+    sentence.extend(later.map(|share| format!(", then {share} %")));
     if let Some(to) = deployment
         .destinations
         .as_ref()
@@ -356,16 +370,17 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
     {
         let is_shadow = deployment.mode == "shadow" && deployment.state == "running";
         let verb = if is_shadow { "would send" } else { "sends" };
-        said += &format!(", and {verb} to {}", destination::text(to));
+        sentence += &format!(", and {verb} to {}", destination::text(to));
     }
-    said += &format!(" (deployment {})", deployment.id);
+    sentence += &format!(" (deployment {})", deployment.id);
     if deployment.unchanged {
-        said += "; nothing changed";
+        sentence += "; nothing changed";
     }
-    let added = json["permissions"]["added"].as_array();
-    match had_plugins && added.is_none_or(Vec::is_empty) {
-        true => out.done(&said, json),
-        false => capabilities::show(out, &said, json),
+    let adds_nothing = deployment.permissions.is_none_or(|it| it.added.is_empty());
+    if had_plugins && adds_nothing {
+        out.done(&sentence, json)
+    } else {
+        capabilities::show(out, &sentence, json)
     }
 }
 
@@ -382,8 +397,8 @@ mod tests {
             "min_events": 100, "seconds": 60,
         });
         assert_eq!(all, Ok(expected));
-        for wrong in ["", "drift", "drift=", "drift=x", "colour=1", "drift=1,"] {
-            assert!(guard(wrong).is_err(), "{wrong}");
+        for invalid in ["", "drift", "drift=", "drift=x", "colour=1", "drift=1,"] {
+            assert!(guard(invalid).is_err(), "{invalid}");
         }
         for ambiguous in ["fuel=150%", "events=5%", "drift=1,drift=2"] {
             assert!(guard(ambiguous).is_err(), "{ambiguous}");

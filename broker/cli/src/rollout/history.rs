@@ -1,13 +1,26 @@
-//! `plugin history` and `plugin versions`.
+//! `plugin history` and `plugin versions`: list the deployments and versions of a subscription.
 
 use anyhow::Result;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::Client;
+use crate::client::response::{Binding, decode};
 use crate::input::destination;
 use crate::input::stages::JQ;
 use crate::input::values::Subscription;
 use crate::output::Output;
+
+#[derive(Deserialize)]
+struct Version {
+    number: u64,
+    state: String,
+    share_percent: u8,
+    filter: Option<Value>,
+    plugins: Vec<Binding>,
+    to: Option<Value>,
+    timers: u64,
+}
 
 /// Lists the versions of a subscription or admission.
 pub(crate) async fn versions(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
@@ -15,7 +28,7 @@ pub(crate) async fn versions(client: &mut Client, out: Output, on: &Subscription
     let mut columns = vec!["version", "state", "stages"];
     let items = versions["items"].as_array_mut().filter(|_| !out.is_json());
     for item in items.into_iter().flatten() {
-        *item = row(item);
+        *item = row(&decode(item)?);
         for column in ["filter", "to", "timers"] {
             if !item[column].is_null() && !columns.contains(&column) {
                 columns.push(column);
@@ -25,41 +38,29 @@ pub(crate) async fn versions(client: &mut Client, out: Output, on: &Subscription
     out.items(&versions, &columns, "there are no versions")
 }
 
-fn row(version: &Value) -> Value {
-    let mut state = version["state"]
-        .as_str()
-        .unwrap_or_default()
-        .replace('_', " ");
-    if matches!(
-        (&*state, version["share_percent"].as_u64()),
-        ("on trial", _) | (_, Some(1..100))
-    ) {
-        state += &format!(" ({} %)", version["share_percent"]);
+fn row(version: &Version) -> Value {
+    let mut state = version.state.replace('_', " ");
+    if version.state == "on_trial" || (1..100).contains(&version.share_percent) {
+        state += &format!(" ({} %)", version.share_percent);
     }
-    let stages = version["plugins"].as_array().into_iter().flatten();
-    let stages = Vec::from_iter(stages.map(stage)).join(" | ");
+    let stages = Vec::from_iter(version.plugins.iter().map(format_stage)).join(" | ");
     json!({
-        "version": version["number"],
+        "version": version.number,
         "state": state,
         "stages": if stages.is_empty() { "no plugin" } else { &stages },
-        "filter": version.get("filter").map(Value::to_string),
-        "to": version.get("to").map(destination::text),
-        "timers": version["timers"].as_u64().filter(|count| *count > 0),
+        "filter": version.filter.as_ref().map(Value::to_string),
+        "to": version.to.as_ref().map(destination::text),
+        "timers": (version.timers > 0).then_some(version.timers),
     })
 }
 
-/// A stage with its expression or configuration.
-fn stage(stage: &Value) -> String {
-    let text = |field: &str| stage[field].as_str().unwrap_or_default();
-    let (name, config) = (
-        format!("{}@{}", text("name"), text("version")),
-        &stage["config"],
-    );
-    match (
-        config["expression"].as_str(),
-        config.as_object().map(serde_json::Map::len),
-    ) {
-        (Some(expression), Some(1)) if text("name") == JQ => format!("{name} '{expression}'"),
+/// Formats a stage with its jq expression or its configuration.
+fn format_stage(stage: &Binding) -> String {
+    let name = format!("{}@{}", stage.name, stage.version);
+    let config = &stage.config;
+    let field_count = config.as_object().map(serde_json::Map::len);
+    match (config["expression"].as_str(), field_count) {
+        (Some(expression), Some(1)) if stage.name == JQ => format!("{name} '{expression}'"),
         (_, Some(0)) => name,
         _ => format!("{name} {config}"),
     }
@@ -103,19 +104,19 @@ pub(crate) async fn deployments(client: &mut Client, out: Output, on: &Subscript
     out.items(&history, &columns, "there are no deployments")
 }
 
-/// Shows why a version was rolled back in its own row, not in that of the restored version. `items`
-/// are the newest first.
+/// Moves the reason for a rollback from the row of the restored version to that of the rolled-back
+/// one. `items` are sorted newest first.
 fn move_rollback_reasons(items: &mut [Value]) {
-    for at in 1..items.len() {
-        let reason = items[at]["ended"]["reason"].clone();
-        if items[at]["state"] != "rolled_back" || !reason.is_string() {
+    for index in 1..items.len() {
+        let reason = items[index]["ended"]["reason"].clone();
+        if items[index]["state"] != "rolled_back" || !reason.is_string() {
             continue;
         }
-        if items[at - 1]["reason"] == reason {
-            items[at - 1]["reason"] = json!(format!("rollback of {}", items[at]["id"]));
+        if items[index - 1]["reason"] == reason {
+            items[index - 1]["reason"] = json!(format!("rollback of {}", items[index]["id"]));
         }
-        items[at]["reason"] = match (items[at]["reason"].as_str(), reason.as_str()) {
-            (Some(own), Some(end)) => json!(format!("{own}; ended: {end}")),
+        items[index]["reason"] = match (items[index]["reason"].as_str(), reason.as_str()) {
+            (Some(start), Some(end)) => json!(format!("{start}; ended: {end}")),
             _ => reason,
         };
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::client::Client;
 use crate::client::job::{Progress, Wait, wait_for_job};
 use crate::client::response::{Versions, decode};
-use crate::failure::Judged;
+use crate::failure::Verdict;
 use crate::input::values::Subscription;
 use crate::messaging::parked;
 use crate::output::Output;
@@ -16,6 +16,7 @@ use crate::output::Output;
 pub(crate) struct Status {
     pub(crate) id: u64,
     pub(crate) state: String,
+    pub(crate) by: Option<String>,
     #[serde(default)]
     share_percent: u8,
     #[serde(default)]
@@ -45,7 +46,7 @@ pub(crate) async fn follow(
     on: &Subscription,
     mut id: u64,
 ) -> Result<()> {
-    let mut known = Value::Null;
+    let mut last_printed = Value::Null;
     let poll = async || {
         let (json, status) = loop {
             let endpoint = on.endpoint("deployments").then(&id.to_string());
@@ -56,10 +57,10 @@ pub(crate) async fn follow(
             }
             id += 1;
         };
-        if json != known {
+        if json != last_printed {
             out.line(&json, || status.line())?;
         }
-        known = json;
+        last_printed = json;
         let progress = (status.state == "running").then(Progress::default);
         Ok((status, progress))
     };
@@ -70,11 +71,11 @@ pub(crate) async fn follow(
     parked::note_remaining(client, on).await;
     let reason = status.ended.and_then(|end| end.reason);
     let reason = reason.as_deref().unwrap_or("no reason");
-    Err(Judged::new(3, format!("the deployment was rolled back: {reason}")).into())
+    Err(Verdict::new(3, format!("the deployment was rolled back: {reason}")).into())
 }
 
 impl Status {
-    /// Whether the broker has raised the share, which makes the next deployment.
+    /// Returns whether the broker has raised the canary's share, which starts a new deployment.
     fn has_next_step(&self) -> bool {
         let by = self.ended.as_ref().and_then(|it| it.by.as_deref());
         self.state == "replaced" && by == Some("broker") && !self.steps.is_empty()
@@ -104,15 +105,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deployment_is_told_in_a_line() {
-        let told = |json: &Value| decode::<Status>(json).expect("a deployment").line();
+    fn a_deployment_is_summarized_in_one_line() {
+        let format = |json: &Value| decode::<Status>(json).expect("a deployment").line();
         assert_eq!(
-            told(&json!({"id": 1, "state": "rolled_back"})),
+            format(&json!({"id": 1, "state": "rolled_back"})),
             "rolled back"
         );
         let both = json!({"from": 0, "to": 2});
         let score = json!({"events": 9, "drifted": 1, "failed": both, "fuel_p99": both});
-        let line = told(&json!({"id": 1, "state": "running", "score": score}));
+        let line = format(&json!({"id": 1, "state": "running", "score": score}));
         let begin = "running: 9 events compared, 1 differed, 2 failed (was 0)";
         assert!(line.starts_with(begin), "{line}");
     }

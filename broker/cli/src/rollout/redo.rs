@@ -1,4 +1,4 @@
-//! `plugin redo`: what a plugin made of events is put right by another version.
+//! `plugin redo`: reprocesses retained events, and corrects the messages of a faulty version.
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -6,15 +6,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::client::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
-use crate::client::response::{Pages, decode, numbered_name};
+use crate::client::job::{Task, TaskState, Wait, wait_for_task};
+use crate::client::response::{self, Page, Pages, decode, numbered_name};
 use crate::failure;
 use crate::input::stages::VersionArgs;
 use crate::input::values::{Start, Subscription};
 use crate::output::{Output, count};
 use crate::resource::Fields;
 
-/// Most events that a redo lists after it has left them out.
+/// The most events that `--waiting-only` lists as left out.
 const LISTED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
@@ -76,12 +76,22 @@ struct Redo {
     changed: u64,
     unparked: u64,
     failed: u64,
-    failure: Option<Obstacle>,
+    failure: Option<Failure>,
     passed_over: u64,
     gone: u64,
     queues: Vec<RedoQueue>,
     #[serde(default)]
     may_reuse_ids: bool,
+}
+
+#[derive(Deserialize)]
+struct Failure {
+    detail: String,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    filter: Option<Value>,
 }
 
 #[derive(Default, Deserialize)]
@@ -99,7 +109,7 @@ struct RedoQueue {
 }
 
 impl RedoArgs {
-    /// Begins a redo, and shows how it gets on; or stops one.
+    /// Starts a redo and waits for it, or cancels one, or lists its consumed events.
     pub(crate) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = self.on.endpoint("redo");
         if self.cancel {
@@ -119,7 +129,8 @@ impl RedoArgs {
         };
         let ended = wait_for_task(client, endpoint, started, wait).await?;
         show(out, &ended)?;
-        let left_out = decode::<Redo>(&ended)?.consumed.events;
+        let redo: Redo = decode(&ended)?;
+        let left_out = redo.consumed.events;
         if self.waiting_only && left_out > 0 && !out.is_json() {
             list_consumed(client, out, &self.on, LISTED_MAX).await?;
             if left_out > LISTED_MAX as u64 {
@@ -130,8 +141,9 @@ impl RedoArgs {
             }
         }
         note_filters(client, &self.on).await;
-        let subscription = client.get(self.on.path()).await.unwrap_or_default();
-        if subscription["paused"] == true && ended["changed"] != 0 {
+        let subscription = client.get_as(self.on.path()).await;
+        let is_paused = subscription.is_ok_and(|it: response::Subscription| it.paused);
+        if is_paused && redo.changed != 0 {
             failure::note("the subscription is paused, but a redo delivers despite the pause");
         }
         Ok(())
@@ -155,17 +167,14 @@ impl RedoArgs {
     }
 }
 
-/// A redo that changes nothing would otherwise suggest that a wrong filter has done no harm.
+/// Notes that the filter has changed. A redo that changes nothing would otherwise suggest that a
+/// wrong filter has done no harm.
 async fn note_filters(client: &mut Client, on: &Subscription) {
-    let versions = client
-        .get(on.endpoint("versions"))
-        .await
-        .unwrap_or_default();
-    let all = versions["items"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    if all.iter().any(|it| it["filter"] != all[0]["filter"]) {
+    let versions = client.get_as(on.endpoint("versions")).await;
+    let Ok(Page::<Version> { items, .. }) = versions else {
+        return;
+    };
+    if items.iter().any(|it| it.filter != items[0].filter) {
         failure::note(
             "the filter has changed before, and a redo skips the events that were filtered out. To \
              deliver those, create a temporary subscription with the same stages and destinations, \
@@ -207,9 +216,10 @@ fn show(out: Output, json: &Value) -> Result<()> {
     let columns = ["queue", "retracted", "consumed", "sent"];
     out.headed_rows(&summary(&task, &redo), &rows, &columns, json)?;
     if redo.may_reuse_ids {
-        let advice = match redo.dry_run {
-            true => "Add --new-ids to give them their own.",
-            false => "To prevent this, check with --dry-run and add --new-ids.",
+        let advice = if redo.dry_run {
+            "Add --new-ids to give them their own."
+        } else {
+            "To prevent this, check with --dry-run and add --new-ids."
         };
         failure::note(&format!(
             "corrections can have the ids of consumed messages, so a consumer that deduplicates \
@@ -229,9 +239,9 @@ fn summary(task: &Task, redo: &Redo) -> String {
     };
     let (plugin, changed) = (numbered_name(&redo.plugin, redo.version), redo.changed);
     let processed = task.processed;
-    let mut said = format!("{plugin} {verb} {changed} of {processed} events");
+    let mut text = format!("{plugin} {verb} {changed} of {processed} events");
     if task.state == TaskState::Cancelled {
-        said += "; cancelled";
+        text += "; cancelled";
     }
     let why = redo.failure.as_ref().map_or("", |it| &it.detail);
     for (number, outcome) in [
@@ -241,31 +251,31 @@ fn summary(task: &Task, redo: &Redo) -> String {
         (redo.gone, "no longer retained"),
     ] {
         if number > 0 {
-            said += &format!("; {number} {outcome}");
+            text += &format!("; {number} {outcome}");
         }
     }
-    said + &consumption(redo)
+    text + &consumption(redo)
 }
 
-/// What the redo means for the events that consumers have already had.
+/// Describes the effect on the events that consumers have already received.
 fn consumption(redo: &Redo) -> String {
     let Consumed { events, repeated } = redo.consumed;
-    let had = format!(
+    let received = format!(
         "\nconsumers have already received a wrong message for {}",
         count(events, "event")
     );
     match (redo.waiting_only, redo.dry_run) {
         _ if events == 0 => String::new(),
-        (true, true) => format!("{had}, which would be left out"),
-        (true, false) => format!("{had}, which the redo left out"),
-        _ if repeated == 0 => format!("{had}; none of them is sent again"),
+        (true, true) => format!("{received}, which would be left out"),
+        (true, false) => format!("{received}, which the redo left out"),
+        _ if repeated == 0 => format!("{received}; none of them is sent again"),
         (false, true) => format!(
-            "{had}: {repeated} would be sent again and processed a second time; --waiting-only \
-             leaves them out"
+            "{received}: {repeated} would be sent again and processed a second time; \
+             --waiting-only leaves them out"
         ),
         (false, false) => format!(
-            "{had}: the redo sent {repeated} again, to be processed a second time; --consumed lists \
-             them"
+            "{received}: the redo sent {repeated} again, to be processed a second time; --consumed \
+             lists them"
         ),
     }
 }
@@ -275,16 +285,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_redo_is_told_in_a_line() {
+    fn a_redo_is_summarized_in_one_line() {
         let summary = |json: &Value| summary(&decode(json).unwrap(), &decode(json).unwrap());
         let redo = json!({
             "id": 1, "plugin": "r@2", "state": "cancelled", "processed": 9, "total": 9,
             "dry_run": false, "changed": 4, "failed": 1, "failure": {"detail": "no total"},
             "unparked": 2, "passed_over": 0, "gone": 0, "queues": [],
         });
-        let told = "r@2 changed 4 of 9 events; cancelled; 2 removed from the parked list; 1 failed \
-                    and left unchanged: no total";
-        assert_eq!(summary(&redo), told);
+        let expected = "r@2 changed 4 of 9 events; cancelled; 2 removed from the parked list; \
+                        1 failed and left unchanged: no total";
+        assert_eq!(summary(&redo), expected);
         let dry = json!({
             "id": 1, "plugin": "r@2", "state": "done", "processed": 9, "total": 9, "dry_run": true,
             "changed": 0, "failed": 0, "unparked": 0, "passed_over": 0, "gone": 0, "queues": [],

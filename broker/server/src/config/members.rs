@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use millrace_cli::client::address::member;
+use millrace_cli::client::address::{Member, member};
 use serde::{Deserialize, Serialize};
 
 /// Members of a cluster with their peer addresses, written `1=HOST:PORT,2=HOST:PORT`.
@@ -41,7 +41,7 @@ impl FromStr for Members {
             .map(str::trim)
             .filter(|part| !part.is_empty())
         {
-            let (node, address) = member(part)?;
+            let Member { node, address } = member(part)?;
             // All pods of Kubernetes get one text, which ends with the pod itself.
             let known = members.entry(node).or_insert_with(|| address.clone());
             if *known != address {

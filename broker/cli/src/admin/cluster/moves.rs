@@ -1,4 +1,4 @@
-//! `millrace cluster move`: a queue or topic moves to another data group.
+//! `millrace cluster move`: moves a queue or topic to another data group.
 
 use std::time::{Duration, Instant};
 
@@ -44,22 +44,20 @@ pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Res
         ..
     } = args;
     let kind = if args.topic { "topic" } else { "queue" };
-    let (mut body, mut what) = (
-        json!({ kind: name, "group": group }),
-        format!("{kind} {name}"),
-    );
+    let mut body = json!({ kind: name, "group": group });
+    let mut resource = format!("{kind} {name}");
     if let Some(index) = args.partition {
         body["partition"] = index.into();
-        what = format!("partition {index} of {what}");
+        resource = format!("partition {index} of {resource}");
     }
     let deadline = Instant::now() + Duration::from_secs(wait);
     let json = follow(client, &body, deadline).await?;
     let Move { is_moving, .. } = decode(&json)?;
     if is_moving && wait > 0 {
-        bail!("{what} is still moving to group {group}; run the same command to keep waiting");
+        bail!("{resource} is still moving to group {group}; run the same command to keep waiting");
     }
     let state = if is_moving { "moving to" } else { "in" };
-    out.done(&format!("{what} is {state} group {group}"), &json)
+    out.done(&format!("{resource} is {state} group {group}"), &json)
 }
 
 /// Repeats the request until the move ends or `deadline` passes, and returns the last response.
@@ -98,9 +96,10 @@ mod tests {
     use crate::client::scripted::{Scripted, reply};
     use crate::output::OutputForm;
 
-    const GOING: &str = r#"{"queue":"work","group":2,"is_moving":true,"from":1,"queues":["work"],"entries_left":7}"#;
-    const THERE: &str = r#"{"queue":"work","group":2,"is_moving":false,"entries_left":0}"#;
-    const AWAY: &str = r#"{"code":"no_quorum","detail":"no majority of the group can be reached"}"#;
+    const MOVING: &str = r#"{"queue":"work","group":2,"is_moving":true,"from":1,"queues":["work"],"entries_left":7}"#;
+    const MOVED: &str = r#"{"queue":"work","group":2,"is_moving":false,"entries_left":0}"#;
+    const NO_QUORUM: &str =
+        r#"{"code":"no_quorum","detail":"no majority of the group can be reached"}"#;
 
     async fn moved(replies: &[(u16, &str)], wait: u64) -> (Result<()>, usize) {
         let replies = replies.iter().map(|(status, body)| reply(*status, body));
@@ -124,18 +123,18 @@ mod tests {
 
     #[tokio::test]
     async fn the_move_is_waited_for_through_a_moment_without_a_majority() {
-        let (result, asked) = moved(&[(202, GOING), (503, AWAY), (200, THERE)], 60).await;
-        result.expect("it is there");
-        assert_eq!(asked, 3);
+        let (result, requests) = moved(&[(202, MOVING), (503, NO_QUORUM), (200, MOVED)], 60).await;
+        result.expect("the move ends");
+        assert_eq!(requests, 3);
     }
 
     #[tokio::test]
-    async fn what_cannot_begin_and_what_does_not_end_is_told() {
-        let (result, _) = moved(&[(503, AWAY)], 60).await;
+    async fn a_refused_move_fails_and_wait_0_returns_at_once() {
+        let (result, _) = moved(&[(503, NO_QUORUM)], 60).await;
         let error = format!("{:#}", result.expect_err("it did not begin"));
         assert!(error.contains("no_quorum"), "{error}");
-        let (result, asked) = moved(&[(202, GOING)], 0).await;
-        result.expect("nobody waits");
-        assert_eq!(asked, 1);
+        let (result, requests) = moved(&[(202, MOVING)], 0).await;
+        result.expect("--wait 0 returns at once");
+        assert_eq!(requests, 1);
     }
 }

@@ -1,4 +1,4 @@
-//! `millrace cluster plan`, `balance` and `drain`.
+//! `millrace cluster plan`, `balance` and `drain`: inspect and steer the placement controller.
 
 use std::time::{Duration, Instant};
 
@@ -118,7 +118,7 @@ struct PlacementStep {
 }
 
 impl Plan {
-    /// The fewest complete replicas that a data group has on nodes that respond.
+    /// Returns the lowest number of complete replicas that any data group has on responding nodes.
     fn copies(&self) -> Option<usize> {
         let responds = |node: &&u64| {
             let mut nodes = self.nodes.iter();
@@ -132,7 +132,7 @@ impl Plan {
         copies.min()
     }
 
-    /// The data groups that have a replica on `node`.
+    /// Returns the data groups that have a replica on `node`.
     fn groups_on(&self, node: u64) -> impl Iterator<Item = &PlannedGroup> {
         self.groups.iter().filter(move |it| {
             it.group > 0 && (it.nodes.contains(&node) || it.leaving.contains(&node))
@@ -144,24 +144,27 @@ async fn fetch(client: &mut Client) -> Result<Value> {
     client.get(Endpoint::of(["v1", "cluster", "plan"])).await
 }
 
-/// Whether no group lacks a replica that the controller can give it. True without a controller.
+/// Returns whether every group has all the replicas that the controller can give it. This is always
+/// true while balancing is off.
 pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
     let plan: Plan = match fetch(client).await {
         Ok(response) => decode(&response)?,
         // Older brokers and formats have no plan.
-        Err(error) => return Ok(!failure::may_pass(&error)),
+        Err(error) => return Ok(!failure::is_transient(&error)),
     };
     let Some(balancing) = plan.balancing else {
         return Ok(true);
     };
     let staying = plan.nodes.iter().filter(|it| !it.draining).count();
-    Ok(plan.groups.iter().all(|it| {
-        let wanted = if it.group == 0 {
+    Ok(plan.groups.iter().all(|group| {
+        let wanted = if group.group == 0 {
             3
         } else {
             balancing.replicas as usize
         };
-        it.leader.is_some() && it.joining.is_empty() && it.nodes.len() >= wanted.min(staying)
+        group.leader.is_some()
+            && group.joining.is_empty()
+            && group.nodes.len() >= wanted.min(staying)
     }))
 }
 
@@ -223,7 +226,7 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
     let poll = async || {
         let plan: Plan = match fetch(client).await {
             // The drain moves leaders, possibly the controller's.
-            Err(error) if failure::may_pass(&error) && responded.elapsed() < OUTAGE_MAX => {
+            Err(error) if failure::is_transient(&error) && responded.elapsed() < OUTAGE_MAX => {
                 return Ok((false, Some(Progress { done: 0, total })));
             }
             response => decode(&response?)?,

@@ -1,4 +1,4 @@
-//! `millrace cluster replace`: a node that has lost its data gets everything again.
+//! `millrace cluster replace`: rebuilds a node that has lost its data.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -7,29 +7,30 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use serde::Deserialize;
 
-use super::{join, show, take_in};
-use crate::client::address::member;
+use super::{add_member, fetch, wait_until_voter};
+use crate::client::address::{Member, member};
 use crate::client::response::{Cluster, decode};
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage, code};
 
-/// The pause between two tries to remove or add the node.
-const TRY_EVERY: Duration = Duration::from_secs(1);
+/// The pause between attempts to remove or add the node.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long to wait for another leader: the node that is gone may have been the last one.
-const ELECTION: Duration = Duration::from_secs(10);
+/// The longest wait for an election, since the lost node may have been the leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The entries of a data directory that are deleted; the broker makes them anew. Keys, tokens and
-/// other files stay. `identity` is deleted last: until then it names the node that owns the rest,
-/// and keeps a broker from starting on a half-emptied directory.
-const OWN: [&str; 5] = ["log", "tables", "compiled", "history", "identity"];
+/// The entries of a data directory that are deleted, and that the broker recreates. Keys, tokens
+/// and other files are kept. `identity` is deleted last, because it names the node that owns the
+/// rest, and keeps a broker from starting on a half-emptied directory.
+const BROKER_ENTRIES: [&str; 5] = ["log", "tables", "compiled", "history", "identity"];
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArgs {
     /// Number and peer address of the node
     #[arg(value_name = "N=HOST:PORT", value_parser = member)]
-    member: (u64, String),
+    member: Member,
     /// Data directory of the node, if it is on this machine and not yet empty
     ///
     /// The broker's files in it are deleted after the node is removed from the cluster. The broker
@@ -44,22 +45,22 @@ pub(crate) struct ReplaceArgs {
 /// Removes a node, empties its data directory, and adds the node again.
 pub(super) async fn run(client: &mut Client, args: ReplaceArgs) -> Result<()> {
     let ReplaceArgs { member, data, wait } = args;
-    let node = member.0;
+    let node = member.node;
     let deadline = Instant::now() + Duration::from_secs(wait);
-    let held = data.as_deref().map(|data| lock(data, node)).transpose()?;
+    let guard = data.as_deref().map(|data| lock(data, node)).transpose()?;
     remove(client, node).await?;
     failure::note(&format!("node {node} was removed from the cluster"));
     if let Some(data) = data {
-        empty(&data)?;
+        clear(&data)?;
         failure::note(&format!("{} is empty", data.display()));
     }
-    drop(held);
+    drop(guard);
     add(client, &member, deadline).await?;
     failure::note(&format!("node {node} is catching up"));
-    join(client, node, deadline).await
+    wait_until_voter(client, node, deadline).await
 }
 
-/// Removes the node; one that was removed before is fine.
+/// Removes the node, unless it was already removed.
 async fn remove(client: &mut Client, node: u64) -> Result<()> {
     let began = Instant::now();
     let node = node.to_string();
@@ -70,58 +71,69 @@ async fn remove(client: &mut Client, node: u64) -> Result<()> {
         };
         match code(&error) {
             "node_not_found" => return Ok(()),
-            "no_quorum" if began.elapsed() < ELECTION => tokio::time::sleep(TRY_EVERY).await,
+            "no_quorum" if began.elapsed() < ELECTION_TIMEOUT => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
             _ => return Err(error),
         }
     }
 }
 
-/// Adds the node as soon as it runs, and the others have heard that it was removed.
-async fn add(client: &mut Client, member: &(u64, String), deadline: Instant) -> Result<()> {
-    let mut is_told = false;
+/// Adds the node, and retries until it runs and the others have learned of its removal.
+async fn add(client: &mut Client, member: &Member, deadline: Instant) -> Result<()> {
+    let mut has_prompted = false;
     loop {
-        let Err(error) = take_in(client, member).await else {
+        let Err(error) = add_member(client, member).await else {
             return Ok(());
         };
         // A node that starts with --join adds itself.
-        if is_told && code(&error) == "cluster_conflict" && is_member(client, member.0).await? {
+        if has_prompted
+            && code(&error) == "cluster_conflict"
+            && is_member(client, member.node).await?
+        {
             return Ok(());
         }
-        let waits = code(&error) == "node_unreachable" || failure::may_pass(&error);
-        if !waits || Instant::now() >= deadline {
+        let should_retry = code(&error) == "node_unreachable" || failure::is_transient(&error);
+        if !should_retry || Instant::now() >= deadline {
             return Err(error);
         }
-        if !is_told {
-            failure::note(&format!("start the broker of node {} now", member.0));
-            is_told = true;
+        if !has_prompted {
+            failure::note(&format!("start the broker of node {} now", member.node));
+            has_prompted = true;
         }
-        tokio::time::sleep(TRY_EVERY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 async fn is_member(client: &mut Client, node: u64) -> Result<bool> {
-    let cluster: Cluster = decode(&show(client).await?)?;
+    let cluster: Cluster = decode(&fetch(client).await?)?;
     Ok(cluster.nodes.iter().any(|it| it.node == node))
 }
 
-/// Keeps a broker from starting on the directory; `None` when there is no log.
+/// The first line of the file `identity`.
+#[derive(Deserialize)]
+struct Identity {
+    node: u64,
+}
+
+/// Locks the directory, so that no broker can start on it. Returns `None` if it has no log.
 ///
 /// # Errors
-/// A broker runs on it, or it is that of another node, or of no broker at all.
+/// When a broker runs on the directory, or it belongs to another node or to no broker.
 fn lock(data: &Path, node: u64) -> Result<Option<File>> {
     let name = data.display();
-    // Other folders, such as `/var`, have a `log` as well: these files are in a broker's folder
-    // only.
+    // Other directories, such as `/var`, have a `log` too, but only a broker's has these files.
     let is_brokers = ["identity", "log/lock"].map(|it| data.join(it).exists());
-    if !is_brokers.contains(&true) && OWN.iter().any(|it| data.join(it).exists()) {
+    if !is_brokers.contains(&true) && BROKER_ENTRIES.iter().any(|it| data.join(it).exists()) {
         let reason = format!("{name} is not a broker's data directory");
         return Err(Usage::new(reason).into());
     }
     let identity = fs::read_to_string(data.join("identity")).unwrap_or_default();
     let identity = identity.lines().next().unwrap_or_default();
-    // An unreadable identity is no obstacle: the directory may be damaged.
-    let owner = serde_json::from_str::<serde_json::Value>(identity).ok();
-    let owner = owner.and_then(|identity| identity["node"].as_u64());
+    // An unreadable identity is accepted, because the directory may be damaged.
+    let owner = serde_json::from_str(identity)
+        .ok()
+        .map(|it: Identity| it.node);
     if let Some(owner) = owner.filter(|owner| *owner != node) {
         return Err(Usage::new(format!("{name} holds the data of node {owner}")).into());
     }
@@ -135,12 +147,13 @@ fn lock(data: &Path, node: u64) -> Result<Option<File>> {
     Ok(Some(file))
 }
 
-fn empty(data: &Path) -> Result<()> {
-    for name in OWN {
+fn clear(data: &Path) -> Result<()> {
+    for name in BROKER_ENTRIES {
         let path = data.join(name);
-        let removed = match path.is_dir() {
-            true => fs::remove_dir_all(&path),
-            false => fs::remove_file(&path),
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
         };
         match removed {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -155,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_broker_keeps_is_deleted_and_only_of_this_node() {
+    fn only_the_brokers_files_of_this_node_are_deleted() {
         let data = tempfile::tempdir().expect("a folder");
         let path = data.path();
         fs::create_dir_all(path.join("log")).expect("made");
@@ -164,14 +177,14 @@ mod tests {
         }
         fs::write(path.join("identity"), "{\"node\":3}\nsum\n").expect("written");
         assert!(lock(path, 2).is_err(), "the data of another node");
-        let held = lock(path, 3).expect("nobody uses it");
-        let running = lock(path, 3).expect_err("somebody does");
+        let guard = lock(path, 3).expect("not locked yet");
+        let running = lock(path, 3).expect_err("already locked");
         assert!(running.to_string().contains("stop it first"), "{running}");
-        drop(held);
-        empty(path).expect("empty");
+        drop(guard);
+        clear(path).expect("empty");
         let left: Vec<_> = fs::read_dir(path).expect("there").flatten().collect();
         assert_eq!(left.len(), 1, "{left:?}");
-        empty(path).expect("again");
+        clear(path).expect("again");
         assert!(lock(path, 3).expect("empty by now").is_none());
     }
 

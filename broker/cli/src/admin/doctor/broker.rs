@@ -1,4 +1,4 @@
-//! The broker's own diagnosis, which the console shows too.
+//! Fetches the broker's own diagnosis, which the console shows too.
 
 use serde::Deserialize;
 
@@ -28,8 +28,8 @@ struct ResourceFinding {
     commands: Vec<String>,
 }
 
-/// The findings in the broker's order, or one that says why there are none.
-pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+/// Returns the findings in the broker's order, or a finding that says why they are unavailable.
+pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
     let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
         Ok(diagnosis) => diagnosis,
@@ -38,7 +38,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
                 .downcast_ref::<Problem>()
                 .is_some_and(|it| it.status == 404) =>
         {
-            return older::look(client).await;
+            return older::check(client).await;
         }
         Err(error) => return vec![Finding::queues_unseen(&error)],
     };
@@ -68,7 +68,7 @@ fn convert(found: ResourceFinding, hints: &Hints) -> Finding {
     let severity = match found.code.as_str() {
         // Release 0.3.0 reports a pause as a warning.
         "subscription_paused" | "link_paused" => Severity::Info,
-        _ => Severity::named(&found.severity),
+        _ => Severity::from_name(&found.severity),
     };
     let ResourceFinding {
         kind,
@@ -79,7 +79,7 @@ fn convert(found: ResourceFinding, hints: &Hints) -> Finding {
         commands,
         ..
     } = found;
-    // The other texts name their resource themselves.
+    // The texts of other kinds already name their resource.
     let text = match kind.as_str() {
         "queue" | "subscription" | "plugin" if code != "alarm_fires" => format!("{name}: {text}"),
         _ => text,

@@ -1,4 +1,4 @@
-//! `millrace doctor bundle`: what helps to find a mistake, in one file, without events or secrets.
+//! `millrace doctor bundle`: writes diagnostic data to one file, without events or secrets.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -9,15 +9,17 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use jiff::Timestamp;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::redact::{mask, without_tokens};
 use super::{node, snapshot};
+use crate::client::response::Page;
 use crate::client::{Client, Endpoint};
 use crate::config;
 use crate::output::Output;
 
-/// The end of each log that goes into the file, in bytes.
+/// The most bytes that are included from the end of each log.
 const LOG_BYTES_MAX: u64 = 8 << 20;
 
 #[derive(Debug, Args)]
@@ -32,7 +34,7 @@ pub(super) struct BundleArgs {
 }
 
 impl BundleArgs {
-    /// Collects everything, and writes the file.
+    /// Collects the bundle from `client` and the `others` nodes, and writes the file.
     pub(super) async fn write(
         self,
         mut client: Client,
@@ -44,23 +46,23 @@ impl BundleArgs {
         // So an error is recorded, and is not fatal.
         let configuration = match config::all(&mut client).await {
             Ok(mut configuration) => {
-                let things = configuration.values_mut().flat_map(BTreeMap::values_mut);
-                things.for_each(mask);
+                let resources = configuration.values_mut().flat_map(BTreeMap::values_mut);
+                resources.for_each(mask);
                 json!(configuration)
             }
             Err(error) => json!({ "error": format!("{error:#}") }),
         };
         let queues = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
-        let queues = client.get(queues.query("limit", Some(1_000))).await;
+        let queues = client.get_as(queues.query("limit", Some(1_000))).await;
         let console = snapshot::take(&mut client).await;
         let mut nodes = Map::new();
         for mut node in std::iter::once(client).chain(others) {
             let name = node.authority().to_owned();
-            let told = match node::look(&mut node).await {
-                Ok(view) => json!(view),
+            let entry = match node::fetch(&mut node).await {
+                Ok(report) => json!(report),
                 Err(error) => json!({ "error": format!("{error:#}") }),
             };
-            nodes.insert(name, told);
+            nodes.insert(name, entry);
         }
         let logs: Result<Map<_, _>> = self.log.iter().map(|log| read_log(log)).collect();
         let bundle = json!({
@@ -68,7 +70,7 @@ impl BundleArgs {
             "command": env!("CARGO_PKG_VERSION"),
             "cluster": cluster,
             "nodes": nodes,
-            "queues": counters(&queues.unwrap_or_default()),
+            "queues": queues.map(counters_by_name).unwrap_or_default(),
             "configuration": configuration,
             "console": console,
             "logs": logs?,
@@ -92,17 +94,19 @@ fn save(file: &Path, bundle: &Value) -> Result<()> {
     Ok(file.write_all(text.as_bytes())?)
 }
 
-/// The counters of the first queues, by name.
-fn counters(queues: &Value) -> Map<String, Value> {
-    let items = queues["items"].as_array().into_iter().flatten();
-    let named = items.filter_map(|queue| {
-        let name = queue["name"].as_str()?;
-        Some((name.to_owned(), queue["counters"].clone()))
-    });
-    named.collect()
+#[derive(Deserialize)]
+struct Queue {
+    name: String,
+    #[serde(default)]
+    counters: Value,
 }
 
-/// The end of a log, without tokens.
+fn counters_by_name(queues: Page<Queue>) -> Map<String, Value> {
+    let queues = queues.items.into_iter();
+    queues.map(|it| (it.name, it.counters)).collect()
+}
+
+/// Reads the end of a log, and masks its tokens. Returns the file's name and the text.
 fn read_log(path: &Path) -> Result<(String, Value)> {
     let name = path.display().to_string();
     let read = || {

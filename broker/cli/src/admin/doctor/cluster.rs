@@ -1,18 +1,17 @@
-//! Checks of the voters, and of the formats, which a node of an older release does not diagnose.
+//! Checks the number of voters, and whether all nodes support the same formats.
 
 use anyhow::Result;
 
 use super::finding::{Finding, Severity};
-use crate::client::response::{Cluster, Group, decode};
+use crate::client::response::{Cluster, Group};
 use crate::client::{Client, Endpoint};
 
-/// Asks a node for the cluster.
-pub(super) async fn look(client: &mut Client) -> Result<Vec<Finding>> {
-    let cluster = decode(&client.get(Endpoint::of(["v1", "cluster"])).await?)?;
-    Ok(judge(&cluster))
+pub(super) async fn check(client: &mut Client) -> Result<Vec<Finding>> {
+    let cluster = client.get_as(Endpoint::of(["v1", "cluster"])).await?;
+    Ok(evaluate(&cluster))
 }
 
-fn judge(cluster: &Cluster) -> Vec<Finding> {
+fn evaluate(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::from_iter(formats(cluster));
     findings.extend(cluster.groups.first().and_then(even_voters));
     findings
@@ -31,7 +30,7 @@ fn even_voters(group: &Group) -> Option<Finding> {
     (voters % 2 == 0).then(|| Finding::new(Severity::Info, "even_voters", text, "Add a node."))
 }
 
-/// An upgrade that has not come to its end.
+/// Reports an unfinished upgrade.
 fn formats(cluster: &Cluster) -> Option<Finding> {
     let newest = || cluster.nodes.iter().filter_map(|it| it.format_version_max);
     let (least, most) = (newest().min()?, newest().max()?);
@@ -46,10 +45,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::client::response::decode;
 
     fn codes(nodes: &Value, groups: &[Value]) -> Vec<String> {
         let cluster = json!({"node": 1, "format_version": 1, "nodes": nodes, "groups": groups});
-        let findings = judge(&decode(&cluster).expect("a cluster")).into_iter();
+        let findings = evaluate(&decode(&cluster).expect("a cluster")).into_iter();
         findings.map(|finding| finding.code).collect()
     }
 

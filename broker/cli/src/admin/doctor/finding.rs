@@ -1,4 +1,4 @@
-//! One thing that was found.
+//! The findings that `doctor` prints.
 
 use std::fmt;
 
@@ -6,21 +6,21 @@ use serde::Serialize;
 
 use crate::output::wrapped;
 
-/// How bad it is.
+/// The urgency of a finding. The most urgent sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
-    /// Events are refused, or may be lost: act now.
+    /// Events are refused or may be lost, so action is needed now.
     Bad,
-    /// It will be bad: act today.
+    /// The problem will become serious, so action is needed today.
     Warn,
-    /// Good to know.
+    /// No action is needed.
     Info,
 }
 
 impl Severity {
     /// Reads the severity of a broker's finding.
-    pub(super) fn named(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         match name {
             "bad" => Self::Bad,
             "warn" => Self::Warn,
@@ -29,15 +29,15 @@ impl Severity {
     }
 }
 
-/// One thing that was found.
+/// A problem or a notice, with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
-    /// In snake_case; it never changes its meaning.
+    /// A stable code in snake_case.
     pub(super) code: String,
     pub(super) severity: Severity,
-    /// What is wrong, in a sentence.
+    /// The problem, in one sentence.
     pub(super) text: String,
-    /// What to do.
+    /// The remedy; empty if there is none.
     pub(super) fix: String,
 }
 
@@ -56,7 +56,7 @@ impl Finding {
         }
     }
 
-    /// The queues cannot be checked, because of this error.
+    /// Creates the finding for an error that prevented checking the queues.
     pub(super) fn queues_unseen(error: &anyhow::Error) -> Self {
         let reason = format!("{error:#}");
         let reason = reason.lines().next().unwrap_or_default();
@@ -64,8 +64,7 @@ impl Finding {
         Self::new(Severity::Bad, "queues_unseen", text, "")
     }
 
-    /// Whether something is to be done.
-    pub(super) fn asks(&self) -> bool {
+    pub(super) fn needs_action(&self) -> bool {
         self.severity != Severity::Info
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with single nodes: clock, disk, certificates, and the program itself.
+//! Checks single nodes: readiness, clock, disk, certificates and version.
 
 use anyhow::{Context as _, Result};
 use jiff::Timestamp;
@@ -9,13 +9,13 @@ use crate::client::response::decode;
 use crate::client::{Client, Endpoint, Hints};
 use crate::failure::Problem;
 
-/// Clocks may differ so much, in seconds. Signed requests and times of events need no more.
+/// The largest acceptable clock offset, in seconds. Signed requests and event times tolerate this.
 pub(super) const CLOCK_OFFSET_MAX: f64 = 5.0;
 
-/// Slowest sync of the log on average, in seconds: each publish waits for one.
+/// The longest acceptable average time of a log sync, in seconds. Each publish waits for one.
 const SYNC_MAX: f64 = 0.05;
 
-/// Most journals of healthy tables: the broker removes old ones when there are four.
+/// The most journals that healthy tables have. The broker removes old ones when there are four.
 const JOURNALS_MAX: f64 = 5.0;
 
 /// File systems that do not keep data, and when they lose it.
@@ -25,23 +25,23 @@ const EPHEMERAL: [(&str, &str); 3] = [
     ("overlayfs", "when its container is removed"),
 ];
 
-/// Certificates are to be replaced so long before their end, in seconds.
+/// Certificates should be replaced this many seconds before they expire.
 pub(super) const CERTIFICATE_LEFT_MIN: f64 = 14.0 * 86_400.0;
 
 pub(super) const CERTIFICATE_FIX: &str =
     "Replace it; the broker reloads the file without a restart.";
 
-/// What a node tells of itself.
+/// The data that was collected from one node. A bundle contains it unchanged.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct View {
-    /// Where it was asked.
+pub(super) struct NodeReport {
+    /// The `host:port` at which the node was queried.
     name: String,
     version: String,
-    /// How far its clock is ahead of the one here, in seconds.
+    /// How far the node's clock is ahead of this machine's, in seconds.
     offset: i64,
-    /// Why it cannot serve.
+    /// The reasons why the node is not ready.
     reasons: Vec<String>,
-    /// In the text format of Prometheus.
+    /// The metrics, in the text format of Prometheus.
     metrics: String,
 }
 
@@ -55,18 +55,19 @@ struct Info {
     version: String,
 }
 
-/// Asks a node for its readiness, clock, version and metrics.
-pub(super) async fn look(client: &mut Client) -> Result<View> {
+/// Fetches a node's readiness, clock, version and metrics.
+pub(super) async fn fetch(client: &mut Client) -> Result<NodeReport> {
     let ready = client.probe("readyz").await?;
     let clock = ready.date.context("the response has no Date header")?;
     let offset = clock.duration_since(Timestamp::now()).as_secs();
-    let reasons = match ready.status.is_success() {
-        true => Vec::new(),
-        false => reasons(decode(&ready.json()?)?),
+    let reasons = if ready.status.is_success() {
+        Vec::new()
+    } else {
+        reasons(decode(&ready.json()?)?)
     };
     let description = client.probe("openapi.json").await?.json()?;
     let metrics = client.get_text(Endpoint::of(["metrics"])).await?;
-    Ok(View {
+    Ok(NodeReport {
         name: client.authority().to_owned(),
         version: decode::<OpenApi>(&description)?.info.version,
         offset,
@@ -75,7 +76,7 @@ pub(super) async fn look(client: &mut Client) -> Result<View> {
     })
 }
 
-/// Why a node is not ready: one reason, or several.
+/// Extracts the reasons from the response of a node that is not ready.
 fn reasons(problem: Problem) -> Vec<String> {
     if problem.errors.is_empty() {
         return vec![problem.detail];
@@ -83,7 +84,7 @@ fn reasons(problem: Problem) -> Vec<String> {
     problem.errors.into_iter().map(|it| it.detail).collect()
 }
 
-/// A node that does not answer.
+/// Creates the finding for a node that does not respond.
 pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
     let text = format!("{} is not responding: {error:#}", client.authority());
     let text = text.lines().next().unwrap_or_default().to_owned();
@@ -91,9 +92,9 @@ pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
     Finding::new(Severity::Bad, "node_silent", text, fix)
 }
 
-/// What is wrong with these nodes.
-pub(super) fn judge(nodes: &[View], hints: &Hints) -> Vec<Finding> {
-    let mut findings: Vec<_> = nodes.iter().flat_map(|it| judge_one(it, hints)).collect();
+/// Checks each node, and whether all run the same version.
+pub(super) fn evaluate(nodes: &[NodeReport], hints: &Hints) -> Vec<Finding> {
+    let mut findings: Vec<_> = nodes.iter().flat_map(|it| check_node(it, hints)).collect();
     let first = nodes.first().map(|node| node.version.as_str());
     if let Some(other) = nodes.iter().find(|node| Some(&*node.version) != first) {
         let first = first.unwrap_or_default();
@@ -107,7 +108,7 @@ pub(super) fn judge(nodes: &[View], hints: &Hints) -> Vec<Finding> {
     findings
 }
 
-fn judge_one(node: &View, hints: &Hints) -> Vec<Finding> {
+fn check_node(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
     let name = &node.name;
     let not_ready = node.reasons.iter().map(|reason| {
         let status = hints.command("cluster status", &[]);
@@ -122,12 +123,12 @@ fn judge_one(node: &View, hints: &Hints) -> Vec<Finding> {
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
         Finding::new(Severity::Warn, "clock_offset", text, fix)
     });
-    let findings = not_ready.chain(clock).chain(measured(node, hints));
-    findings.chain(storage(node)).collect()
+    let findings = not_ready.chain(clock).chain(check_metrics(node, hints));
+    findings.chain(check_storage(node)).collect()
 }
 
-/// Findings about the data directory of a node.
-fn storage(node: &View) -> Vec<Finding> {
+/// Checks the data directory of a node.
+fn check_storage(node: &NodeReport) -> Vec<Finding> {
     let name = &node.name;
     let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
     let mut findings = Vec::new();
@@ -138,7 +139,7 @@ fn storage(node: &View) -> Vec<Finding> {
         {
             let text = format!("{name} stores its data on {filesystem} and loses all of it {when}");
             let fix = "Unless this is a test broker, put `--data` on a disk or a volume.";
-            // Often intended, so the command does not fail.
+            // This is often intended, so it does not fail the command.
             findings.push(Finding::new(Severity::Info, "data_ephemeral", text, fix));
         }
     }
@@ -151,8 +152,8 @@ fn storage(node: &View) -> Vec<Finding> {
     findings
 }
 
-/// What the metrics of a node say.
-fn measured(node: &View, hints: &Hints) -> Vec<Finding> {
+/// Checks a node's metrics for disk, certificate, push and internal errors.
+fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
     let name = &node.name;
     let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
     let problems = |code| metric(&format!("millrace_http_problems_total{{code=\"{code}\"}}"));
@@ -204,7 +205,7 @@ fn measured(node: &View, hints: &Hints) -> Vec<Finding> {
     findings
 }
 
-/// The values of a metric, or of the series that begins so.
+/// Returns the values of `series`, which is a metric's name with or without labels.
 fn samples<'t>(metrics: &'t str, series: &str) -> impl Iterator<Item = f64> + use<'t> {
     let series = series.to_owned();
     metrics.lines().filter_map(move |line| {
@@ -219,14 +220,14 @@ fn samples<'t>(metrics: &'t str, series: &str) -> impl Iterator<Item = f64> + us
 mod tests {
     use super::*;
 
-    fn codes(nodes: &[View]) -> Vec<String> {
-        let findings = judge(nodes, &Hints::default()).into_iter();
+    fn codes(nodes: &[NodeReport]) -> Vec<String> {
+        let findings = evaluate(nodes, &Hints::default()).into_iter();
         findings.map(|finding| finding.code).collect()
     }
 
     #[test]
-    fn a_node_is_judged_by_its_clock_its_metrics_and_its_version() {
-        let well = "\
+    fn clocks_metrics_and_versions_are_checked() {
+        let healthy = "\
 millrace_log_full 0
 millrace_tables_journals 4
 millrace_data_ephemeral{filesystem=\"tmpfs\"} 0
@@ -235,14 +236,17 @@ millrace_log_sync_duration_seconds_sum 0.1
 millrace_http_problems_total{code=\"internal\"} 0
 millrace_http_problems_total{code=\"not_found\"} 7
 ";
-        let view = |version: &str, offset, metrics: &str| View {
+        let report = |version: &str, offset, metrics: &str| NodeReport {
             version: version.to_owned(),
             offset,
             metrics: metrics.to_owned(),
-            ..View::default()
+            ..NodeReport::default()
         };
-        assert_eq!(codes(&[view("1", 1, well), view("1", -1, well)]), [""; 0]);
-        let ill = "\
+        assert_eq!(
+            codes(&[report("1", 1, healthy), report("1", -1, healthy)]),
+            [""; 0]
+        );
+        let unhealthy = "\
 millrace_log_full 1
 millrace_tables_journals 6
 millrace_data_ephemeral{filesystem=\"overlayfs\"} 1
@@ -263,6 +267,9 @@ millrace_certificate_expires_timestamp_seconds{certificate=\"peers\"} 12
             "journals_pile_up",
             "versions_differ",
         ];
-        assert_eq!(codes(&[view("1", 60, ill), view("2", 0, well)]), expected);
+        assert_eq!(
+            codes(&[report("1", 60, unhealthy), report("2", 0, healthy)]),
+            expected
+        );
     }
 }

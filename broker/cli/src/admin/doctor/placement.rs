@@ -1,5 +1,5 @@
-//! The warnings of the placement controller. The diagnosis lacks its advice, and before release
-//! 0.4.0 all of them.
+//! Reports the warnings of the placement controller. The broker's diagnosis omits the advisory
+//! ones, and before release 0.4.0 all of them.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use super::finding::{Finding, Severity};
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 
-/// Parts of the warnings that a healthy cluster can have, so that they do not fail the doctor.
+/// Phrases of the warnings that a healthy cluster can have, and that do not fail the command.
 const ADVICE: [&str; 4] = [
     "was silent recently",
     "one zone has half of the replicas",
@@ -22,8 +22,8 @@ struct Plan {
     warnings: Vec<String>,
 }
 
-/// Older brokers and formats have no plan, and so no findings.
-pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+/// Returns a finding for each warning. Older brokers and formats have no plan, and so no findings.
+pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "cluster", "plan"])).await;
     let Some(plan) = response.ok().and_then(|it| decode::<Plan>(&it).ok()) else {
         return Vec::new();
@@ -31,7 +31,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
     let findings = plan.warnings.into_iter().filter_map(|warning| {
         let (code, severity) = match warning.as_str() {
             it if it.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
-            // The others are about what balancing would do.
+            // The other warnings matter only while balancing is on.
             _ if plan.balancing.is_none() => return None,
             it if ADVICE.iter().any(|part| it.contains(part)) => ("placement", Severity::Info),
             _ => ("placement", Severity::Warn),

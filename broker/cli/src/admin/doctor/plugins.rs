@@ -1,26 +1,35 @@
 //! Names the subscriptions and links that run a shipped plugin version with known faults.
 
 use anyhow::Result;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::finding::{Finding, Severity};
-use crate::client::response::Pages;
+use crate::client::response::{Binding, Pages, decode};
 use crate::client::{Client, Endpoint, Hints, shipped};
 use crate::input::stages;
 use crate::input::trial::Trial;
 
-/// Most subscriptions that get a finding of their own.
+/// The most subscriptions that get a finding of their own.
 const NAMED_MAX: usize = 10;
 
+/// A subscription or link. Only a subscription has a topic.
+#[derive(Deserialize)]
+struct Owner {
+    name: String,
+    #[serde(default)]
+    topic: String,
+}
+
 /// A shipped version that a newer one corrects.
-struct Faulty {
+struct FaultyVersion {
     name: &'static str,
     version: &'static str,
     corrected_in: &'static str,
     faults: &'static str,
 }
 
-const FAULTY: [Faulty; 1] = [Faulty {
+const FAULTY: [FaultyVersion; 1] = [FaultyVersion {
     name: "jq",
     version: "1.0.0",
     corrected_in: "1.1.0",
@@ -28,7 +37,7 @@ const FAULTY: [Faulty; 1] = [Faulty {
              some patterns match differently from jq",
 }];
 
-pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let mut all = Vec::new();
     for faulty in &FAULTY {
         // An older broker, or a user who may not see plugins, still gets the other findings.
@@ -45,7 +54,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
                 );
             }
         }
-        let Faulty { name, version, .. } = faulty;
+        let FaultyVersion { name, version, .. } = faulty;
         let text = format!(
             "{} subscriptions and links in all run {name}@{version}",
             findings.len()
@@ -61,54 +70,54 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
     all
 }
 
-impl Faulty {
-    fn is(&self, plugin: &Value, version: &str) -> bool {
-        plugin["name"] == self.name && plugin["version"] == version
-    }
-
-    /// Whether the account has this version, and the broker ships the corrected one.
+impl FaultyVersion {
+    /// Returns whether the account has this version, and the broker ships the corrected one.
     async fn is_stored(&self, client: &mut Client) -> Result<bool> {
         let plugins = Endpoint::of(["v1", "plugins"]).query("prefix", Some(self.name));
         let plugins = client.get(plugins).await?;
         // The list leaves out a version that the account has replaced with its own.
-        let shipped = |version| {
-            shipped::listed(&plugins)
-                .iter()
-                .find(|it| self.is(it, version))
+        let listed = shipped::listed(&plugins);
+        let find = |version: &str| {
+            let mut listed = listed.iter();
+            listed.find(|it| it.name == self.name && it.version == version)
         };
-        let is_stored = shipped(self.version).is_some_and(|it| it["is_stored"] == true);
-        Ok(is_stored && shipped(self.corrected_in).is_some())
+        let is_stored = find(self.version).is_some_and(|it| it.is_stored);
+        Ok(is_stored && find(self.corrected_in).is_some())
     }
 
-    /// The finding for a subscription or link on whose events this version decides.
+    /// Returns the finding for a subscription or link, if this version handles any of its events.
     fn finding(&self, kind: &str, config: &Value, hints: &Hints) -> Option<Finding> {
-        let field =
-            |holder: &Value, name: &str| holder[name].as_str().unwrap_or_default().to_owned();
-        let trial = Trial::of(config);
-        let stored = (trial != Some(Trial::GuardedSwitch)).then(|| stages::of(config));
-        let mut versions = stored.into_iter().chain([stages::of(&config["canary"])]);
-        let stages = versions.find(|all| all.iter().any(|it| self.is(it, self.version)))?;
-        let stages = stages
-            .iter()
-            .map(|stage| match self.is(stage, self.version) {
-                true => format!("{}@{}", self.name, self.corrected_in),
-                false => format!("{}@{}", field(stage, "name"), field(stage, "version")),
-            });
-        let (stages, name) = (Vec::from_iter(stages), field(config, "name"));
+        let trial = Trial::from_config(config);
+        let stored = (trial != Some(Trial::GuardedSwitch)).then(|| stages::listed_in(config));
+        let versions = stored
+            .into_iter()
+            .chain([stages::listed_in(&config["canary"])]);
+        let mut versions = versions.filter_map(|it| decode::<Vec<Binding>>(&it.into()).ok());
+        let is_faulty = |stage: &Binding| stage.name == self.name && stage.version == self.version;
+        let stages = versions.find(|stages| stages.iter().any(is_faulty))?;
+        let stages = Vec::from_iter(stages.iter().map(|stage| {
+            let version = if is_faulty(stage) {
+                self.corrected_in
+            } else {
+                &stage.version
+            };
+            format!("{}@{version}", stage.name)
+        }));
+        let Owner { name, topic } = decode(config).ok()?;
         let (subject, fix) = if kind == "links" {
             let flags = stages.join(" --plugin ");
             let update = hints.command(&format!("link update {name} --plugin {flags}"), &[]);
             let fix = format!("Upgrade it with `{update}`.");
             (format!("link {name}"), fix)
         } else {
-            let place = format!("{}/{name}", field(config, "topic"));
-            let backtest = format!("plugin backtest {} --on {place}", stages.join(" "));
+            let subscription = format!("{topic}/{name}");
+            let backtest = format!("plugin backtest {} --on {subscription}", stages.join(" "));
             let backtest = hints.command(&backtest, &[]);
             let fix = match trial {
                 Some(_) => "End its trial, and run the doctor again.".to_owned(),
                 None => format!("Compare with `{backtest}`, then deploy that version."),
             };
-            (format!("subscription {place}"), fix)
+            (format!("subscription {subscription}"), fix)
         };
         let Self {
             name,

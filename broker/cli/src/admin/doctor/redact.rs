@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 /// The text in place of a secret.
 const MASK: &str = "***";
 
-/// How tokens of users begin.
+/// The prefix of user tokens.
 const TOKEN: &str = "mrt_";
 
 pub(super) fn without_tokens(text: &str) -> String {
@@ -19,8 +19,8 @@ pub(super) fn without_tokens(text: &str) -> String {
     clean
 }
 
-/// Masks what may be secret, and drops what is an event: the configuration of plugins, the paths of
-/// endpoints and links, the data of a schedule.
+/// Masks the parts of a configuration that may be secret, such as plugin configurations and the
+/// paths of endpoints, and removes the event data of a schedule.
 pub(super) fn mask(config: &mut Value) {
     for holder in ["", "/canary", "/admission", "/admission_canary"] {
         if let Some(plugin) = config.pointer_mut(&format!("{holder}/plugin/config")) {
@@ -69,7 +69,7 @@ pub(super) fn mask_diagnosis(diagnosis: &mut Value) {
     }
 }
 
-/// Masks the path and query of a URL: many web hooks have their key in the path.
+/// Masks the path and query of a URL, because many webhooks have their key in the path.
 fn mask_url(value: &mut Value) {
     if let Value::String(url) = value
         && let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://")
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_and_events_stay_behind() {
+    fn secrets_and_event_data_are_removed() {
         let mut config = json!({
             "admission": {"plugin": {"config": {"key": "secret"}}, "then": [{"config": "secret"}]},
             "plugin": {"name": "p", "config": {"rules": [{"key": "secret", "strict": true}]}},

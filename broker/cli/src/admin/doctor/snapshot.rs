@@ -11,7 +11,7 @@ use super::redact::mask;
 use crate::client::response::{Cluster, Page, Queue, decode};
 use crate::client::{Client, Endpoint};
 
-/// The lists of the pages, each with whether it has counters.
+/// The lists that the console requests, each with whether it has counters.
 const LISTS: [(&str, bool); 14] = [
     ("queues", true),
     ("topics", true),
@@ -29,14 +29,32 @@ const LISTS: [(&str, bool); 14] = [
     ("accounts", false),
 ];
 
-/// Most queues with a history and a diagnosis. One request for the history may name 20 objects, and
+/// The most queues with a history and a diagnosis. One request for the history may name 20 objects,
+/// and
 /// two of these are `queues` and `topics`.
 const QUEUES_MAX: usize = 18;
 
-/// The histories that are taken: name, length and step, both in seconds.
-const PASTS: [(&str, i64, u32); 2] = [("hour", 3_600, 30), ("day", 86_400, 600)];
+/// A time range of the recorded history.
+struct HistoryRange {
+    name: &'static str,
+    seconds: i64,
+    step_seconds: u32,
+}
 
-/// Asks the broker for these answers. Those that the caller may not see are left out.
+const HISTORY_RANGES: [HistoryRange; 2] = [
+    HistoryRange {
+        name: "hour",
+        seconds: 3_600,
+        step_seconds: 30,
+    },
+    HistoryRange {
+        name: "day",
+        seconds: 86_400,
+        step_seconds: 600,
+    },
+];
+
+/// Records the responses. Those that the caller may not read are omitted.
 pub(super) async fn take(client: &mut Client) -> Value {
     let mut pages = Map::new();
     for (kind, has_counters) in LISTS {
@@ -73,7 +91,7 @@ pub(super) async fn take(client: &mut Client) -> Value {
     pages.into()
 }
 
-/// The names of the longest queues.
+/// Returns the names of the longest queues.
 fn longest(mut page: Page<Queue>) -> Vec<String> {
     page.items
         .sort_by_key(|queue| Reverse(queue.counters.map(|it| it.ready)));
@@ -81,9 +99,9 @@ fn longest(mut page: Page<Queue>) -> Vec<String> {
     names.take(QUEUES_MAX).collect()
 }
 
-/// The figures of now, of the nodes and groups as well.
+/// Fetches the current statistics of `queues`, and of all nodes and groups.
 async fn live(client: &mut Client, queues: &[String]) -> Result<Value> {
-    let cluster: Cluster = decode(&client.get(Endpoint::of(["v1", "cluster"])).await?)?;
+    let cluster: Cluster = client.get_as(Endpoint::of(["v1", "cluster"])).await?;
     let mut watched = vec!["queues".to_owned(), "topics".to_owned()];
     watched.extend(queues.iter().map(|queue| format!("queue:{queue}")));
     watched.extend(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
@@ -96,16 +114,16 @@ async fn history(client: &mut Client, queues: &[String]) -> Map<String, Value> {
     let all = ["queues".to_owned(), "topics".to_owned()].into_iter();
     let objects = all.chain(queues.iter().map(|queue| format!("queue:{queue}")));
     let objects = objects.collect::<Vec<_>>().join(",");
-    let mut pasts = Map::new();
-    for (name, seconds, step) in PASTS {
-        let from = Timestamp::now() - SignedDuration::from_secs(seconds);
-        let past = Endpoint::of(["v1", "history"])
+    let mut histories = Map::new();
+    for range in HISTORY_RANGES {
+        let from = Timestamp::now() - SignedDuration::from_secs(range.seconds);
+        let endpoint = Endpoint::of(["v1", "history"])
             .query("object", Some(&objects))
             .query("from", Some(format!("{from:.0}")))
-            .query("step", Some(step));
-        if let Ok(past) = client.get(past).await {
-            pasts.insert(name.to_owned(), past);
+            .query("step", Some(range.step_seconds));
+        if let Ok(history) = client.get(endpoint).await {
+            histories.insert(range.name.to_owned(), history);
         }
     }
-    pasts
+    histories
 }

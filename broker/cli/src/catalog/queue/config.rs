@@ -7,10 +7,9 @@ use serde_json::Value;
 use super::push;
 use crate::failure::Usage;
 use crate::input::values::{Pair, SecondsOrUnlimited, labels};
-use crate::resource::{Fields, Kind, Resource};
+use crate::resource::{ArgHelp, Fields, Kind, Resource};
 
-/// What can be done about the users of a queue.
-const USERS: &str = "\
+const IN_USE_ADVICE: &str = "\
 `millrace subscription delete TOPIC NAME` deletes a subscription that delivers to the queue;
   `millrace link delete NAME` deletes a link that uses it;
   `millrace schedule delete NAME` deletes a schedule that sends to it;
@@ -164,37 +163,40 @@ impl Resource for QueueConfig {
             "paused",
         ],
         empty: Some("there are no queues; create one with `millrace queue create NAME`"),
-        unset: Some((
+        unset: Some(ArgHelp::new(
             "FIELD",
             "Reset a setting to its default, such as dead_letter or push",
         )),
         help: &[("delete", "Delete a queue and its events")],
-        delete_flag: Some(("if-empty", "Delete the queue only if it is empty")),
-        delete_advice: Some(("in_use", USERS)),
+        delete_flag: Some(ArgHelp::new(
+            "if-empty",
+            "Delete the queue only if it is empty",
+        )),
+        delete_advice: Some(("in_use", IN_USE_ADVICE)),
         ..Kind::new("queue", "queues")
     };
 
-    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
-        let dead_letter = self.dead_letter(&present["dead_letter"])?;
-        Ok(Fields::of(self)
+    fn fields(&self, current: &Value) -> Result<Fields, Usage> {
+        let dead_letter = self.dead_letter(&current["dead_letter"])?;
+        Ok(Fields::non_null(self)
             .with("retention_seconds", self.retention_seconds)
             .with("dead_letter", dead_letter)
-            .with("transactions", self.transactions(&present["transactions"]))
+            .with("transactions", self.transactions(&current["transactions"]))
             .with("labels", labels(&self.label))
-            .with("push", self.push.setting(&present["push"])?))
+            .with("push", self.push.setting(&current["push"])?))
     }
 }
 
 impl QueueConfig {
-    /// The setting for transactions; its other parts stay as they are `present`.
-    fn transactions(&self, present: &Value) -> Option<Value> {
-        let mut setting = present.as_object().cloned().unwrap_or_default();
+    /// Builds the setting `transactions`, and keeps its other parts from `current`.
+    fn transactions(&self, current: &Value) -> Option<Value> {
+        let mut setting = current.as_object().cloned().unwrap_or_default();
         setting.insert("first_query_seconds".to_owned(), self.transactions?.into());
         Some(Value::Object(setting))
     }
 
-    /// The setting for dead letters; a part that is not given stays as it is `present`.
-    fn dead_letter(&self, present: &Value) -> Result<Option<Value>, Usage> {
+    /// Builds the setting `dead_letter`. Parts that are not given are kept from `current`.
+    fn dead_letter(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let given = (
             &self.dead_letter_queue,
             self.max_receives,
@@ -204,12 +206,12 @@ impl QueueConfig {
             return Ok(None);
         }
         let queue = self.dead_letter_queue.as_deref();
-        let queue = queue.or_else(|| present["queue"].as_str());
+        let queue = queue.or_else(|| current["queue"].as_str());
         let max_receives = self.max_receives.map(u64::from);
-        let max_receives = max_receives.or_else(|| present["max_receives"].as_u64());
+        let max_receives = max_receives.or_else(|| current["max_receives"].as_u64());
         match (queue, max_receives) {
             (Some(queue), Some(max_receives)) => {
-                let Fields(setting) = Fields::kept(present)
+                let Fields(setting) = Fields::from_stored(current)
                     .with("queue", Some(queue))
                     .with("max_receives", Some(max_receives))
                     .with("expired", self.dead_letter_expired);
@@ -232,21 +234,21 @@ mod tests {
     use super::*;
     use crate::testing::parse;
 
-    /// The setting for dead letters after an update of a queue with this one.
-    fn dead_letter(line: &[&str], present: &Value) -> Result<Value, Usage> {
-        let fields = parse::<QueueConfig>(line).fields(&json!({ "dead_letter": present }))?;
+    /// Returns the setting for dead letters after an update of a queue with this one.
+    fn dead_letter(line: &[&str], current: &Value) -> Result<Value, Usage> {
+        let fields = parse::<QueueConfig>(line).fields(&json!({ "dead_letter": current }))?;
         Ok(fields.0["dead_letter"].clone())
     }
 
     #[test]
     fn half_a_setting_for_dead_letters_keeps_the_other_half() {
-        let present = json!({"queue": "d", "max_receives": 3});
+        let current = json!({"queue": "d", "max_receives": 3});
         assert_eq!(
-            dead_letter(&["--max-receives", "5"], &present),
+            dead_letter(&["--max-receives", "5"], &current),
             Ok(json!({"queue": "d", "max_receives": 5}))
         );
         assert_eq!(
-            dead_letter(&["--dead-letter-queue", "e"], &present),
+            dead_letter(&["--dead-letter-queue", "e"], &current),
             Ok(json!({"queue": "e", "max_receives": 3}))
         );
         for (line, missing) in [

@@ -1,4 +1,5 @@
-//! `millrace queue dead-letters`
+//! `millrace queue dead-letters`: counts dead letters by cause, and redrives or deletes a
+//! selection.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -90,8 +91,10 @@ impl DeadLetterArgs {
         while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
             let counts: Counts = decode(&page.view())?;
             last = last.max(counts.last_sequence);
-            for it in counts.items {
-                *causes.entry((it.queue, it.reason, it.detail)).or_default() += it.count;
+            for cause in counts.items {
+                *causes
+                    .entry((cause.queue, cause.reason, cause.detail))
+                    .or_default() += cause.count;
             }
         }
         drop(scan);
@@ -125,7 +128,8 @@ impl DeadLetterArgs {
         Ok(())
     }
 
-    /// Asks before a person deletes everything. Scripts have no terminal, and are not asked.
+    /// Asks for confirmation before all dead letters are deleted. Scripts have no terminal, and are
+    /// not asked.
     fn confirm(&self, total: u64) -> Result<()> {
         let has_selection = self.to_sequence.is_some()
             || self.sequence.is_some()
@@ -133,22 +137,23 @@ impl DeadLetterArgs {
                 .iter()
                 .any(|it| it.is_some())
             || !self.conditions.fields().0.is_empty();
-        let is_person = stdin().is_terminal() && stderr().is_terminal();
-        if !self.delete || self.yes || has_selection || total == 0 || !is_person {
+        let is_interactive = stdin().is_terminal() && stderr().is_terminal();
+        if !self.delete || self.yes || has_selection || total == 0 || !is_interactive {
             return Ok(());
         }
         let all = output::count(total, "dead letter");
-        output::tell(&format!(
+        output::eprint_line(&format!(
             "Nothing is selected. Delete {all} from {}? [y/N]",
             self.name
         ));
-        let mut answer = String::new();
-        stdin().read_line(&mut answer)?;
-        let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+        let mut reply = String::new();
+        stdin().read_line(&mut reply)?;
+        let is_yes = ["y", "yes"].contains(&reply.trim().to_lowercase().as_str());
         ensure!(is_yes, "nothing was deleted");
         Ok(())
     }
 
+    /// Redrives or deletes the `total` selected dead letters, up to the sequence `last`.
     async fn repair(&self, client: &mut Client, out: Output, total: u64, last: u64) -> Result<()> {
         let (route, doing, done) = if self.delete {
             ("purge", "deleting", "deleted")
@@ -177,7 +182,7 @@ impl DeadLetterArgs {
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         };
         drop(scan);
-        if result.as_ref().is_err_and(failure::may_pass) {
+        if result.as_ref().is_err_and(failure::is_transient) {
             failure::note(&format!(
                 "the last request may have {done} more; repeat the command with `--to-sequence \
                  {last}` to finish"
@@ -204,12 +209,14 @@ impl DeadLetterArgs {
     }
 
     fn body(&self, last: Option<u64>) -> Fields {
-        let letters = Fields::default()
+        let selection = Fields::default()
             .with("queue", self.source.as_ref())
             .with("reason", self.reason.as_ref())
             .with("detail", self.detail.as_ref())
             .with("sequences", self.sequence.as_ref())
             .with("to_sequence", last);
-        self.conditions.fields().with("dead_letter", Some(letters))
+        self.conditions
+            .fields()
+            .with("dead_letter", Some(selection))
     }
 }

@@ -1,4 +1,4 @@
-//! `millrace queue diagnose` and `attempts`
+//! `millrace queue diagnose` and `attempts`: explain why a queue is not draining.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -10,32 +10,38 @@ use crate::client::response::{Diagnosis, QueueFinding, decode};
 use crate::failure;
 use crate::output::{Output, wrapped};
 
-/// Says why a queue grows, or why nothing leaves it.
-pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<()> {
-    let mut answer = client.get(endpoint(name).then("diagnosis")).await?;
-    let findings = answer.get_mut("findings").and_then(Value::as_array_mut);
-    for finding in findings.into_iter().flatten() {
-        let Ok(commands) = decode::<Vec<String>>(&finding["commands"]) else {
-            continue;
-        };
-        let fix = finding["fix"].as_str().unwrap_or_default();
-        finding["fix"] = client.hints.complete_advice(fix, &commands).into();
-        finding["commands"] = commands
-            .iter()
-            .map(|it| client.hints.complete(it))
-            .collect();
-    }
-    let Diagnosis { findings } = decode(&answer)?;
-    let told: Vec<_> = findings.iter().map(told).collect();
-    out.done(&told.join("\n"), &answer)
+/// The advice in a finding. Brokers up to release 0.3.0 list no commands.
+#[derive(Deserialize)]
+struct Advice {
+    fix: Option<String>,
+    commands: Vec<String>,
 }
 
-/// A finding in words, with what to do below.
-fn told(finding: &QueueFinding) -> String {
-    let said = wrapped(&finding.text, "");
+/// Prints the findings for a queue, with this command's connection flags added to their advice.
+pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<()> {
+    let mut response = client.get(endpoint(name).then("diagnosis")).await?;
+    let findings = response.get_mut("findings").and_then(Value::as_array_mut);
+    for finding in findings.into_iter().flatten() {
+        let Ok(Advice { fix, commands }) = decode(finding) else {
+            continue;
+        };
+        let hints = &client.hints;
+        finding["fix"] = hints
+            .complete_advice(&fix.unwrap_or_default(), &commands)
+            .into();
+        finding["commands"] = commands.iter().map(|it| hints.complete(it)).collect();
+    }
+    let Diagnosis { findings } = decode(&response)?;
+    let paragraphs: Vec<_> = findings.iter().map(format_finding).collect();
+    out.done(&paragraphs.join("\n"), &response)
+}
+
+/// Formats a finding, with its advice indented below it.
+fn format_finding(finding: &QueueFinding) -> String {
+    let text = wrapped(&finding.text, "");
     match finding.fix.as_deref().unwrap_or_default() {
-        "" => said,
-        fix => format!("{said}\n{}", wrapped(fix, "  ")),
+        "" => text,
+        fix => format!("{text}\n{}", wrapped(fix, "  ")),
     }
 }
 
@@ -71,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_to_do_stands_below_what_was_found() {
+    fn advice_is_printed_below_its_finding() {
         let finding = |text: &str, fix: Option<&str>| QueueFinding {
             code: String::new(),
             severity: String::new(),
@@ -79,9 +85,12 @@ mod tests {
             fix: fix.map(str::to_owned),
         };
         let full = finding("The queue is full.", Some("Consume messages."));
-        assert_eq!(told(&full), "The queue is full.\n  Consume messages.");
         assert_eq!(
-            told(&finding("The queue is empty.", None)),
+            format_finding(&full),
+            "The queue is full.\n  Consume messages."
+        );
+        assert_eq!(
+            format_finding(&finding("The queue is empty.", None)),
             "The queue is empty."
         );
     }

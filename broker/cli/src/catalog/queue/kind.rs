@@ -1,4 +1,4 @@
-//! Which events of a queue come first.
+//! The kinds of queue, which differ in their delivery order.
 
 use clap::ValueEnum;
 use serde::Serialize;
@@ -18,8 +18,8 @@ pub(crate) enum QueueKind {
     Priority,
 }
 
-/// SQS knows FIFO queues by their names. Here the name changes nothing, which is worth a note.
-pub(super) fn look_at_name(name: &str, kind: Option<QueueKind>) {
+/// Notes that the suffix `.fifo`, which makes an SQS queue ordered, has no effect here.
+pub(super) fn note_fifo_suffix(name: &str, kind: Option<QueueKind>) {
     if name.ends_with(".fifo") && !matches!(kind, Some(QueueKind::Fifo)) {
         failure::note("the .fifo suffix does not enable ordering: use --kind fifo");
     }

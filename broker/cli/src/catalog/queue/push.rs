@@ -57,11 +57,12 @@ enum Format {
 }
 
 impl PushConfig {
-    /// The `push` setting: the given options on top of `present`, which is `null` without push.
+    /// Builds the setting `push` from the given options and `current`, which is `null` without
+    /// push.
     ///
     /// # Errors
     /// [`Usage`] without an endpoint, or when a file cannot be used.
-    pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+    pub(super) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let secrets = self.push_secret_file.as_deref();
         let headers = self.push_header_file.as_deref();
         let Fields(given) = Fields::default()
@@ -83,7 +84,7 @@ impl PushConfig {
         if given.is_empty() {
             return Ok(None);
         }
-        let mut setting = present.as_object().cloned().unwrap_or_default();
+        let mut setting = current.as_object().cloned().unwrap_or_default();
         setting.extend(given);
         if setting.get("ca").is_some_and(|ca| ca == "") {
             setting.remove("ca");
@@ -112,20 +113,20 @@ fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
 fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
     let text = read("--push-header-file", file)?;
     let mut headers = Map::new();
-    for (at, line) in text.lines().map(str::trim).enumerate() {
+    for (index, line) in text.lines().map(str::trim).enumerate() {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        // The line is not quoted: it has a secret.
-        let wrong = |why: &str| {
-            let (file, number) = (file.display(), at + 1);
+        // The error does not quote the line, because it contains a secret.
+        let invalid = |why: &str| {
+            let (file, number) = (file.display(), index + 1);
             Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
         };
         let header = line.split_once(':');
-        let (name, value) = header.ok_or_else(|| wrong("expected `Name: value`"))?;
+        let (name, value) = header.ok_or_else(|| invalid("expected `Name: value`"))?;
         let earlier = headers.insert(name.trim().to_owned(), value.trim().into());
         if earlier.is_some() {
-            return Err(wrong("this header is given twice"));
+            return Err(invalid("this header is given twice"));
         }
     }
     if headers.is_empty() {
@@ -137,7 +138,7 @@ fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
     Ok(headers)
 }
 
-/// The text of the file, checked here so that no private key in it is sent.
+/// Reads a file of CA certificates. It is validated here, so that a private key is never sent.
 pub(crate) fn read_ca(flag: &str, file: &Path) -> Result<String, Usage> {
     let text = read(flag, file)?;
     if text.trim().is_empty() {
@@ -160,16 +161,16 @@ mod tests {
     use super::*;
     use crate::testing::parse;
 
-    fn setting(line: &[&str], present: &Value) -> Result<Option<Value>, Usage> {
-        parse::<PushConfig>(line).setting(present)
+    fn setting(line: &[&str], current: &Value) -> Result<Option<Value>, Usage> {
+        parse::<PushConfig>(line).setting(current)
     }
 
     #[test]
-    fn what_is_not_given_stays() {
-        let present = json!({"url": "https://a", "format": "batch", "paused": false});
-        assert_eq!(setting(&[], &present), Ok(None));
+    fn settings_that_are_not_given_are_kept() {
+        let current = json!({"url": "https://a", "format": "batch", "paused": false});
+        assert_eq!(setting(&[], &current), Ok(None));
         let paused = json!({"url": "https://a", "format": "batch", "paused": true});
-        assert_eq!(setting(&["--push-paused"], &present), Ok(Some(paused)));
+        assert_eq!(setting(&["--push-paused"], &current), Ok(Some(paused)));
         let first = setting(&["--push-url", "https://b"], &Value::Null);
         assert_eq!(first, Ok(Some(json!({"url": "https://b"}))));
         let error = setting(&["--push-paused"], &Value::Null).expect_err("no endpoint");

@@ -1,4 +1,4 @@
-//! `millrace queue redrive`: dead letters go back.
+//! `millrace queue redrive`: moves dead letters back to their source queues.
 
 use anyhow::Result;
 use clap::Args;
@@ -13,7 +13,7 @@ use crate::failure;
 use crate::output::{self, Output};
 use crate::resource::Fields;
 
-/// Most events that one request moves.
+/// The most events that one request moves.
 const STEP_MAX: u64 = 1_000;
 
 #[derive(Debug, Args)]
@@ -44,10 +44,10 @@ impl RedriveArgs {
         if let Some(id) = self.cancel {
             let endpoint = self.redrives().then(&id.to_string());
             let stopped = client.delete(endpoint).await?;
-            return tell(out, &self.name, &stopped.json()?);
+            return report(out, &self.name, &stopped.json()?);
         }
         match self.per_second {
-            Some(_) => self.follow(client, out).await,
+            Some(_) => self.run_in_broker(client, out).await,
             None => self.move_all(client, out).await,
         }
     }
@@ -56,12 +56,12 @@ impl RedriveArgs {
         super::endpoint(&self.name).then("redrives")
     }
 
-    /// Asks again and again, until nothing moves any more.
+    /// Moves events in steps, until a step moves fewer than requested.
     async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = super::endpoint(&self.name).then("redrive");
         let most = self.max.unwrap_or(u64::MAX);
-        // Events that are rejected again come back during the redrive, although they were moved.
-        let ready = self.ready(client).await.ok().flatten();
+        // Redriven events can be dead-lettered again meanwhile, and must not count as left over.
+        let ready = self.ready_count(client).await.ok().flatten();
         let before = ready.unwrap_or(u64::MAX);
         let steps = Steps::new("moving", ready.map(|it| it.min(most)));
         let moving = async {
@@ -78,18 +78,18 @@ impl RedriveArgs {
             }
             Ok(())
         };
-        steps.run(moving, |it| self.resumption(it)).await?;
+        steps.run(moving, |it| self.resume_advice(it)).await?;
         let moved = steps.done();
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
-        let left = self.ready(client).await?;
+        let left = self.ready_count(client).await?;
         match left.map(|it| it.min(before.saturating_sub(moved))) {
-            Some(left @ 1..) if moved < most => Err(stays(left)),
+            Some(left @ 1..) if moved < most => Err(not_moved_error(left)),
             _ => Ok(()),
         }
     }
 
-    fn resumption(&self, moved: u64) -> String {
+    fn resume_advice(&self, moved: u64) -> String {
         let left = self.max.map_or(u64::MAX, |it| it - moved);
         let step = STEP_MAX.min(left);
         let how = match self.max {
@@ -104,20 +104,20 @@ impl RedriveArgs {
         format!("{events} moved, and perhaps up to {step} more by the last request; {how}")
     }
 
-    async fn ready(&self, client: &mut Client) -> Result<Option<u64>> {
+    async fn ready_count(&self, client: &mut Client) -> Result<Option<u64>> {
         let queue = client.get(super::endpoint(&self.name)).await?;
         Ok(decode::<Queue>(&queue)?.counters.map(|it| it.ready))
     }
 
-    /// Begins a redrive with a set pace, and shows how it gets on.
-    async fn follow(&self, client: &mut Client, out: Output) -> Result<()> {
+    /// Starts a rate-limited redrive in the broker, and waits for it.
+    async fn run_in_broker(&self, client: &mut Client, out: Output) -> Result<()> {
         let body = Fields::default()
             .with("to", self.to.as_ref())
             .with("max", self.max)
             .with("per_second", self.per_second);
 
         let started = client.post(self.redrives(), &body).await;
-        if started.as_ref().is_err_and(failure::may_pass) {
+        if started.as_ref().is_err_and(failure::is_transient) {
             failure::note("the redrive may have started: check the counts before you repeat it");
         }
         let started = started?;
@@ -133,12 +133,12 @@ impl RedriveArgs {
         };
         let endpoint = self.redrives().then(&id.to_string());
         let redrive = wait_for_task(client, endpoint, started, wait).await?;
-        tell(out, &self.name, &redrive)
+        report(out, &self.name, &redrive)
     }
 }
 
-/// Says what came of a redrive.
-fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
+/// Prints the result of a redrive, and fails if the redrive has failed.
+fn report(out: Output, queue: &str, redrive: &Value) -> Result<()> {
     let task: Task = decode(redrive)?;
     let (moved, total) = (task.processed, task.total);
     let is_cancelled = task.state == TaskState::Cancelled;
@@ -146,13 +146,12 @@ fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
     let text = format!("{moved} of {total} events moved from {queue}{end}");
     out.done(&text, redrive)?;
     match task.state {
-        TaskState::Failed => Err(stays(total - moved)),
+        TaskState::Failed => Err(not_moved_error(total - moved)),
         _ => Ok(()),
     }
 }
 
-/// Says that events could not be moved.
-fn stays(left: u64) -> anyhow::Error {
+fn not_moved_error(left: u64) -> anyhow::Error {
     anyhow::anyhow!(
         "{left} events were not moved: they have no source queue, or it is deleted, is full or \
          rejects them. Use `--to QUEUE` to move them to another queue"

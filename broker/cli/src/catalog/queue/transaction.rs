@@ -1,4 +1,4 @@
-//! `millrace queue prepare`, `commit` and `rollback`.
+//! `millrace queue prepare`, `commit` and `rollback`: run a transaction by hand.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,8 @@ struct Prepared {
 }
 
 impl PrepareArgs {
-    /// The event as JSON. The data stays text, because a `Value` would round long numbers.
+    /// Builds the event as JSON text. The data is not parsed, because a `Value` would round long
+    /// numbers.
     fn event(&self) -> serde_json::Result<String> {
         let data = serde_json::from_str::<Box<RawValue>>(&self.data);
         let mut event = BTreeMap::from([
@@ -69,13 +70,13 @@ impl PrepareArgs {
         let endpoint = super::endpoint(&self.name).then("transactions");
         let headers = [("content-type", "application/json")];
         let sent = client.send(Method::POST, endpoint, &headers, Payload::bytes(body));
-        let answer = sent.await?.json()?;
-        let (name, id) = (&self.name, decode::<Prepared>(&answer)?.id);
+        let response = sent.await?.json()?;
+        let (name, id) = (&self.name, decode::<Prepared>(&response)?.id);
         let commit = client
             .hints
             .command("queue commit", &[name, &id.to_string()]);
         let text = format!("transaction {id} is open in {name}: {commit}, or rollback");
-        out.done(&text, &answer)
+        out.done(&text, &response)
     }
 }
 
@@ -86,10 +87,10 @@ impl EndArgs {
     }
 
     pub(super) async fn commit(&self, client: &mut Client, out: Output) -> Result<()> {
-        let answer = client.post(self.endpoint("commit"), &Value::Null).await?;
+        let response = client.post(self.endpoint("commit"), &Value::Null).await?;
         let columns = ["sequence", "deliveries"];
         out.rows(
-            &answer,
+            &response,
             "messages",
             &columns,
             "the transaction had no events",

@@ -1,19 +1,19 @@
-//! Subscriptions that run from stored events: their options, their cursor, and replay.
+//! The options and commands of subscriptions that run from retained events.
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::Name;
-use crate::client::response::decode;
+use crate::client::response::{Cursor, decode};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
 use crate::input::values::Start;
 use crate::output::Output;
 use crate::resource::Fields;
 
-/// When a subscription runs.
+/// The options that decide when a subscription runs.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
     /// When the subscription processes events
@@ -37,8 +37,8 @@ enum Run {
 impl RunArgs {
     /// Refuses a first `--start` for a subscription that already has a cursor. The broker refuses
     /// only a changed one, so that a configuration file applies to an imported subscription.
-    pub(super) fn check(&self, present: &Value) -> Result<(), Usage> {
-        if present["run"] == "from_events" && present["start"].is_null() && self.start.is_some() {
+    pub(super) fn check(&self, current: &Value) -> Result<(), Usage> {
+        if current["run"] == "from_events" && current["start"].is_null() && self.start.is_some() {
             return Err(Usage::new(
                 "--start cannot move a subscription that already runs from events: use `millrace \
                  subscription replay`",
@@ -69,12 +69,6 @@ pub(crate) struct ReplayArgs {
     new_ids: bool,
 }
 
-#[derive(Deserialize)]
-struct Cursor {
-    next: u64,
-    lag: u64,
-}
-
 impl ReplayArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let body = Fields::default()
@@ -82,15 +76,15 @@ impl ReplayArgs {
             .with("to", self.to)
             .with("ids", self.new_ids.then_some("new"));
 
-        let answer = client.post(endpoint(&self.name, "replay"), &body).await?;
+        let response = client.post(endpoint(&self.name, "replay"), &body).await?;
         let Name { topic, name } = &self.name;
-        let Cursor { next, lag } = decode(&answer)?;
+        let Cursor { next, lag, .. } = decode(&response)?;
         let sentence = format!("{topic}/{name} resumes at event {next}; events remaining: {lag}");
-        out.done(&sentence, &answer)
+        out.done(&sentence, &response)
     }
 }
 
-/// Shows how far a subscription is.
+/// Shows the position and lag of a subscription.
 pub(super) async fn show(client: &mut Client, out: Output, name: &Name) -> Result<()> {
     out.object(&client.get(endpoint(name, "cursor")).await?)
 }

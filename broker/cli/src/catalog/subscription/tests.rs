@@ -4,15 +4,15 @@ use super::*;
 use crate::testing::{parse, try_parse};
 
 #[test]
-fn a_topic_and_a_subscription_stand_apart() {
+fn a_topic_name_has_no_slash() {
     assert_eq!(topic("orders"), Ok("orders".to_owned()));
-    let told = topic("orders/all").expect_err("two names");
-    assert!(told.ends_with("orders all"), "{told}");
+    let error = topic("orders/all").expect_err("two names");
+    assert!(error.ends_with("orders all"), "{error}");
 }
 
-fn fields(line: &[&str], present: &Value) -> Result<Value, Usage> {
+fn fields(line: &[&str], current: &Value) -> Result<Value, Usage> {
     parse::<SubscriptionConfig>(line)
-        .fields(present)
+        .fields(current)
         .map(|fields| Value::Object(fields.0))
 }
 
@@ -21,7 +21,7 @@ fn body(line: &[&str]) -> Value {
 }
 
 #[test]
-fn options_become_the_contracts_fields() {
+fn options_become_api_fields() {
     let arn = "arn:aws:sns:us-east-1:000000000000:orders";
     assert_eq!(
         body(&["--notification", arn]),
@@ -87,7 +87,7 @@ fn a_destination_given_twice_is_refused() {
 
 #[test]
 fn an_update_keeps_the_part_that_is_not_given() {
-    let present = json!({"filter": {"match": {"type": ["a"]}, "scope": "data"},
+    let current = json!({"filter": {"match": {"type": ["a"]}, "scope": "data"},
         "plugin": {"name": "r", "version": "1.0.0", "config": {"a": 1}}});
     for (line, field, changed) in [
         (
@@ -116,7 +116,7 @@ fn an_update_keeps_the_part_that_is_not_given() {
             json!({"name": "r", "version": "1.0.0", "config": {}}),
         ),
     ] {
-        let changes = fields(&line, &present);
+        let changes = fields(&line, &current);
         assert_eq!(changes, Ok(json!({ field: changed })), "{line:?}");
     }
     for line in [["--scope", "data"], ["--plugin-config", "{}"]] {

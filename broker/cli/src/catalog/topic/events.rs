@@ -1,4 +1,4 @@
-//! The events that a topic keeps.
+//! `millrace topic events`: lists the retained events of a topic.
 
 use anyhow::Result;
 use clap::Args;
@@ -47,7 +47,7 @@ impl EventsArgs {
             let response = client.get_events(self.endpoint()).await?;
             let page: Page<IgnoredAny> = decode(&response.view())?;
             match page.next {
-                // The search for an id is limited in each request; `next` says where to go on.
+                // A search by id covers only a part of the topic per request.
                 Some(next) if page.items.is_empty() => self.after = Some(next),
                 _ => return out.event_rows(&response, "items", &COLUMNS, &empty),
             }

@@ -52,20 +52,20 @@ impl WebhookOptions {
         }
     }
 
-    /// The topic's new `webhook`, if an option was given. The rest stays as it is `present`.
-    pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+    /// Builds the topic's new `webhook`, if an option was given. The rest is kept from `current`.
+    pub(super) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let file = self.webhook_secret_file.as_deref();
         let mut webhook = match self.webhook.map(|it| json!(it)) {
-            Some(scheme) if scheme == present["scheme"] => present.clone(),
+            Some(scheme) if scheme == current["scheme"] => current.clone(),
             Some(scheme) if file.is_some() => {
-                let Fields(mut webhook) = Fields::kept(present).with("scheme", Some(scheme));
+                let Fields(mut webhook) = Fields::from_stored(current).with("scheme", Some(scheme));
                 // These details belong to the former scheme.
                 webhook.remove("hmac");
                 webhook.into()
             }
             Some(_) => return Err(Usage::new("--webhook requires --webhook-secret-file")),
             None if file.is_none() && self.webhook_hmac.is_none() => return Ok(None),
-            None if present.is_object() => present.clone(),
+            None if current.is_object() => current.clone(),
             None => return Err(Usage::new("the topic has no webhook: add --webhook SCHEME")),
         };
         if let Some(file) = file {
@@ -78,17 +78,19 @@ impl WebhookOptions {
     }
 }
 
-/// A shorter secret can be found by trying.
+/// A shorter secret can be guessed by brute force.
 const SECRET_BYTES_MIN: usize = 12;
 
-/// One secret for each line, without comments. A secret can have spaces inside.
+/// Reads one secret from each line that is not a comment. A secret can contain spaces.
 fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
-    let wrong = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
-    let text = millrace_trust::text::read(file).map_err(|error| wrong(error.to_string()))?;
+    let invalid = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
+    let text = millrace_trust::text::read(file).map_err(|error| invalid(error.to_string()))?;
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
-    let (marked, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
+    let (comments, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
     // A random secret can start with `#` too.
-    let unspaced = marked.iter().filter(|it| it.len() > 1 && !it.contains(' '));
+    let unspaced = comments
+        .iter()
+        .filter(|it| it.len() > 1 && !it.contains(' '));
     if secrets.is_empty() {
         secrets.extend(unspaced.filter(|it| it.len() >= SECRET_BYTES_MIN));
     } else if unspaced.count() > 0 {
@@ -96,16 +98,16 @@ fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
     }
     if secrets.is_empty() {
         let advice = "`--unset webhook` closes the webhook";
-        return Err(wrong(format!("{} is empty; {advice}", file.display())));
+        return Err(invalid(format!("{} is empty; {advice}", file.display())));
     }
-    for doubt in secrets.iter().copied().filter_map(doubt) {
-        failure::note(&format!("--webhook-secret-file: {doubt}"));
+    for warning in secrets.iter().copied().filter_map(likely_mistake) {
+        failure::note(&format!("--webhook-secret-file: {warning}"));
     }
     Ok(secrets.into_iter().map(str::to_owned).collect())
 }
 
-/// Why a line is probably not the secret that the user meant.
-fn doubt(line: &str) -> Option<&'static str> {
+/// Returns a warning if `line` is probably not the secret that the user meant.
+fn likely_mistake(line: &str) -> Option<&'static str> {
     let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
     let assignment = line.trim_start_matches("export ").split_once('=');
     if assignment.is_some_and(|(name, value)| is_name(name) && value.len() > 1) {

@@ -1,5 +1,5 @@
-//! Carries out a plan. Each write names the version that the plan has seen, and stores the project's
-//! record with it. So an apply can stop anywhere, and a repeat completes it.
+//! Carries out a plan. Each write is conditional on the version that the plan has seen, and stores
+//! the project's record. An apply can therefore stop anywhere, and a repeat completes it.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, stderr, stdin};
@@ -9,17 +9,16 @@ use anyhow::{Context as _, Result, anyhow};
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::file::Component;
-use super::follow::{self, Followed, State};
-use super::item::{Action, Exit, Item, Plan};
+use super::follow::{self, State, TrackedRollout};
+use super::item::{Action, Exit, Item, Plan, Upload};
 use super::loss;
-use super::merge::Standing;
+use super::merge::VersionState;
 use super::report::abridged;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
 use crate::config::key::in_account;
-use crate::failure::{self, Judged};
+use crate::failure::{self, Verdict};
 use crate::input::stages::timers;
 use crate::output::{self, Output};
 
@@ -27,58 +26,44 @@ const UNSIGNED: &str =
     "Store it with `millrace plugin push NAME@VERSION FILE`, signed, under this name and version.";
 
 /// Stores the components that the broker lacks.
-pub(super) async fn upload(
-    client: &mut Client,
-    components: &[(Option<String>, Component)],
-) -> Result<()> {
-    for (
-        account,
-        Component {
-            name,
-            version,
-            bytes,
-        },
-    ) in components
-    {
+pub(super) async fn upload(client: &mut Client, uploads: &[Upload]) -> Result<()> {
+    for Upload { account, component } in uploads {
+        let (name, version) = (&component.name, &component.version);
         let put = async |client: &mut Client| {
             let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
-            let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
-            let body = Payload::bytes(bytes.clone()).with_progress(bar);
-            client
-                .send(
-                    Method::PUT,
-                    endpoint,
-                    &[("content-type", "application/wasm")],
-                    body,
-                )
-                .await
+            let bar = output::progress(component.bytes.len() as u64, "bytes", "uploading");
+            let body = Payload::bytes(component.bytes.clone()).with_progress(bar);
+            let headers = [("content-type", "application/wasm")];
+            client.send(Method::PUT, endpoint, &headers, body).await
         };
         let stored = in_account(client, account.as_ref(), put).await;
-        let stored = stored.map_err(|error| failure::advised(error, "untrusted_plugin", UNSIGNED));
+        let stored =
+            stored.map_err(|error| failure::with_advice(error, "untrusted_plugin", UNSIGNED));
         stored.with_context(|| format!("cannot upload {name}@{version}"))?;
     }
     Ok(())
 }
 
-/// Gets consent for each loss of a plan, and returns the resources that have it.
+/// Gets consent for each data loss, from the `named` resources of `--destroy` or at the terminal.
+/// Returns the confirmed resources, or fails if any consent is missing.
 pub(super) fn confirm(plan: &Plan, named: &[String]) -> Result<BTreeSet<String>> {
     let mut confirmed = BTreeSet::from_iter(named.iter().cloned());
     let losses = plan
         .items
         .iter()
         .filter_map(|it| Some((it.key.id(), it.loss.as_ref()?)));
-    let open = Vec::from_iter(losses.filter(|(id, _)| !confirmed.contains(id)));
+    let unconfirmed = Vec::from_iter(losses.filter(|(id, _)| !confirmed.contains(id)));
     let mut refused = Vec::new();
-    for (id, loss) in open {
-        let mut answer = String::new();
+    for (id, loss) in unconfirmed {
+        let mut reply = String::new();
         if stdin().is_terminal() && stderr().is_terminal() && refused.is_empty() {
-            output::tell(&format!(
+            output::eprint_line(&format!(
                 "{id}: {} can destroy {}. Go on? [y/N]",
                 loss.cause, loss.holds
             ));
-            stdin().read_line(&mut answer)?;
+            stdin().read_line(&mut reply)?;
         }
-        match answer.trim().to_lowercase().as_str() {
+        match reply.trim().to_lowercase().as_str() {
             "y" | "yes" => drop(confirmed.insert(id)),
             _ => refused.push(format!("--destroy {id}")),
         }
@@ -90,10 +75,10 @@ pub(super) fn confirm(plan: &Plan, named: &[String]) -> Result<BTreeSet<String>>
         "nothing was changed: to destroy data, repeat the command with {}",
         refused.join(" ")
     );
-    Err(Judged::new(Exit::Unsafe.code(), sentence).into())
+    Err(Verdict::new(Exit::Unsafe.code(), sentence).into())
 }
 
-/// One apply.
+/// The progress of one apply.
 pub(super) struct Run<'r> {
     plan: &'r Plan,
     out: Output,
@@ -101,13 +86,18 @@ pub(super) struct Run<'r> {
     done: Vec<String>,
     /// The resources that still need a write.
     remaining: BTreeSet<String>,
-    rollouts: Vec<Followed<'r>>,
+    rollouts: Vec<TrackedRollout<'r>>,
     /// Why the broker does not match the file at the end.
-    unfinished: Vec<(Exit, String)>,
+    unfinished: Vec<Unfinished>,
+}
+
+struct Unfinished {
+    exit: Exit,
+    reason: String,
 }
 
 /// The options of an apply.
-pub(super) struct Terms {
+pub(super) struct ApplyOptions {
     pub(super) reason: Option<String>,
     pub(super) wait: Duration,
     /// The resources whose data may be destroyed.
@@ -128,9 +118,9 @@ impl<'r> Run<'r> {
     }
 
     /// Runs until it is done, fails, or the user presses Ctrl-C.
-    pub(super) async fn run(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
+    pub(super) async fn run(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
         let result = tokio::select! {
-            result = self.all_steps(client, terms) => result,
+            result = self.all_steps(client, options) => result,
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         };
         if let Err(error) = result {
@@ -141,41 +131,43 @@ impl<'r> Run<'r> {
                 "nothing is undone, and rollouts go on in the broker: repeat the command to finish",
             );
             let advice = "Somebody has changed it since the plan was made.";
-            return Err(if failure::is(&error, "precondition_failed") {
+            return Err(if failure::has_code(&error, "precondition_failed") {
                 anyhow!("{error:#}\n  {advice}")
             } else {
                 error
             });
         }
-        let Some(exit) = self.unfinished.iter().map(|it| it.0).min() else {
+        let Some(exit) = self.unfinished.iter().map(|it| it.exit).min() else {
             return Ok(());
         };
-        let sentences = Vec::from_iter(self.unfinished.iter().map(|it| it.1.as_str()));
-        Err(Judged::new(exit.code(), sentences.join("\n  ")).into())
+        let sentences = Vec::from_iter(self.unfinished.iter().map(|it| it.reason.as_str()));
+        Err(Verdict::new(exit.code(), sentences.join("\n  ")).into())
     }
 
-    async fn all_steps(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
-        self.write_all(client, terms).await?;
+    async fn all_steps(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
+        self.write_all(client, options).await?;
         let out = self.out;
-        let show = |it: &Followed<'_>| say(out, &format!("{}: {}", it.item.key, it.status));
-        follow::follow(client, &mut self.rollouts, terms.wait, show).await?;
-        self.judge_rollouts(client).await;
+        let show = |it: &TrackedRollout<'_>| {
+            print_progress(out, &format!("{}: {}", it.item.key, it.status))
+        };
+        follow::follow(client, &mut self.rollouts, options.wait, show).await?;
+        self.check_rollouts(client).await;
         for item in self
             .plan
             .items
             .iter()
             .filter(|it| it.action == Action::Delete)
         {
-            self.delete(client, item, terms).await?;
+            self.delete(client, item, options).await?;
         }
         Ok(())
     }
 
     /// Writes the settings, and then starts the rollouts, which may need them.
-    async fn write_all(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
+    async fn write_all(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
         let mut tags = Vec::new();
         for item in &self.plan.items {
-            let mut tag = item.present.as_ref().map(|it| it.tag.clone());
+            let mut tag = item.current.as_ref().map(|it| it.tag.clone());
             if let Some((change, write)) = item.put_change().zip(item.put.as_ref()) {
                 // Every account has built-in alarms, which the plan does not list.
                 let absent = if item.key.kind == "alarms" {
@@ -185,11 +177,8 @@ impl<'r> Run<'r> {
                 };
                 let condition = tag.take().map_or(absent, Condition::Version);
                 let change = change.recording(write.record.header());
-                tag = change
-                    .send(client, &condition)
-                    .await
-                    .map_err(|it| change.failed(it))?
-                    .etag;
+                let sent = change.send(client, &condition).await;
+                tag = sent.map_err(|it| change.failed(it))?.etag;
                 match item.action {
                     Action::Create => self.note_done(item, "created")?,
                     Action::Change if item.deployment.is_none() => {
@@ -203,12 +192,8 @@ impl<'r> Run<'r> {
         for (item, tag) in self.plan.items.iter().zip(tags) {
             if let Some((write, tag)) = item.deployment.as_ref().zip(tag) {
                 let mut body = write.body.clone();
-                body["reason"] = json!(
-                    terms
-                        .reason
-                        .clone()
-                        .unwrap_or(format!("project {}", write.record.project))
-                );
+                let default_reason = format!("project {}", write.record.project);
+                body["reason"] = json!(options.reason.as_ref().unwrap_or(&default_reason));
                 let change =
                     Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
                 change
@@ -217,19 +202,20 @@ impl<'r> Run<'r> {
                     .map_err(|it| change.failed(it))?;
                 self.note_done(item, "deployed")?;
             }
-            if item.strategy.is_some() || item.merge.standing == Some(Standing::OnTrial) {
-                self.rollouts.extend(Followed::new(item));
+            if item.strategy.is_some() || item.merge.version_state == Some(VersionState::OnTrial) {
+                self.rollouts.extend(TrackedRollout::new(item));
             }
         }
         Ok(())
     }
 
-    async fn judge_rollouts(&mut self, client: &mut Client) {
+    /// Records the rollouts that were not promoted, and warns of timers after those that were.
+    async fn check_rollouts(&mut self, client: &mut Client) {
         let items = self.plan.items.iter();
-        let earlier = items.filter(|it| it.merge.standing == Some(Standing::RolledBack));
+        let earlier = items.filter(|it| it.merge.version_state == Some(VersionState::RolledBack));
         let states = self.rollouts.iter().map(|it| (it.item, it.state));
         for (item, state) in states.chain(earlier.map(|it| (it, State::RolledBack))) {
-            let (exit, what) = match state {
+            let (exit, outcome) = match state {
                 State::Promoted => {
                     let has_timers =
                         item.merge.writes(VERSION) && item.result.get("run") == "from_events";
@@ -257,26 +243,34 @@ impl<'r> Run<'r> {
                 Some(it) => it.progress(client).await.unwrap_or_default(),
                 None => String::new(),
             };
-            self.unfinished
-                .push((exit, format!("{}: {what}{progress}", item.key)));
+            let reason = format!("{}: {outcome}{progress}", item.key);
+            self.unfinished.push(Unfinished { exit, reason });
         }
     }
 
-    async fn delete(&mut self, client: &mut Client, item: &Item, terms: &Terms) -> Result<()> {
-        let (key, Some(present)) = (&item.key, &item.present) else {
+    async fn delete(
+        &mut self,
+        client: &mut Client,
+        item: &Item,
+        options: &ApplyOptions,
+    ) -> Result<()> {
+        let (key, Some(current)) = (&item.key, &item.current) else {
             return Ok(());
         };
-        let is_confirmed = terms.confirmed.contains(&key.id());
-        // It may have got data since the plan, such as from the old version during a rollout.
+        let is_confirmed = options.confirmed.contains(&key.id());
+        // The resource may have received data since the plan, such as during a rollout.
         if !is_confirmed
-            && let Some(loss) = loss::find(client, key, &present.fields, loss::DELETION).await?
+            && let Some(loss) = loss::find(client, key, &current.fields, loss::DELETION).await?
         {
-            let sentence = format!(
+            let reason = format!(
                 "{key} is not deleted: it holds {} now; add --destroy {}",
                 loss.holds,
                 key.id()
             );
-            self.unfinished.push((Exit::Unsafe, sentence));
+            self.unfinished.push(Unfinished {
+                exit: Exit::Unsafe,
+                reason,
+            });
             return Ok(());
         }
         let verb = if is_confirmed || key.kind != "queues" {
@@ -286,15 +280,18 @@ impl<'r> Run<'r> {
         };
         let change = Change::new(key, verb);
         match change
-            .send(client, &Condition::Version(present.tag.clone()))
+            .send(client, &Condition::Version(current.tag.clone()))
             .await
         {
-            Err(error) if failure::is(&error, "in_use") => {
-                self.unfinished
-                    .push((Exit::Running, format!("{key} is not deleted yet: {error}")));
+            Err(error) if failure::has_code(&error, "in_use") => {
+                let reason = format!("{key} is not deleted yet: {error}");
+                self.unfinished.push(Unfinished {
+                    exit: Exit::Running,
+                    reason,
+                });
                 Ok(())
             }
-            // A policy goes with its queue or topic, and another apply may have been faster.
+            // A policy is deleted with its queue or topic, and another apply may have been faster.
             Err(error) if !failure::code(&error).ends_with("_not_found") => {
                 Err(change.failed(error))
             }
@@ -307,7 +304,7 @@ impl<'r> Run<'r> {
         self.remaining.remove(&item.key.id());
         // The status of its rollout follows at once.
         if item.deployment.is_none() {
-            say(self.out, &step)?;
+            print_progress(self.out, &step)?;
         }
         self.done.push(step);
         Ok(())
@@ -315,15 +312,18 @@ impl<'r> Run<'r> {
 
     /// Adds the results to the JSON form of the plan.
     pub(super) fn add_to(&self, report: &mut Value) {
-        let rollout = |it: &Followed<'_>| json!({"resource": it.item.key.id(), "state": it.state, "status": it.status});
+        let rollout = |it: &TrackedRollout<'_>| {
+            let resource = it.item.key.id();
+            json!({"resource": resource, "state": it.state, "status": it.status})
+        };
         report["done"] = json!(self.done);
         report["remaining"] = json!(self.remaining);
         report["rollouts"] = self.rollouts.iter().map(rollout).collect();
     }
 }
 
-/// Prints progress. Programs get one object at the end instead.
-fn say(out: Output, line: &str) -> Result<()> {
+/// Prints a line of progress, except in JSON output, which is one object at the end.
+fn print_progress(out: Output, line: &str) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }

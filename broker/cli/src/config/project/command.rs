@@ -1,4 +1,4 @@
-//! The commands `plan`, `apply` and `test`.
+//! The arguments and entry points of `millrace plan`, `apply` and `test`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,15 +8,15 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use millrace_trust::text;
 
-use super::apply::{self, Run, Terms};
+use super::apply::{self, ApplyOptions, Run};
 use super::file::Project;
 use super::item::{Action, Blocker, Exit, Plan};
-use super::merge::Standing;
+use super::merge::VersionState;
 use super::plan::{self, Options};
 use super::report::Report;
 use super::test;
 use crate::client::{Client, ClientArgs};
-use crate::failure::{Judged, Usage};
+use crate::failure::{Usage, Verdict};
 use crate::output::{self, Output, OutputForm};
 
 const DEFAULT_FILE: &str = "millrace.yaml";
@@ -33,6 +33,7 @@ struct FileArgs {
 }
 
 impl FileArgs {
+    /// Returns the path and the text of the file.
     fn text(&self) -> Result<(PathBuf, String)> {
         let file = if self.file.is_dir() {
             self.file.join(DEFAULT_FILE)
@@ -110,13 +111,15 @@ impl PlanArgs {
             last: self.last,
             ..Options::default()
         };
-        let plan = make(&mut client, &project, &options, self.upload).await?;
+        let plan = make_plan(&mut client, &project, &options, self.upload).await?;
         report(&client, &project, &plan).print(out)?;
         check_blockers(&plan, "`apply` would refuse this plan")?;
         let mut items = plan.items.iter();
-        if let Some(item) = items.find(|it| it.merge.standing == Some(Standing::RolledBack)) {
+        if let Some(item) =
+            items.find(|it| it.merge.version_state == Some(VersionState::RolledBack))
+        {
             let sentence = format!("{}: the file's version was rolled back", item.key);
-            return Err(Judged::new(Exit::Unsafe.code(), sentence).into());
+            return Err(Verdict::new(Exit::Unsafe.code(), sentence).into());
         }
         if self.check
             && plan
@@ -124,7 +127,7 @@ impl PlanArgs {
                 .iter()
                 .any(|it| it.action != Action::Keep || it.has_drift())
         {
-            return Err(Judged::new(
+            return Err(Verdict::new(
                 Exit::Changes.code(),
                 "the broker differs from the file".to_owned(),
             )
@@ -166,7 +169,7 @@ pub(crate) struct ApplyArgs {
     client: ClientArgs,
 }
 
-/// The broker's limit. A longer reason would stop an apply halfway.
+/// Checks the length of `--reason` early, because the broker would refuse it halfway through.
 fn reason(text: &str) -> Result<String, &'static str> {
     (text.len() <= 1_024)
         .then(|| text.to_owned())
@@ -179,7 +182,8 @@ impl ApplyArgs {
         project.read_secrets()?;
         let is_declared = |id: &&String| project.resources.keys().any(|it| it.id() == **id);
         if let Some(unknown) = self.overwrite.iter().find(|it| !is_declared(it)) {
-            let why = "the file has no such resource; write it as in queue/orders or subscription/orders/route";
+            let why = "the file has no such resource; write it as in queue/orders or \
+                       subscription/orders/route";
             return Err(Usage::new(format!("--overwrite {unknown}: {why}")).into());
         }
         let (mut client, out) = self.client.open()?;
@@ -188,7 +192,7 @@ impl ApplyArgs {
             overwritten: self.overwrite.into_iter().collect(),
             ..Options::default()
         };
-        let plan = make(&mut client, &project, &options, true).await?;
+        let plan = make_plan(&mut client, &project, &options, true).await?;
         let report = report(&client, &project, &plan);
         if !out.is_json() {
             report.print(out)?;
@@ -196,7 +200,7 @@ impl ApplyArgs {
         let mut run = Run::new(&plan, out);
         let result = async {
             check_blockers(&plan, "nothing was changed")?;
-            let terms = Terms {
+            let terms = ApplyOptions {
                 reason: self.reason,
                 wait: Duration::from_secs(self.wait),
                 confirmed: apply::confirm(&plan, &self.destroy)?,
@@ -215,7 +219,7 @@ impl ApplyArgs {
 
 /// Makes a plan. With `uploads`, new components are stored and then reviewed too, unless the file
 /// is refused anyway.
-async fn make(
+async fn make_plan(
     client: &mut Client,
     project: &Project,
     options: &Options,
@@ -237,14 +241,15 @@ fn report<'r>(client: &Client, project: &'r Project, plan: &'r Plan) -> Report<'
     }
 }
 
-/// Repeats the errors of a plan, whose report may have gone to a file.
+/// Fails with the blockers of a plan. They are repeated here, because the report may have been
+/// redirected to a file.
 fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
     let Some(exit) = plan.blocked() else {
         return Ok(());
     };
     let mut sentence = consequence.to_owned();
     for item in &plan.items {
-        // A resource that is refused makes those that need it fail too.
+        // An invalid resource makes its dependents fail too, so only the invalid ones are listed.
         let is_cause = |it: &&Blocker| exit != Exit::InvalidFile || it.exit == exit;
         sentence.extend(
             item.blockers
@@ -253,7 +258,7 @@ fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
                 .map(|it| format!("\n  {}: {it}", item.key)),
         );
     }
-    Err(Judged::new(exit.code(), sentence).into())
+    Err(Verdict::new(exit.code(), sentence).into())
 }
 
 #[derive(Debug, Args)]

@@ -8,12 +8,12 @@ use serde_json::{Map, Value, json};
 use super::yaml;
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
-use crate::config::difference::as_written;
+use crate::config::difference::to_short_fields;
 use crate::config::document::{Document, SECTIONS};
 use crate::config::dry_run::{self, DryRun, Rights};
 use crate::config::fields::{Fields, VERSION, trial_field};
 use crate::config::key::Key;
-use crate::config::listing::{SUBSCRIPTIONS, TOPICS, Things, kinds};
+use crate::config::listing::{Resources, SUBSCRIPTIONS, TOPICS, kinds};
 
 /// The name of the resources whose dry run shows the defaults.
 const SAMPLE: &str = "millrace-defaults";
@@ -21,7 +21,7 @@ const SAMPLE: &str = "millrace-defaults";
 /// The defaults of the settings, by kind.
 type Defaults = BTreeMap<String, Value>;
 
-/// The text of the project file for an export.
+/// Formats an export as a project file.
 pub(in crate::config) async fn text(
     client: &mut Client,
     project: &str,
@@ -46,7 +46,8 @@ pub(in crate::config) async fn text(
     Ok(text)
 }
 
-/// Asks the broker, since this command knows no defaults. If it cannot, the file spells them out.
+/// Finds the defaults with a dry run. If the broker cannot do one, they are empty, and the file
+/// spells out all settings.
 async fn defaults(client: &mut Client) -> Result<Defaults> {
     let samples = [
         ("queues", SAMPLE.to_owned(), json!({})),
@@ -66,12 +67,12 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
     };
     Ok(accepted
         .into_iter()
-        .map(|it| (changes[it.at].kind.clone(), it.after))
+        .map(|it| (changes[it.index].kind.clone(), it.after))
         .collect())
 }
 
-fn section(things: &Things, defaults: &Defaults) -> Map<String, Value> {
-    let kinds = things
+fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
+    let kinds = resources
         .iter()
         .filter(|(_, all)| !all.is_empty())
         .map(|(kind, all)| {
@@ -85,12 +86,12 @@ fn section(things: &Things, defaults: &Defaults) -> Map<String, Value> {
 }
 
 fn resource(kind: &str, config: &Value, defaults: &Value) -> Value {
-    let mut fields = Fields::of(kind, config);
+    let mut fields = Fields::from_config(kind, config);
     let version = fields.values.remove(VERSION);
     let mut written = fields.body(kind).as_object().cloned().unwrap_or_default();
     written.retain(|name, value| {
         defaults.get(name) != Some(value) && Some(name.as_str()) != trial_field(kind)
     });
-    written.extend(version.iter().flat_map(|it| as_written(kind, it)));
+    written.extend(version.iter().flat_map(|it| to_short_fields(kind, it)));
     written.into()
 }

@@ -67,17 +67,17 @@ pub(super) struct Resource {
     pub(super) secrets: Secrets,
     pub(super) components: Vec<Component>,
     pub(super) rollout: Rollout,
-    /// Its text, for locating the broker's errors.
+    /// The YAML entry, for locating the broker's errors in the file.
     source: Entry,
 }
 
 impl Resource {
-    /// Its fields as the file spells them, without defaults.
+    /// Returns the fields as the file spells them, without defaults.
     pub(super) fn declared(&self, kind: &str) -> Fields {
-        self.secrets.outlined(Fields::of(kind, &self.body))
+        self.secrets.outlined(Fields::from_config(kind, &self.body))
     }
 
-    /// Changes whenever the file changes anything but the value of a secret.
+    /// Returns a digest of the resource, which covers everything except the values of secrets.
     pub(super) fn digest(&self) -> String {
         let outlines = self.secrets.outlined(Fields::default()).values;
         digest(&json!([self.body, outlines]))
@@ -103,12 +103,13 @@ impl Project {
         let file = path.display().to_string();
         let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
         let directory = Directory(parent.unwrap_or(Path::new(".")).to_owned());
-        let read = yaml::parse(text).and_then(|root| Self::of(root, &directory, environment));
-        let project = read.map_err(|error| located(&file, &error))?;
+        let read =
+            yaml::parse(text).and_then(|root| Self::from_yaml(root, &directory, environment));
+        let project = read.map_err(|error| to_usage_error(&file, &error))?;
         Ok(Self { file, ..project })
     }
 
-    /// The names of the environments in the text of a project file.
+    /// Returns the names of the environments in the text of a project file.
     pub(super) fn environments(text: &str) -> Vec<String> {
         let all = yaml::parse(text)
             .ok()
@@ -117,17 +118,17 @@ impl Project {
         entries.map(|it| it.key.clone()).collect()
     }
 
-    fn of(
+    fn from_yaml(
         mut root: Node,
         directory: &Directory,
         environment: Option<&str>,
     ) -> Result<Self, Invalid> {
         check_keys(&root)?;
-        let none = Node {
+        let empty = Node {
             at: Position::START,
             content: Content::Map(Vec::new()),
         };
-        let environments = root.remove("environments").unwrap_or(none);
+        let environments = root.remove("environments").unwrap_or(empty);
         Variables::new(&environments, environment)?.substitute(&mut root)?;
         let name = project_name(&root)?;
         let rollout = root
@@ -162,10 +163,11 @@ impl Project {
         }
         let resources = reader.resources;
         let is_declared = |kind: &str, name: &str| {
-            let (account, name) = name
-                .split_once(':')
-                .map_or((None, name), |it| (Some(it.0), it.1));
-            resources.contains_key(&Key::new(account, kind, name))
+            let key = match name.split_once(':') {
+                Some((account, name)) => Key::new(Some(account), kind, name),
+                None => Key::new(None, kind, name),
+            };
+            resources.contains_key(&key)
         };
         let tests = root
             .get("tests")
@@ -180,20 +182,21 @@ impl Project {
         })
     }
 
-    /// Reads the secrets, which replace their stand-ins.
+    /// Reads the values of the secrets, which replace their placeholders.
     pub(in crate::config) fn read_secrets(&mut self) -> Result<()> {
         let mut all = self.resources.values_mut().map(|it| &mut it.secrets);
         Ok(all
             .try_for_each(Secrets::read)
-            .map_err(|error| located(&self.file, &error))?)
+            .map_err(|error| to_usage_error(&self.file, &error))?)
     }
 
-    /// `FILE:LINE:COLUMN`.
+    /// Formats a position as `FILE:LINE:COLUMN`.
     pub(super) fn place(&self, at: Position) -> String {
         format!("{}:{}:{}", self.file, at.line, at.column)
     }
 
-    /// The place of the field that a JSON Pointer of the broker names, or else the nearest one.
+    /// Finds the position in the file of the field that a JSON Pointer of the broker names, or else
+    /// of its nearest parent.
     pub(super) fn locate(&self, key: &Key, pointer: &str) -> Option<String> {
         let source = &self.resources.get(key)?.source;
         let (mut at, mut node) = (source.at, &source.value);
@@ -209,7 +212,7 @@ impl Project {
             let item = token
                 .parse()
                 .ok()
-                .and_then(|at: usize| node.items("").ok()?.get(at));
+                .and_then(|index: usize| node.items("").ok()?.get(index));
             // A short form lacks some levels of the API's form, which are skipped.
             if let Some(entry) = keys.find_map(|it| node.entry(it)) {
                 (at, node) = (entry.at, &entry.value);
@@ -221,7 +224,8 @@ impl Project {
     }
 }
 
-fn located(file: &str, Invalid { at, message }: &Invalid) -> Usage {
+fn to_usage_error(file: &str, error: &Invalid) -> Usage {
+    let Invalid { at, message } = error;
     Usage::new(format!("{file}:{}:{}: {message}", at.line, at.column))
 }
 
@@ -285,7 +289,7 @@ fn rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
 
 struct Reader<'d> {
     expander: Expander<'d>,
-    /// The rollout of resources that have none.
+    /// The default for resources without their own `rollout`.
     rollout: Rollout,
     resources: BTreeMap<Key, Resource>,
 }

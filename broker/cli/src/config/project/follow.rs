@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::impact::Impact;
@@ -30,16 +30,35 @@ pub(super) enum State {
     Replaced,
 }
 
+/// The latest deployment of a subscription or admission.
+#[derive(Deserialize)]
+struct Deployment {
+    by: Option<String>,
+    reason: Option<String>,
+    guard: Option<Guard>,
+    score: Option<Score>,
+}
+
+#[derive(Deserialize)]
+struct Guard {
+    min_events: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Score {
+    events: u64,
+}
+
 /// The rollout of the file's version in one subscription or admission.
-pub(super) struct Followed<'i> {
+pub(super) struct TrackedRollout<'i> {
     pub(super) item: &'i Item,
     on: Subscription,
     pub(super) state: State,
-    /// The last sentence about it.
+    /// The last status that was printed.
     pub(super) status: String,
 }
 
-impl<'i> Followed<'i> {
+impl<'i> TrackedRollout<'i> {
     pub(super) fn new(item: &'i Item) -> Option<Self> {
         Some(Self {
             item,
@@ -49,17 +68,16 @@ impl<'i> Followed<'i> {
         })
     }
 
+    /// Fetches the state of the rollout, and a status line for it.
     async fn poll(&self, client: &mut Client) -> Result<(State, String)> {
         let key = &self.item.key;
         let shown = client.get(key.endpoint()).await?;
-        let now = Fields::of(&key.kind, &shown);
+        let now = Fields::from_config(&key.kind, &shown);
         let wanted = self.item.record.fields.get(VERSION);
         let is_wanted = |version: Option<&Value>| version.map(digest).as_ref() == wanted;
-        if let Some((trial, name)) = now
-            .trial
-            .as_ref()
-            .zip(now.trial_name())
-            .filter(|_| is_wanted(now.tried().as_ref()))
+        if let Some(trial) = &now.trial
+            && let Some(name) = now.trial_name()
+            && is_wanted(now.tried().as_ref())
         {
             if trial["migrates"] == true || !trial["guard"]["seconds"].is_null() {
                 return Ok((State::Running, name));
@@ -71,43 +89,35 @@ impl<'i> Followed<'i> {
             ));
         }
         if is_wanted(now.version()) {
-            return Ok((State::Promoted, self.promoted(client)));
+            return Ok((State::Promoted, self.promoted_status(client)));
         }
-        if Record::of(&shown).is_some_and(|it| it.fields.get(VERSION) != wanted) {
+        if Record::from_response(&shown).is_some_and(|it| it.fields.get(VERSION) != wanted) {
             return Ok((State::Replaced, "replaced by another apply".to_owned()));
         }
-        let latest = client
-            .get(self.on.endpoint("deployments").then("latest"))
-            .await?;
-        let reason = latest["reason"]
-            .as_str()
-            .map(|it| format!(": {}", one_line(it)));
-        let by = latest["by"]
-            .as_str()
-            .map(|it| format!(" by {}", one_line(it)));
-        Ok((
-            State::RolledBack,
-            format!(
-                "rolled back{}{}",
-                by.unwrap_or_default(),
-                reason.unwrap_or_default()
-            ),
-        ))
+        let Deployment { by, reason, .. } = self.latest_deployment(client).await?;
+        let mut status = "rolled back".to_owned();
+        status.extend(by.map(|it| format!(" by {}", one_line(&it))));
+        status.extend(reason.map(|it| format!(": {}", one_line(&it))));
+        Ok((State::RolledBack, status))
     }
 
-    /// How far the guard of an open trial is, since a rollout without events looks like any other.
-    pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
+    async fn latest_deployment(&self, client: &mut Client) -> Result<Deployment> {
         let endpoint = self.on.endpoint("deployments").then("latest");
-        let get = async |client: &mut Client| client.get(endpoint).await;
-        let latest = in_account(client, self.item.key.account.as_ref(), get)
-            .await
-            .ok()?;
-        let needed = latest["guard"]["min_events"].as_u64()?;
-        let seen = latest["score"]["events"].as_u64().unwrap_or_default();
+        client.get_as(endpoint).await
+    }
+
+    /// Describes how many events the guard still needs, which explains a rollout that does not
+    /// advance.
+    pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
+        let get = async |client: &mut Client| self.latest_deployment(client).await;
+        let account = self.item.key.account.as_ref();
+        let latest = in_account(client, account, get).await.ok()?;
+        let needed = latest.guard?.min_events?;
+        let seen = latest.score.map_or(0, |it| it.events);
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
-    fn promoted(&self, client: &Client) -> String {
+    fn promoted_status(&self, client: &Client) -> String {
         let counts = self.item.impact.as_ref().and_then(Impact::counts);
         let has_redo = !self.on.is_admission() && !self.item.is_stateful;
         let Some(counts) = counts.filter(|it| has_redo && it.changed > 0) else {
@@ -118,31 +128,28 @@ impl<'i> Followed<'i> {
             self.on, counts.from_sequence
         );
         format!(
-            "the new version handles all events\n  To correct the earlier ones that still wait:\n    {}",
+            "the new version handles all events\n  To correct the earlier ones that still \
+             wait:\n    {}",
             self.command(client, &redo, &[])
         )
     }
 
     fn command(&self, client: &Client, command: &str, operands: &[&str]) -> String {
-        let account = self
-            .item
-            .key
-            .account
-            .as_ref()
-            .map(|it| format!(" --account {it}"));
-        client.hints.command(
-            &format!("{command}{}", account.unwrap_or_default()),
-            operands,
-        )
+        let mut command = command.to_owned();
+        if let Some(account) = &self.item.key.account {
+            command += &format!(" --account {account}");
+        }
+        client.hints.command(&command, operands)
     }
 }
 
-/// Calls `on_change` whenever the status of a rollout changes.
+/// Polls the rollouts until all have ended or `wait` is over. Calls `on_change` for each new
+/// status.
 pub(super) async fn follow(
     client: &mut Client,
-    rollouts: &mut [Followed<'_>],
+    rollouts: &mut [TrackedRollout<'_>],
     wait: Duration,
-    on_change: impl Fn(&Followed<'_>) -> Result<()>,
+    on_change: impl Fn(&TrackedRollout<'_>) -> Result<()>,
 ) -> Result<()> {
     let began = Instant::now();
     loop {
@@ -155,8 +162,8 @@ pub(super) async fn follow(
                     (rollout.state, rollout.status) = now;
                     on_change(rollout)?;
                 }
-                // The rollout survives a change of leader, and so does the wait for it.
-                Err(error) if failure::may_pass(&error) && !is_last => {}
+                // The rollout survives a change of leader, so transient errors are retried.
+                Err(error) if failure::is_transient(&error) && !is_last => {}
                 Err(error) => return Err(error.context(rollout.item.key.to_string())),
             }
         }

@@ -1,4 +1,4 @@
-//! What a change would have done to recent events, without any of their values.
+//! Summarizes what a change would have done to recent events, without any of their values.
 //!
 //! A plan is posted in pull requests. It has counts, queues, error codes and paths, but no example
 //! and no error message, since those quote events.
@@ -22,8 +22,9 @@ const KEY_EVENTS_MIN: u64 = 5;
 
 /// The member `impact` of the response to a dry run.
 #[derive(Default, Deserialize)]
-pub(super) struct Facts {
-    /// False in the default, which stands for a version that the broker could not examine.
+pub(super) struct VersionFacts {
+    /// False only in `Facts::default()`, which stands for a version that the broker could not
+    /// examine.
     #[serde(skip, default = "yes")]
     pub(super) is_known: bool,
     pub(super) events_last_hour: u64,
@@ -33,7 +34,9 @@ pub(super) struct Facts {
     #[serde(skip)]
     pub(super) few_keys: Option<usize>,
     backtest: Option<u64>,
+    /// The time of the backtest's first event.
     since: Option<String>,
+    /// The reason why no backtest was started.
     problem: Option<Problem>,
 }
 
@@ -100,11 +103,55 @@ struct Failure {
     count: u64,
 }
 
-/// The words of a project's settings. Its readers know them, so they reveal nothing.
+/// The report of a backtest, without its examples and messages.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Report {
+    events: u64,
+    from_sequence: u64,
+    to_sequence: u64,
+    filtered: u64,
+    same: u64,
+    changed: u64,
+    rerouted: Changes,
+    edited: Changes,
+    newly_failing: Changes,
+    newly_passing: Changes,
+    state: Option<ReportState>,
+}
+
+/// The events with one kind of change. Each kind has only one of the lists.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Changes {
+    count: u64,
+    routes: Vec<Move>,
+    paths: Vec<Edit>,
+    other_paths: u64,
+    reasons: Vec<Failure>,
+}
+
+#[derive(Deserialize)]
+struct ReportState {
+    timers: Option<ReportTimers>,
+}
+
+#[derive(Deserialize)]
+struct ReportTimers {
+    compared: u64,
+}
+
+#[derive(Deserialize)]
+struct Backtest {
+    report: Report,
+}
+
+/// The words in a project's settings. The readers of a plan know them, so showing them reveals
+/// nothing.
 pub(super) struct Vocabulary(BTreeSet<String>);
 
 impl Vocabulary {
-    pub(super) fn of<'v>(settings: impl Iterator<Item = &'v Value>) -> Self {
+    pub(super) fn from_settings<'v>(settings: impl Iterator<Item = &'v Value>) -> Self {
         let mut words = BTreeSet::from(["*", "data", "delay_ms"].map(str::to_owned));
         for text in settings.map(Value::to_string) {
             let text = text.replace("\\n", " ");
@@ -119,17 +166,19 @@ impl Vocabulary {
         Self(words)
     }
 
-    /// A key that occurs in so many events, or `*` if it may be data, such as an email address.
+    /// Returns `key`, which occurs in `events` events, or `*` if it may be data such as an email
+    /// address.
     fn key<'k>(&self, key: &'k str, events: u64) -> &'k str {
         let is_known = self.0.contains(key) || events >= KEY_EVENTS_MIN && is_field_name(key);
         if is_known { key } else { "*" }
     }
 }
 
+/// Returns whether `key` looks like the name of a field, rather than a value.
 fn is_field_name(key: &str) -> bool {
     let stem = key.trim_end_matches(|it: char| it.is_ascii_digit());
     // Tokens, as in `Ab_live_x`, mix cases and separators. No naming convention does.
-    let has = |is_so: fn(&u8) -> bool| stem.as_bytes().iter().any(is_so);
+    let has = |predicate: fn(&u8) -> bool| stem.as_bytes().iter().any(predicate);
     let is_mixed = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
     (1..=32).contains(&stem.len())
         && !(is_mixed && stem.contains(['_', '-']))
@@ -147,10 +196,10 @@ impl Impact {
     }
 
     /// Waits for the backtest that a dry run has started.
-    pub(super) async fn of(
+    pub(super) async fn wait_for_backtest(
         client: &mut Client,
         on: &Subscription,
-        facts: &Facts,
+        facts: &VersionFacts,
         known: &Vocabulary,
     ) -> Result<Self> {
         let Some(id) = facts.backtest else {
@@ -171,13 +220,18 @@ impl Impact {
             ..Wait::default()
         };
         let task = wait_for_task(client, endpoint, started, wait).await?;
-        if decode::<Task>(&task)?.state != TaskState::Done {
-            let code = task["obstacle"]["code"].as_str().unwrap_or("cancelled");
+        let Task {
+            state, obstacle, ..
+        } = decode(&task)?;
+        if state != TaskState::Done {
+            let code = obstacle.and_then(|it| it.code);
+            let code = code.as_deref().unwrap_or("cancelled");
             return Ok(Self::not_checked(format!(
                 "the backtest did not finish ({code})"
             )));
         }
-        let counts = Counts::of(&task["report"], facts.since.clone(), known)?;
+        let Backtest { report } = decode(&task)?;
+        let counts = Counts::new(report, facts.since.clone(), known);
         Ok(match counts.events {
             0 => Self::not_checked(format!("topic {} has no retained events", on.topic)),
             _ => Self::Checked(Box::new(counts)),
@@ -191,7 +245,7 @@ impl Impact {
         }
     }
 
-    /// A heading, and a line for each effect. A topic refuses the events that it fails on.
+    /// Returns a heading, and a line for each effect. For a topic, failures are worded as refusals.
     pub(super) fn lines(&self, is_topic: bool) -> (String, Vec<String>) {
         match self {
             Self::Checked(counts) => (counts.heading(), counts.effects(is_topic)),
@@ -204,17 +258,10 @@ impl Impact {
 }
 
 impl Counts {
-    fn of(report: &Value, since: Option<String>, known: &Vocabulary) -> Result<Self> {
-        let number = |pointer| {
-            report
-                .pointer(pointer)
-                .and_then(Value::as_u64)
-                .unwrap_or_default()
-        };
-        let changed = number("/changed");
+    fn new(report: Report, since: Option<String>, known: &Vocabulary) -> Self {
         let mut codes = BTreeMap::<String, u64>::new();
-        for Failure { code, count } in decode::<Vec<_>>(&report["newly_failing"]["reasons"])? {
-            // A plugin chooses its codes, so one can be a value of an event too.
+        for Failure { code, count } in report.newly_failing.reasons {
+            // A plugin chooses its error codes, so a code can be a value from an event.
             let shown = if is_field_name(&code) {
                 &code
             } else {
@@ -222,32 +269,29 @@ impl Counts {
             };
             *codes.entry(shown.to_owned()).or_default() += count;
         }
-        Ok(Self {
-            events: number("/events"),
-            timers: number("/state/timers/compared"),
+        let failures = codes
+            .into_iter()
+            .map(|(code, count)| Failure { code, count });
+        let timers = report.state.and_then(|it| it.timers);
+        Self {
+            events: report.events,
+            timers: timers.map_or(0, |it| it.compared),
             since,
-            from_sequence: number("/from_sequence"),
-            last_sequence: number("/to_sequence"),
+            from_sequence: report.from_sequence,
+            last_sequence: report.to_sequence,
             is_after_admission: false,
-            filtered: number("/filtered"),
-            same: number("/same"),
-            changed,
-            rerouted: number("/rerouted/count"),
-            edited: number("/edited/count"),
-            newly_failing: number("/newly_failing/count"),
-            newly_passing: number("/newly_passing/count"),
-            moves: decode(&report["rerouted"]["routes"])?,
-            edits: hide_keys(
-                &decode::<Vec<_>>(&report["edited"]["paths"])?,
-                known,
-                changed,
-            ),
-            other_edits: number("/edited/other_paths"),
-            failures: codes
-                .into_iter()
-                .map(|(code, count)| Failure { code, count })
-                .collect(),
-        })
+            filtered: report.filtered,
+            same: report.same,
+            changed: report.changed,
+            rerouted: report.rerouted.count,
+            edited: report.edited.count,
+            newly_failing: report.newly_failing.count,
+            newly_passing: report.newly_passing.count,
+            moves: report.rerouted.routes,
+            edits: hide_keys(&report.edited.paths, known, report.changed),
+            other_edits: report.edited.other_paths,
+            failures: failures.collect(),
+        }
     }
 
     fn heading(&self) -> String {
@@ -278,9 +322,10 @@ impl Counts {
         let failures = self.failures.iter();
         lines.extend(failures.map(|it| format!("{} would {verb} ({})", it.count, it.code)));
         let unlisted = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
-        let same = match self.is_after_admission {
-            true => "the same, but what the old admission removed or refused CANNOT be checked",
-            false => "the same",
+        let same = if self.is_after_admission {
+            "the same, but what the old admission removed or refused CANNOT be checked"
+        } else {
+            "the same"
         };
         let others = [
             (unlisted, "move", "in other ways"),
@@ -299,11 +344,11 @@ impl Counts {
 fn hide_keys(edits: &[Edit], known: &Vocabulary, changed: u64) -> Vec<Edit> {
     let mut shown: Vec<Edit> = Vec::new();
     for edit in edits {
-        // A key occurs in at least as many events as any one path has it.
+        // The highest count of a path with the key is a lower bound for the key's events.
         let events = |key: &str| {
             let with_key = edits
                 .iter()
-                .filter(|it| it.path.split('/').any(|own| own == key));
+                .filter(|it| it.path.split('/').any(|segment| segment == key));
             with_key.map(|it| it.count).max().unwrap_or_default()
         };
         let keys = edit.path.split('/').skip(1);
@@ -324,7 +369,7 @@ fn hide_keys(edits: &[Edit], known: &Vocabulary, changed: u64) -> Vec<Edit> {
     shown
 }
 
-/// "1 moves to a", "2 move to a".
+/// Conjugates `verb` for `number`: "1 moves to a", "2 move to a".
 fn sentence(number: u64, verb: &str, rest: &str) -> String {
     let ending = match number {
         1 if verb.ends_with("go") => "es",
@@ -386,8 +431,8 @@ mod tests {
         let report = json!({"events": 40, "changed": 30, "same": 10, "edited": {"paths": paths},
             "rerouted": {"routes": []},
             "newly_failing": {"reasons": [{"code": "ann@example.com", "count": 9, "detail": "x"}]}});
-        let known = Vocabulary::of([json!({"jq": "del(.total)"})].iter());
-        let counts = Counts::of(&report, None, &known).expect("a report");
+        let known = Vocabulary::from_settings([json!({"jq": "del(.total)"})].iter());
+        let counts = Counts::new(decode(&report).expect("a report"), None, &known);
         let expected = [
             "1 loses /total",
             "20 lose /address2",

@@ -1,4 +1,4 @@
-//! [`Plan`]: the result of comparing a project with a broker.
+//! The data of a plan, which is the result of comparing a project with a broker.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::file::Component;
 use super::impact::Impact;
 use super::loss::Loss;
-use super::merge::{Merge, Standing};
+use super::merge::{Merge, VersionState};
 use super::record::Record;
 use super::strategy::Strategy;
 use crate::config::change::{Change, Verb};
@@ -67,9 +67,9 @@ impl fmt::Display for Blocker {
     }
 }
 
-/// A resource as the broker has it.
+/// A resource as the broker stores it.
 #[derive(Clone, Debug)]
-pub(super) struct Present {
+pub(super) struct StoredResource {
     pub(super) fields: Fields,
     pub(super) record: Option<Record>,
     /// The entity tag of its version.
@@ -104,18 +104,19 @@ impl Action {
     }
 }
 
-/// A resource that needs a write, or that people should know about.
+/// A resource that needs a write, or that the plan reports.
 #[derive(Debug)]
 pub(super) struct Item {
     pub(super) key: Key,
     pub(super) action: Action,
-    pub(super) present: Option<Present>,
+    pub(super) current: Option<StoredResource>,
     /// The file's fields with their defaults; empty for a deletion.
+    /// The result of comparing the file, the broker and the record.
     pub(super) wanted: Fields,
     pub(super) merge: Merge,
     /// The fields once everything is written and promoted.
     pub(super) result: Fields,
-    /// The record at that time.
+    /// The record that is stored with `result`.
     pub(super) record: Record,
     pub(super) differences: Vec<Difference>,
     pub(super) put: Option<Write>,
@@ -130,11 +131,11 @@ pub(super) struct Item {
 }
 
 impl Item {
-    pub(super) fn new(key: &Key, action: Action, present: Option<Present>) -> Self {
+    pub(super) fn new(key: &Key, action: Action, current: Option<StoredResource>) -> Self {
         Self {
             key: key.clone(),
             action,
-            present,
+            current,
             wanted: Fields::default(),
             merge: Merge::default(),
             result: Fields::default(),
@@ -161,25 +162,25 @@ impl Item {
         });
     }
 
-    /// Whether the project takes over a resource that is not its own yet.
+    /// Returns whether the project takes over an existing resource that it does not own yet.
     pub(super) fn is_adopted(&self) -> bool {
-        let is_own = |it: &Present| {
+        let is_own = |it: &StoredResource| {
             it.record
                 .as_ref()
                 .is_some_and(|it| it.project == self.record.project)
         };
-        self.put.is_some() && self.present.as_ref().is_some_and(|it| !is_own(it))
+        self.put.is_some() && self.current.as_ref().is_some_and(|it| !is_own(it))
     }
 
-    /// Whether the broker differs from the file, and stays that way.
+    /// Returns whether the broker differs from the file, and stays that way.
     pub(super) fn has_drift(&self) -> bool {
-        !self.merge.drifted.is_empty() || self.merge.standing == Some(Standing::RolledBack)
+        !self.merge.drifted.is_empty() || self.merge.version_state == Some(VersionState::RolledBack)
     }
 
-    /// Its `PUT`, without the record.
+    /// Builds the item's `PUT`, without the record.
     pub(super) fn put_change(&self) -> Option<Change> {
         let body = self.put.as_ref()?.body.clone();
-        let verb = if self.present.is_some() {
+        let verb = if self.current.is_some() {
             Verb::Change(body)
         } else {
             Verb::Create(body)
@@ -187,19 +188,26 @@ impl Item {
         Some(Change::new(&self.key, verb))
     }
 
-    /// Its deployment, without the record.
+    /// Builds the item's deployment, without the record.
     pub(super) fn deployment_change(&self) -> Option<Change> {
         let body = self.deployment.as_ref()?.body.clone();
         Some(Change::new(&self.key, Verb::Deploy(body)))
     }
 }
 
+/// A component that the broker lacks.
+#[derive(Debug)]
+pub(super) struct Upload {
+    /// The account, unless it is the client's own.
+    pub(super) account: Option<String>,
+    pub(super) component: Component,
+}
+
 #[derive(Debug)]
 pub(super) struct Plan {
     /// In the order of the writes. Deletions come last.
     pub(super) items: Vec<Item>,
-    /// The components that the broker lacks, each with its account.
-    pub(super) uploads: Vec<(Option<String>, Component)>,
+    pub(super) uploads: Vec<Upload>,
     pub(super) notes: Vec<String>,
 }
 
@@ -208,7 +216,7 @@ impl Plan {
         self.items.iter().filter(|it| it.action == action).count()
     }
 
-    /// The exit code for the gravest blocker.
+    /// Returns the exit code of the most severe blocker, if there is one.
     pub(super) fn blocked(&self) -> Option<Exit> {
         self.items
             .iter()

@@ -1,17 +1,20 @@
-//! The data that a change can destroy.
+//! Finds the data that a change can destroy.
 
 use anyhow::Result;
-use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::client::{Client, Endpoint};
+use crate::client::Client;
+use crate::client::response::{Cursor, Page, Queue};
 use crate::config::fields::Fields;
 use crate::config::key::{Key, in_account};
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::failure::Problem;
+use crate::messaging::parked;
 use crate::output::count;
 
-/// The cause of a [`Loss`] when the resource itself goes.
+/// The cause of a [`Loss`] when the resource is deleted.
 pub(super) const DELETION: &str = "the deletion";
 
 /// The cause of a [`Loss`] when a rollout resets a plugin's state.
@@ -21,14 +24,14 @@ pub(super) const RESET: &str = "`state: reset`";
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Loss {
     pub(super) cause: String,
-    /// What the resource holds now, such as "3 messages".
+    /// The data that the resource holds now, such as "3 messages".
     pub(super) holds: String,
 }
 
-/// The setting with which the broker would drop data that it keeps now.
+/// Names the changed setting that would make the broker drop stored data, if there is one.
 pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<String> {
     let is_lower = |field: &&str| {
-        // An absent limit is none, except that no rewind means 0 seconds.
+        // An absent limit means unlimited, but an absent `rewind_seconds` means 0.
         let absent = if *field == "rewind_seconds" {
             0
         } else {
@@ -44,8 +47,9 @@ pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<Strin
             .find(is_lower)
             .map(|it| format!("the lower `{it}`"))
     };
-    let becomes = |field: &str, is_so: fn(&Value) -> bool| {
-        (!is_so(before.get(field)) && is_so(after.get(field))).then(|| format!("the new `{field}`"))
+    let becomes = |field: &str, predicate: fn(&Value) -> bool| {
+        (!predicate(before.get(field)) && predicate(after.get(field)))
+            .then(|| format!("the new `{field}`"))
     };
     match kind {
         "queues" => {
@@ -68,14 +72,14 @@ pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<Strin
     }
 }
 
-/// The loss, unless the resource holds nothing. `present` are its settings.
+/// Returns the loss, unless the resource is empty. `current` has its settings.
 pub(super) async fn find(
     client: &mut Client,
     key: &Key,
-    present: &Fields,
+    current: &Fields,
     cause: &str,
 ) -> Result<Option<Loss>> {
-    let counted = async |client: &mut Client| holdings(client, key, present).await;
+    let counted = async |client: &mut Client| holdings(client, key, current).await;
     let holds = match in_account(client, key.account.as_ref(), counted).await {
         Ok(all) => all.join(", "),
         Err(error) => {
@@ -87,51 +91,52 @@ pub(super) async fn find(
     Ok((!holds.is_empty()).then_some(Loss { cause, holds }))
 }
 
-async fn holdings(client: &mut Client, key: &Key, present: &Fields) -> Result<Vec<String>> {
-    let number = |value: &Value| value.as_u64().unwrap_or_default();
+#[derive(Deserialize)]
+struct Topic {
+    counters: Option<TopicCounters>,
+}
+
+#[derive(Deserialize)]
+struct TopicCounters {
+    kept: u64,
+}
+
+#[derive(Deserialize)]
+struct PluginState {
+    keys: u64,
+}
+
+/// Lists the data that a resource holds, as in "3 messages".
+async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Vec<String>> {
     let mut counts = Vec::new();
     match (key.kind.as_str(), key.deployable()) {
         ("queues", _) => {
-            let counters = &client.get(key.endpoint()).await?["counters"];
-            let states = ["ready", "leased", "delayed", "rewindable"];
-            counts.push((
-                states.iter().map(|it| number(&counters[it])).sum(),
-                "message",
-            ));
+            let queue: Queue = client.get_as(key.endpoint()).await?;
+            let counters = queue.counters.unwrap_or_default();
+            let unacked = counters.ready + counters.leased + counters.delayed;
+            counts.push((unacked + counters.rewindable, "message"));
         }
         (TOPICS, _) => {
-            let topic = client
-                .get(key.endpoint().query("usage", Some(true)))
-                .await?;
-            counts.push((number(&topic["counters"]["kept"]), "retained event"));
+            let endpoint = key.endpoint().query("usage", Some(true));
+            let topic: Topic = client.get_as(endpoint).await?;
+            counts.push((topic.counters.map_or(0, |it| it.kept), "retained event"));
         }
         (SUBSCRIPTIONS, Some(on)) => {
-            // A name sorts before all others that it is a prefix of.
-            let list =
-                Endpoint::of(["v1", TOPICS, &on.topic, SUBSCRIPTIONS]).query("usage", Some(true));
-            let page = client
-                .get(list.query("prefix", Some(&on.name)).query("limit", Some(1)))
-                .await?;
-            counts.push((
-                number(&page["items"][0]["counters"]["parked"]),
-                "parked event",
-            ));
-            if present.get("run") == "from_events" {
-                let cursor = client.get(on.endpoint("cursor")).await?;
-                let state = client
-                    .get(on.endpoint("state").query("limit", Some(1)))
-                    .await?;
-                counts.push((number(&cursor["lag"]), "unprocessed event"));
-                counts.push((number(&cursor["timers"]["pending"]), "timer"));
-                counts.push((number(&state["keys"]), "state key"));
+            counts.push((parked::count(client, &on).await?, "parked event"));
+            if current.get("run") == "from_events" {
+                let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
+                let endpoint = on.endpoint("state").query("limit", Some(1));
+                let state: PluginState = client.get_as(endpoint).await?;
+                counts.push((cursor.lag, "unprocessed event"));
+                counts.push((cursor.timers.map_or(0, |it| it.pending), "timer"));
+                counts.push((state.keys, "state key"));
             }
         }
         ("users", _) => {
-            let keys = client.get(key.endpoint().then("keys")).await?;
-            let keys = keys["items"].as_array().map_or(0, Vec::len);
-            counts.push((keys as u64, "key"));
+            let keys: Page<IgnoredAny> = client.get_as(key.endpoint().then("keys")).await?;
+            counts.push((keys.items.len() as u64, "key"));
         }
-        ("links", _) if present.get("direction") == "outbound" => {
+        ("links", _) if current.get("direction") == "outbound" => {
             return Ok(vec![
                 "any events that it has not transferred yet".to_owned(),
             ]);
@@ -139,7 +144,7 @@ async fn holdings(client: &mut Client, key: &Key, present: &Fields) -> Result<Ve
         _ => {}
     }
     let held = counts.into_iter().filter(|(number, _)| *number > 0);
-    Ok(held.map(|(number, thing)| count(number, thing)).collect())
+    Ok(held.map(|(number, noun)| count(number, noun)).collect())
 }
 
 #[cfg(test)]
@@ -170,7 +175,7 @@ mod tests {
             (dropping(2), dropping(1), true),
             (dropping(1), dropping(2), false),
         ] {
-            let [old, new] = [&before, &after].map(|it| Fields::of("queues", it));
+            let [old, new] = [&before, &after].map(|it| Fields::from_config("queues", it));
             assert_eq!(
                 cause("queues", &old, &new).is_some(),
                 expected,

@@ -1,4 +1,4 @@
-//! The one comparison of a plan: the file, the broker, and the record of the last apply.
+//! The three-way comparison of a resource: the file, the broker, and the record of the last apply.
 //!
 //! | since the last apply | result |
 //! |---|---|
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use super::record::{Digests, Record, digest, digests};
 use crate::config::fields::{Fields, PAUSES, VERSION};
 
-/// What the file is compared with, beside the broker.
+/// The common ancestor of the file and the broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Baseline<'r> {
     /// The record of the last apply.
@@ -24,9 +24,9 @@ pub(super) enum Baseline<'r> {
     OverwrittenButPauses,
 }
 
-/// What has become of the file's version, if it is not simply in force.
+/// The state of the file's version, unless it is in force.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Standing {
+pub(super) enum VersionState {
     OnTrial,
     RolledBack,
 }
@@ -37,15 +37,24 @@ pub(super) struct Merge {
     pub(super) written: Vec<String>,
     pub(super) drifted: Vec<String>,
     pub(super) conflicting: Vec<String>,
-    /// Whether the open trial gives way to the file's version.
+    /// Whether the file's version replaces the open trial.
     pub(super) ends_trial: bool,
-    pub(super) standing: Option<Standing>,
+    pub(super) version_state: Option<VersionState>,
+}
+
+/// The digests of one field on the three sides. A side that lacks the field has none.
+#[derive(Clone, Copy)]
+struct Sides<'a> {
+    file: Option<&'a String>,
+    broker: Option<&'a String>,
+    last: Option<&'a String>,
 }
 
 impl Merge {
-    /// `wanted` has the digests of the file's fields.
-    pub(super) fn of(wanted: &Digests, present: &Fields, baseline: Baseline<'_>) -> Self {
-        let stored = digests(present);
+    /// Compares the digests of the file's fields, `wanted`, with the `current` fields and the
+    /// baseline.
+    pub(super) fn compare(wanted: &Digests, current: &Fields, baseline: Baseline<'_>) -> Self {
+        let stored = digests(current);
         let applied = |field: &str| match baseline {
             Baseline::Applied(record) => record.fields.get(field),
             Baseline::Adopted | Baseline::OverwrittenButPauses if PAUSES.contains(&field) => None,
@@ -55,8 +64,9 @@ impl Merge {
         for field in BTreeSet::from_iter(wanted.keys().chain(stored.keys())) {
             let (file, broker, last) = (wanted.get(field), stored.get(field), applied(field));
             if field == VERSION {
-                let tried = present.tried().as_ref().map(digest);
-                merge.version([file, broker, last], tried.as_ref(), baseline);
+                let tried = current.tried().as_ref().map(digest);
+                let sides = Sides { file, broker, last };
+                merge.compare_version(sides, tried.as_ref(), baseline);
             } else if file == broker {
                 continue;
             } else if file == last {
@@ -70,14 +80,15 @@ impl Merge {
         merge
     }
 
-    /// A version and its trial count as one field. The project's own trial, and its rollback, are
-    /// no change by hand.
-    fn version(
+    /// Compares the version and its trial as one field. The project's own trial, and its rollback,
+    /// do not count as drift.
+    fn compare_version(
         &mut self,
-        [file, broker, last]: [Option<&String>; 3],
+        sides: Sides<'_>,
         tried: Option<&String>,
         baseline: Baseline<'_>,
     ) {
+        let Sides { file, broker, last } = sides;
         let (is_rolled_back, is_own_trial, overwrites) = match baseline {
             Baseline::Applied(record) => (broker == record.previous.as_ref(), tried == last, false),
             Baseline::Adopted => (false, false, false),
@@ -88,13 +99,14 @@ impl Merge {
             None => broker == last || is_rolled_back,
         };
         if tried == file {
-            self.standing = Some(Standing::OnTrial);
+            self.version_state = Some(VersionState::OnTrial);
         } else if tried.is_none() && broker == file {
             // The file's version is in force.
         } else if file == last && !overwrites {
-            match tried.is_none() && is_rolled_back {
-                true => self.standing = Some(Standing::RolledBack),
-                false => self.drifted.push(VERSION.to_owned()),
+            if tried.is_none() && is_rolled_back {
+                self.version_state = Some(VersionState::RolledBack);
+            } else {
+                self.drifted.push(VERSION.to_owned());
             }
         } else if is_own {
             self.ends_trial = tried.is_some();
@@ -128,20 +140,20 @@ mod tests {
         let lists = lists.into_iter().filter(|(_, fields)| !fields.is_empty());
         let mut words = Vec::from_iter(lists.map(|(word, _)| word.to_owned()));
         words.extend(merge.ends_trial.then(|| "end".to_owned()));
-        words.extend(merge.standing.map(|it| format!("{it:?}")));
+        words.extend(merge.version_state.map(|it| format!("{it:?}")));
         words.join(" ")
     }
 
-    /// `1` is a version, and `12` the same with version 2 on trial.
+    /// Builds a subscription: `1` has version 1, and `12` also has version 2 on trial.
     fn subscription(versions: &str) -> Fields {
-        let to = |at: usize| versions.get(at..=at).map(|it| json!({ "queue": it }));
+        let to = |index: usize| versions.get(index..=index).map(|it| json!({ "queue": it }));
         let canary = to(1).map(|to| json!({"plugins": [], "to": to, "share_percent": 10}));
-        Fields::of("subscriptions", &json!({"to": to(0), "canary": canary}))
+        Fields::from_config("subscriptions", &json!({"to": to(0), "canary": canary}))
     }
 
     #[test]
     fn a_field_follows_the_side_that_changed() {
-        let queue = |ttl: Value| Fields::of("queues", &json!({ "ttl_seconds": ttl }));
+        let queue = |ttl: Value| Fields::from_config("queues", &json!({ "ttl_seconds": ttl }));
         let record = Record {
             fields: digests(&queue(json!(1))),
             ..Record::default()
@@ -153,7 +165,7 @@ mod tests {
             (2, 2, ""),
             (2, 3, "conflict"),
         ] {
-            let merge = Merge::of(
+            let merge = Merge::compare(
                 &digests(&queue(json!(file))),
                 &queue(json!(broker)),
                 Baseline::Applied(&record),
@@ -164,19 +176,22 @@ mod tests {
 
     #[test]
     fn only_overwriting_ends_a_pause_that_was_made_by_hand() {
-        let paused = Fields::of("queues", &json!({"push": {"paused": true}}));
-        let wanted = digests(&Fields::of("queues", &json!({"push": {"paused": false}})));
+        let paused = Fields::from_config("queues", &json!({"push": {"paused": true}}));
+        let wanted = digests(&Fields::from_config(
+            "queues",
+            &json!({"push": {"paused": false}}),
+        ));
         let baselines = [
             Baseline::Adopted,
             Baseline::OverwrittenButPauses,
             Baseline::Overwritten,
         ];
-        let results = baselines.map(|it| summary(&Merge::of(&wanted, &paused, it)));
+        let results = baselines.map(|it| summary(&Merge::compare(&wanted, &paused, it)));
         assert_eq!(results, ["drift", "drift", "write"]);
     }
 
     #[test]
-    fn the_own_trial_and_its_rollback_give_way_and_those_of_others_do_not() {
+    fn only_the_projects_own_trial_and_rollback_are_replaced() {
         // The last apply deployed version 2 over version 1.
         let record = Record {
             fields: digests(&subscription("2")),
@@ -204,7 +219,7 @@ mod tests {
             ("1", "14", Baseline::Overwritten, "end"),
             ("2", "1", Baseline::Overwritten, "write"),
         ] {
-            let merge = Merge::of(
+            let merge = Merge::compare(
                 &digests(&subscription(file)),
                 &subscription(broker),
                 baseline,

@@ -1,4 +1,4 @@
-//! Makes a plan. It writes nothing.
+//! Makes a plan, without writing to the broker.
 //!
 //! 1. [`state`] reads the broker.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
@@ -18,7 +18,7 @@ use anyhow::{Result, bail};
 use serde_json::Value;
 
 use super::file::{Component, Project, Resource};
-use super::item::{Action, Blocker, Exit, Item, Plan};
+use super::item::{Action, Blocker, Exit, Item, Plan, Upload};
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
@@ -35,7 +35,7 @@ pub(super) struct Options {
     pub(super) is_for_apply: bool,
     /// The rules of `config apply`: the file wins, and versions switch at once.
     pub(super) overwrites_all: bool,
-    /// Whether the project's resources stay that have left the file.
+    /// Whether to keep the project's resources that were removed from the file.
     pub(super) keeps_removed: bool,
     /// The resources in which the file wins, as in `queue/orders`.
     pub(super) overwritten: BTreeSet<String>,
@@ -61,7 +61,7 @@ pub(super) async fn make(
     };
     let mut items = planner.compare_all(client).await?;
     if !options.overwrites_all {
-        together::await_upstream(&mut items, project);
+        together::block_on_upstream(&mut items, project);
         together::note_renames(&mut items);
         planner.review(client, &mut items).await?;
     }
@@ -84,16 +84,17 @@ pub(super) async fn make(
     Ok(plan)
 }
 
-/// Whether a deletion only has to wait until a subscription's timers have fired.
+/// Returns whether a deletion only has to wait until a subscription's timers have fired.
 fn waits_for_timers(error: &anyhow::Error) -> bool {
-    failure::is(error, "in_use") && error.to_string().contains("its earlier versions")
+    failure::has_code(error, "in_use") && error.to_string().contains("its earlier versions")
 }
 
-async fn checked(client: &mut Client, changes: &[Change], rights: Rights) -> Result<Checked> {
+async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Result<Checked> {
     match dry_run::run(client, changes, rights).await? {
-        DryRun::Checked(checked) => Ok(checked),
+        DryRun::Checked(run_dry) => Ok(run_dry),
         DryRun::Unchecked(why)
-            if failure::is(&why, "limit_reached") || failure::is(&why, "body_too_large") =>
+            if failure::has_code(&why, "limit_reached")
+                || failure::has_code(&why, "body_too_large") =>
         {
             Err(why.context("the changes are too many for one plan: apply the file in parts"))
         }
@@ -102,9 +103,9 @@ async fn checked(client: &mut Client, changes: &[Change], rights: Rights) -> Res
 }
 
 impl Planner<'_> {
-    /// The items of all resources that are not in sync, with the deletions last.
+    /// Builds an item for each resource that is not in sync, with the deletions last.
     async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
-        let mut open = Vec::from_iter(
+        let mut out_of_sync = Vec::from_iter(
             self.project
                 .resources
                 .iter()
@@ -112,31 +113,33 @@ impl Planner<'_> {
         );
         // A new subscription may rely on the change of an existing one.
         let is_new = |key: &Key| !self.state.resources.contains_key(key);
-        open.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
+        out_of_sync.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
         let mut removed = Vec::from_iter(
             self.state
                 .removed(self.project)
                 .filter(|_| !self.options.keeps_removed),
         );
         removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
-        let puts = open
+        let puts = out_of_sync
             .iter()
             .map(|(key, it)| Change::new(key, Verb::Change(self.as_declared(key, it))));
         let deletions = removed.iter().map(|key| Change::new(key, Verb::Delete));
         let changes = Vec::from_iter(puts.chain(deletions));
-        let Checked { accepted, refused } = checked(client, &changes, Rights::Read).await?;
+        let Checked { accepted, refused } = run_dry(client, &changes, Rights::Read).await?;
         let mut items = Vec::new();
-        let accepted = accepted.into_iter().map(|it| (it.at, Ok(it.after)));
-        for (at, result) in accepted.chain(refused.into_iter().map(|(at, error)| (at, Err(error))))
-        {
-            let key = changes[at].key();
+        let accepted = accepted.into_iter().map(|it| (it.index, Ok(it.after)));
+        let refused = refused
+            .into_iter()
+            .map(|(index, error)| (index, Err(error)));
+        for (index, result) in accepted.chain(refused) {
+            let key = changes[index].key();
             items.push(match (self.project.resources.get(&key), result) {
                 (Some(resource), Ok(after)) => self.compare(
                     &key,
                     resource,
                     Some(self.normalized(&key, resource, &after)),
                 ),
-                // A change by hand can rule out the file's old value, as more partitions do.
+                // A manual change can make the file's old value invalid, as adding partitions does.
                 (Some(resource), Err(_)) if self.is_unedited(&key, resource) => {
                     self.compare(&key, resource, None)
                 }
@@ -158,20 +161,20 @@ impl Planner<'_> {
         Ok(items)
     }
 
-    /// The item of a deletion, or of a resource that the broker refuses.
+    /// Builds the item of a deletion, or of a resource that the broker refuses.
     fn without_comparison(
         &self,
         key: &Key,
         resource: Option<&Resource>,
         refusal: Option<anyhow::Error>,
     ) -> Item {
-        let present = self.state.resources.get(key).cloned();
-        let action = match (resource, &present) {
+        let current = self.state.resources.get(key).cloned();
+        let action = match (resource, &current) {
             (None, _) => Action::Delete,
             (_, None) => Action::Create,
             _ => Action::Change,
         };
-        let mut item = Item::new(key, action, present);
+        let mut item = Item::new(key, action, current);
         match refusal {
             Some(error) if waits_for_timers(&error) => {
                 item.notes.push(
@@ -180,24 +183,27 @@ impl Planner<'_> {
                 );
             }
             Some(error) => item.blockers.push(self.refusal(key, &error)),
-            None if action == Action::Delete => self.add_casualties(&mut item),
+            None if action == Action::Delete => self.note_side_effects(&mut item),
             None => {}
         }
         item
     }
 
-    /// The components of a resource that the broker lacks.
+    /// Returns whether the broker lacks one of the resource's components.
     fn lacks_component(&self, key: &Key, resource: &Resource) -> bool {
         let is_missing = |own: &Component| {
             let mut missing = self.state.missing.iter();
-            missing.any(|(account, it)| {
-                *account == key.account && (&it.name, &it.version) == (&own.name, &own.version)
+            missing.any(|Upload { account, component }| {
+                *account == key.account
+                    && component.name == own.name
+                    && component.version == own.version
             })
         };
         resource.components.iter().any(is_missing)
     }
 
-    /// A body that the broker can check: without its stages, if it lacks a component of theirs.
+    /// Removes the stages from `body` if the broker lacks one of their components, so that it can
+    /// check the rest.
     fn checkable(&self, key: &Key, resource: &Resource, mut body: Value) -> Value {
         if let Some(fields) = body
             .as_object_mut()
@@ -208,26 +214,24 @@ impl Planner<'_> {
         body
     }
 
-    /// The `PUT` of a resource as the file has it.
+    /// Builds the body of a resource's `PUT` as the file declares it.
     fn as_declared(&self, key: &Key, resource: &Resource) -> Value {
         let mut body = self.checkable(key, resource, resource.body.clone());
         let (none, declared) = (Fields::default(), resource.declared(&key.kind));
-        let present = self.state.resources.get(key).map_or(&none, |it| &it.fields);
-        resource
-            .secrets
-            .add_to(&mut body, [present, &declared], &[]);
+        let current = self.state.resources.get(key).map_or(&none, |it| &it.fields);
+        resource.secrets.add_to(&mut body, current, &declared, &[]);
         body
     }
 
-    /// The file's fields, from the broker's response to [`Self::as_declared`].
+    /// Returns the file's fields, from the broker's response to [`Self::as_declared`].
     fn normalized(&self, key: &Key, resource: &Resource, after: &Value) -> Fields {
         let mut fields = resource
             .secrets
             .outlined(self.state.fields(&key.kind, after));
         if self.lacks_component(key, resource) {
-            let declared = Fields::of(&key.kind, &resource.body);
+            let declared = Fields::from_config(&key.kind, &resource.body);
             let holder = declared.version().unwrap_or(&resource.body);
-            let stages = Value::from(stages::of(holder));
+            let stages = Value::from(stages::listed_in(holder));
             match fields.values.get_mut(VERSION) {
                 Some(version) => version["plugins"] = stages,
                 None => fields.set("plugins", Some(&stages)),
@@ -236,7 +240,7 @@ impl Planner<'_> {
         fields
     }
 
-    /// A refusal of the broker, with its place in the file.
+    /// Converts a refusal of the broker to a blocker, with its position in the file.
     fn refusal(&self, key: &Key, error: &anyhow::Error) -> Blocker {
         let unknown = Problem::default();
         let problem = error.downcast_ref().unwrap_or(&unknown);
@@ -256,7 +260,7 @@ impl Planner<'_> {
             status: problem.status,
             code: problem.code.clone(),
             detail: match problem.code.as_str() {
-                // Its message quotes results for events.
+                // The broker's message quotes results for events.
                 "impure_plugin" => "the plugin keeps state between events".to_owned(),
                 // An apply never cascades.
                 "in_use" => problem.detail.replace(", or use cascade=true", " first"),
@@ -270,11 +274,12 @@ impl Planner<'_> {
 
     /// Checks the writes of all items, and puts the items into an order in which they succeed.
     async fn check_writes(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
+        // `owners[i]` is the item and the phase of `changes[i]`.
         let (mut changes, mut owners) = (Vec::new(), Vec::new());
         for phase in [Phase::Put, Phase::Deployment, Phase::Deletion] {
-            for (at, item) in items.iter().enumerate() {
+            for (index, item) in items.iter().enumerate() {
                 changes.extend(self.request(item, phase));
-                owners.resize(changes.len(), (at, phase));
+                owners.resize(changes.len(), (index, phase));
             }
         }
         let rights = if self.options.is_for_apply {
@@ -282,23 +287,23 @@ impl Planner<'_> {
         } else {
             Rights::Read
         };
-        let Checked { accepted, refused } = checked(client, &changes, rights).await?;
-        for (at, error) in refused {
-            let (item, phase) = (&mut items[owners[at].0], owners[at].1);
-            if phase != Phase::Deletion || !failure::is(&error, "in_use") {
+        let Checked { accepted, refused } = run_dry(client, &changes, rights).await?;
+        for (index, error) in refused {
+            let (owner, phase) = owners[index];
+            let item = &mut items[owner];
+            if phase != Phase::Deletion || !failure::has_code(&error, "in_use") {
                 item.blockers.push(self.refusal(&item.key, &error));
             }
         }
         let mut order = BTreeMap::new();
-        for (place, it) in accepted
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| owners[it.at].1 == Phase::Put)
-        {
-            let item = &mut items[owners[it.at].0];
-            order.insert(item.key.clone(), place);
+        for (position, change) in accepted.iter().enumerate() {
+            let (owner, Phase::Put) = owners[change.index] else {
+                continue;
+            };
+            let item = &mut items[owner];
+            order.insert(item.key.clone(), position);
             if self.options.is_for_apply {
-                compare::note_secrets(item, it.changed);
+                compare::note_secrets(item, change.changed);
             }
         }
         // Deletions keep the order that the first dry run has found.
@@ -311,7 +316,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// The request of an item in one phase, as far as the broker can check it.
+    /// Builds the request of an item in one phase, if the broker can check it.
     fn request(&self, item: &Item, phase: Phase) -> Option<Change> {
         let resource = self.project.resources.get(&item.key);
         match (phase, resource) {
@@ -323,7 +328,7 @@ impl Planner<'_> {
             (Phase::Deployment, Some(resource)) if !self.lacks_component(&item.key, resource) => {
                 item.deployment_change()
             }
-            // Only the caller's right to delete is still open.
+            // The first dry run has checked everything but the caller's permission.
             (Phase::Deletion, None) if self.options.is_for_apply => {
                 Some(Change::new(&item.key, Verb::Delete))
             }

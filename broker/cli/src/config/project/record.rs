@@ -1,4 +1,4 @@
-//! [`Record`]: what a project last wrote to a resource. The broker stores it with the resource.
+//! The record of a project's last write to a resource. The broker stores it with the resource.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,14 +9,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::config::fields::Fields;
 
-/// The digest of the resource as the file spells it. While that stays, so do those of its fields,
-/// and a plan need not ask the broker for the defaults.
+/// The digest of the resource as the file spells it. While it is unchanged, so are the digests of
+/// the fields, and a plan need not ask the broker for the defaults.
 const SOURCE: &str = "_source";
 
 /// The digest of the version that the project's version has replaced, and that a rollback restores.
 const PREVIOUS: &str = "_previous";
 
-/// The environment of the last write, as a [`Record::word`].
+/// The environment of the last write, encoded by [`Record::encode_name`].
 const ENVIRONMENT: &str = "_environment";
 
 /// Digests by field. An absent field has none.
@@ -35,7 +35,7 @@ pub(super) fn digest(value: &Value) -> String {
     digest_of_bytes(value.to_string().as_bytes())
 }
 
-/// The first 64 bits of the SHA-256, in hex.
+/// Returns the first 64 bits of the SHA-256, in hex.
 pub(super) fn digest_of_bytes(bytes: &[u8]) -> String {
     let mut hex = String::new();
     for byte in &Sha256::digest(bytes)[..8] {
@@ -52,8 +52,8 @@ pub(super) fn digests(fields: &Fields) -> Digests {
 }
 
 impl Record {
-    /// The record in a response that shows a resource.
-    pub(super) fn of(shown: &Value) -> Option<Self> {
+    /// Reads the record in a response that shows a resource.
+    pub(super) fn from_response(shown: &Value) -> Option<Self> {
         #[derive(Deserialize)]
         struct Stored {
             name: String,
@@ -69,8 +69,8 @@ impl Record {
         })
     }
 
-    /// A name in the characters and the length that a record allows.
-    pub(super) fn word(name: &str) -> String {
+    /// Reduces a name to the characters and the length that a record allows.
+    pub(super) fn encode_name(name: &str) -> String {
         let allowed = |it: char| {
             if it.is_ascii_alphanumeric() {
                 it.to_ascii_lowercase()
@@ -86,14 +86,14 @@ impl Record {
         }
     }
 
-    /// The value of the header `Millrace-Project`.
+    /// Returns the value of the header `Millrace-Project`.
     pub(super) fn header(&self) -> String {
-        let own = [
+        let special = [
             (SOURCE, &self.source),
             (PREVIOUS, &self.previous),
             (ENVIRONMENT, &self.environment),
         ];
-        let own = own
+        let special = special
             .into_iter()
             .filter_map(|(name, it)| Some((name, it.as_ref()?)));
         let mut header = self.project.clone();
@@ -101,7 +101,7 @@ impl Record {
             .fields
             .iter()
             .map(|(name, it)| (name.as_str(), it))
-            .chain(own)
+            .chain(special)
         {
             let _ = write!(header, "; {name}={digest}");
         }

@@ -1,4 +1,4 @@
-//! Writes a plan as text, Markdown or JSON. All three have the same facts.
+//! Formats a plan as text, Markdown or JSON, with the same content in each.
 
 use std::fmt::Write as _;
 
@@ -7,14 +7,21 @@ use serde_json::{Value, json};
 
 use super::file::Project;
 use super::item::{Action, Item, Plan};
-use super::merge::Standing;
+use super::merge::VersionState;
 use crate::config::difference::{self, Difference};
 use crate::config::fields::VERSION;
 use crate::config::listing::TOPICS;
 use crate::output::{self, Output, count, one_line};
 
-/// A longer list of resources is cut, except in JSON.
+/// Longer lists of resources are abridged, except in JSON.
 const NAMED_MAX: usize = 10;
+
+struct Totals {
+    create: usize,
+    change: usize,
+    delete: usize,
+    unchanged: usize,
+}
 
 pub(super) struct Report<'r> {
     pub(super) project: &'r Project,
@@ -33,12 +40,12 @@ impl Report<'_> {
         output::write(output::harmless(&text).as_bytes())
     }
 
-    /// The items that people should see.
+    /// Returns the items that the report shows.
     fn items(&self) -> impl Iterator<Item = &Item> {
         self.plan.items.iter().filter(|it| {
             it.action != Action::Keep
                 || it.has_drift()
-                || it.merge.standing.is_some()
+                || it.merge.version_state.is_some()
                 || !it.blockers.is_empty()
         })
     }
@@ -51,23 +58,29 @@ impl Report<'_> {
     fn uploads(&self) -> Vec<String> {
         let uploads = self.plan.uploads.iter();
         uploads
-            .map(|(_, it)| one_line(&format!("{}@{}", it.name, it.version)))
+            .map(|it| one_line(&format!("{}@{}", it.component.name, it.component.version)))
             .collect()
     }
 
-    fn counts(&self) -> [usize; 4] {
+    fn totals(&self) -> Totals {
         let [create, change, delete] =
             [Action::Create, Action::Change, Action::Delete].map(|it| self.plan.count(it));
-        [
+        let unchanged = self.project.resources.len() - create - change;
+        Totals {
             create,
             change,
             delete,
-            self.project.resources.len() - create - change,
-        ]
+            unchanged,
+        }
     }
 
     fn summary(&self) -> String {
-        let [create, change, delete, unchanged] = self.counts();
+        let Totals {
+            create,
+            change,
+            delete,
+            unchanged,
+        } = self.totals();
         format!("{create} to create, {change} to change, {delete} to delete, {unchanged} unchanged")
     }
 
@@ -155,14 +168,21 @@ impl Report<'_> {
     }
 
     pub(super) fn json(&self) -> Value {
-        let [create, change, delete, unchanged] = self.counts();
+        let Totals {
+            create,
+            change,
+            delete,
+            unchanged,
+        } = self.totals();
         let (changes, others): (Vec<_>, Vec<_>) =
             self.items().partition(|it| it.action != Action::Keep);
         json!({
             "project": self.project.name,
             "environment": self.project.environment,
             "server": self.server,
-            "summary": {"create": create, "change": change, "delete": delete, "unchanged": unchanged},
+            "summary": {
+                "create": create, "change": change, "delete": delete, "unchanged": unchanged,
+            },
             "changes": Vec::from_iter(changes.into_iter().map(json)),
             "kept": Vec::from_iter(others.into_iter().map(json)),
             "adopted": self.adopted(),
@@ -173,7 +193,7 @@ impl Report<'_> {
     }
 }
 
-/// The first names of a list.
+/// Joins the first names of a list, and counts the rest.
 pub(super) fn abridged<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     let mut names = Vec::from_iter(names.into_iter().map(String::as_str));
     match names.drain(names.len().min(NAMED_MAX)..).count() {
@@ -192,45 +212,47 @@ fn sign(item: &Item) -> char {
     }
 }
 
-/// The differences from the file to the broker in these fields. A trial stands for its version.
-fn by_hand(item: &Item, fields: &[String]) -> Vec<Difference> {
-    let Some(present) = &item.present else {
+/// Returns the differences between the file and the broker in `fields`. If a trial is open, its
+/// version is compared.
+fn manual_changes(item: &Item, fields: &[String]) -> Vec<Difference> {
+    let Some(current) = &item.current else {
         return Vec::new();
     };
-    let tried = present.fields.tried();
-    let of_field = |field: &String| {
+    let tried = current.fields.tried();
+    let compare_field = |field: &String| {
         let broker = tried
             .as_ref()
             .filter(|_| field == VERSION)
-            .or(present.fields.values.get(field));
+            .or(current.fields.values.get(field));
         let file = item.wanted.values.get(field);
         // The file's value is unknown if the broker would no longer accept it.
         let file = file.filter(|_| file != broker);
-        difference::in_field(&item.key.kind, field, [file, broker])
+        difference::in_field(&item.key.kind, field, file, broker)
     };
-    fields.iter().flat_map(of_field).collect()
+    fields.iter().flat_map(compare_field).collect()
 }
 
-/// The trial that somebody has opened by hand.
+/// Describes the open trial, if it was started outside the project.
 fn foreign_trial(item: &Item) -> Option<String> {
     let mut fields = item.merge.drifted.iter().chain(&item.merge.conflicting);
-    item.present
+    item.current
         .as_ref()?
         .fields
         .trial_name()
         .filter(|_| fields.any(|it| it == VERSION))
 }
 
+/// Returns the lines that are printed below an item.
 fn lines(item: &Item) -> Vec<String> {
     let mut lines = Vec::from_iter(item.differences.iter().flat_map(Difference::lines));
     let changed_at = item
-        .present
+        .current
         .as_ref()
         .and_then(|it| it.updated_at.as_deref())
         .unwrap_or_default();
     let changed_at = changed_at
         .split_once('.')
-        .map_or(changed_at.to_owned(), |it| format!("{}Z", it.0));
+        .map_or(changed_at.to_owned(), |(seconds, _)| format!("{seconds}Z"));
     for (title, fields) in [
         ("drift, which is kept", &item.merge.drifted),
         ("conflict", &item.merge.conflicting),
@@ -241,7 +263,7 @@ fn lines(item: &Item) -> Vec<String> {
             ));
             let trial = foreign_trial(item).filter(|_| fields.iter().any(|it| it == VERSION));
             lines.extend(trial.map(|it| format!("  an open {it}")));
-            let differences = by_hand(item, fields);
+            let differences = manual_changes(item, fields);
             lines.extend(
                 differences
                     .iter()
@@ -250,7 +272,7 @@ fn lines(item: &Item) -> Vec<String> {
             );
         }
     }
-    lines.extend(standing(item));
+    lines.extend(version_state(item));
     if let Some((heading, effects)) = item
         .impact
         .as_ref()
@@ -281,13 +303,13 @@ fn lines(item: &Item) -> Vec<String> {
     lines
 }
 
-fn standing(item: &Item) -> Option<String> {
-    Some(match item.merge.standing? {
-        Standing::OnTrial => {
-            let trial = item.present.as_ref()?.fields.trial_name()?;
+fn version_state(item: &Item) -> Option<String> {
+    Some(match item.merge.version_state? {
+        VersionState::OnTrial => {
+            let trial = item.current.as_ref()?.fields.trial_name()?;
             format!("the file's version is being rolled out: {trial}")
         }
-        Standing::RolledBack => format!(
+        VersionState::RolledBack => format!(
             "the file's version was rolled back, and is not deployed again: see why with \
              `millrace plugin history {}`, then change it or retry with `millrace apply \
              --overwrite {}`",
@@ -297,6 +319,7 @@ fn standing(item: &Item) -> Option<String> {
     })
 }
 
+/// Formats an item as a row of the Markdown table.
 fn row(item: &Item) -> String {
     let impact = item
         .impact
@@ -313,19 +336,18 @@ fn row(item: &Item) -> String {
     let flags = [
         (item.loss.is_some(), "**destroys data**"),
         (
-            item.merge.standing == Some(Standing::RolledBack),
+            item.merge.version_state == Some(VersionState::RolledBack),
             "**rolled back**",
         ),
-        (item.merge.standing == Some(Standing::OnTrial), "on trial"),
+        (
+            item.merge.version_state == Some(VersionState::OnTrial),
+            "on trial",
+        ),
         (!item.merge.drifted.is_empty(), "drift"),
         (!item.notes.is_empty(), "see the note"),
     ];
-    attention.extend(
-        flags
-            .into_iter()
-            .filter(|it| it.0)
-            .map(|it| it.1.to_owned()),
-    );
+    let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
+    attention.extend(flags.map(|(_, label)| label.to_owned()));
     let resource = code(&item.key.to_string()).replace('|', "\\|");
     let action = item.action.word();
     format!(
@@ -336,29 +358,27 @@ fn row(item: &Item) -> String {
 }
 
 fn json(item: &Item) -> Value {
-    let standing = item.merge.standing.map(|it| match it {
-        Standing::OnTrial => "on_trial",
-        Standing::RolledBack => "rolled_back",
+    let version_state = item.merge.version_state.map(|it| match it {
+        VersionState::OnTrial => "on_trial",
+        VersionState::RolledBack => "rolled_back",
     });
-    let by_hand = |fields: &[String]| {
-        let sides = |it: &Difference| {
-            let it = json!(it);
-            json!({"field": it["field"], "file": it["before"], "broker": it["after"]})
-        };
-        Vec::from_iter(by_hand(item, fields).iter().map(sides))
+    let manual_changes = |fields: &[String]| {
+        let sides =
+            |it: &Difference| json!({"field": it.field, "file": it.before, "broker": it.after});
+        Vec::from_iter(manual_changes(item, fields).iter().map(sides))
     };
-    let is_by_hand = !item.merge.drifted.is_empty() || !item.merge.conflicting.is_empty();
+    let has_manual_changes = !item.merge.drifted.is_empty() || !item.merge.conflicting.is_empty();
     let mut json = json!({
         "change": item.action.word(),
         "kind": item.key.kind,
         "name": item.key.name,
         "account": item.key.account,
         "fields": item.differences,
-        "drift": by_hand(&item.merge.drifted),
-        "conflicts": by_hand(&item.merge.conflicting),
+        "drift": manual_changes(&item.merge.drifted),
+        "conflicts": manual_changes(&item.merge.conflicting),
         "trial": foreign_trial(item),
-        "changed_at": item.present.as_ref().filter(|_| is_by_hand).map(|it| &it.updated_at),
-        "version": standing,
+        "changed_at": item.current.as_ref().filter(|_| has_manual_changes).map(|it| &it.updated_at),
+        "version": version_state,
         "impact": item.impact,
         "rollout": item.strategy,
         "destroys": item.loss,
@@ -371,7 +391,7 @@ fn json(item: &Item) -> Value {
     json
 }
 
-/// The length of the longest run of backticks.
+/// Returns the length of the longest run of backticks.
 fn longest_run(text: &str) -> usize {
     text.split(|it| it != '`')
         .map(str::len)
@@ -379,14 +399,14 @@ fn longest_run(text: &str) -> usize {
         .unwrap_or_default()
 }
 
-/// A code span.
+/// Formats `text` as a Markdown code span.
 fn code(text: &str) -> String {
     let ticks = "`".repeat(longest_run(text) + 1);
     let padding = if ticks.len() > 1 { " " } else { "" };
     format!("{ticks}{padding}{text}{padding}{ticks}")
 }
 
-/// Text in which Markdown finds no markup.
+/// Escapes the characters that Markdown would treat as markup.
 fn escaped(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {

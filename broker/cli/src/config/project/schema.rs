@@ -15,7 +15,10 @@ fn defined(name: &str) -> Value {
 }
 
 fn object(properties: &Value, required: &[&str]) -> Value {
-    json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false})
+    json!({
+        "type": "object", "properties": properties, "required": required,
+        "additionalProperties": false,
+    })
 }
 
 fn map_of(values: &Value) -> Value {
@@ -26,32 +29,32 @@ fn text(description: &str) -> Value {
     json!({"type": "string", "description": description})
 }
 
-/// The schema, from the broker's OpenAPI document.
-pub(in crate::config) fn of(openapi: &Value) -> Result<Value> {
+/// Builds the schema from the broker's OpenAPI document.
+pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
     let mut resources = Map::new();
     for kind in kinds() {
         let body =
             put_body(openapi, kind).with_context(|| format!("the API has no PUT of {kind}"))?;
         resources.insert(kind.to_owned(), map_of(body));
     }
-    let mut of_account = resources.clone();
-    of_account.remove(ACCOUNTS);
+    let mut account_kinds = resources.clone();
+    account_kinds.remove(ACCOUNTS);
     let mut root = Value::from(resources);
     root["project"] = text("The name of the project, which the broker records with its resources.");
     root["environments"] = map_of(&json!({"type": "object"}));
     root["rollout"] = defined("Rollout");
     root["tests"] = json!({"type": "array", "items": test()});
-    root[SECTIONS] = map_of(&object(&of_account.into(), &[]));
+    root[SECTIONS] = map_of(&object(&account_kinds.into(), &[]));
     root["$schema"] = json!({"type": "string"});
     let mut root = object(&root, &["project"]);
     let mut all = openapi["components"]["schemas"].clone();
     add_short_forms(&mut all);
-    let (mut used, mut open) = (Map::new(), Vec::new());
-    adapt(&mut root, &mut open);
-    while let Some(name) = open.pop() {
+    let (mut used, mut pending) = (Map::new(), Vec::new());
+    allow_references(&mut root, &mut pending);
+    while let Some(name) = pending.pop() {
         if !used.contains_key(&name) {
             let mut schema = all[&name].take();
-            adapt(&mut schema, &mut open);
+            allow_references(&mut schema, &mut pending);
             used.insert(name, schema);
         }
     }
@@ -63,15 +66,15 @@ pub(in crate::config) fn of(openapi: &Value) -> Result<Value> {
     Ok(root)
 }
 
-/// The schema of the `PUT` whose path has the fixed segments of this kind.
+/// Returns the schema of the `PUT` whose path has the fixed segments of this kind.
 fn put_body<'d>(openapi: &'d Value, kind: &str) -> Option<&'d Value> {
     let sample = Key::new(None, kind, "_/_").endpoint();
     let fits = |pattern: &str| {
-        let (own, sample) = (pattern.split('/'), sample.as_str().split('/'));
-        own.clone().count() == sample.clone().count()
-            && own
+        let (expected, sample) = (pattern.split('/'), sample.as_str().split('/'));
+        expected.clone().count() == sample.clone().count()
+            && expected
                 .zip(sample)
-                .all(|(own, it)| own.starts_with('{') || own == it)
+                .all(|(expected, it)| expected.starts_with('{') || expected == it)
     };
     let (_, operations) = openapi["paths"]
         .as_object()?
@@ -116,8 +119,9 @@ fn add_short_forms(all: &mut Value) {
         map_of(&json!({"anyOf": [text("A queue."), defined("Destination")]}));
 }
 
-/// Lets a reference stand for each value below `schema`, and adds the types that it uses to `open`.
-fn adapt(schema: &mut Value, open: &mut Vec<String>) {
+/// Allows a reference such as `$var` in place of each value below `schema`, and adds the types that
+/// it uses to `pending`.
+fn allow_references(schema: &mut Value, pending: &mut Vec<String>) {
     let Some(members) = schema.as_object_mut() else {
         return;
     };
@@ -125,22 +129,22 @@ fn adapt(schema: &mut Value, open: &mut Vec<String>) {
         let (inner, are_values): (Vec<&mut Value>, bool) = match (keyword.as_str(), value) {
             ("$ref", Value::String(target)) => {
                 *target = target.replace(API_PREFIX, "#/$defs/");
-                open.extend(target.rsplit('/').next().map(str::to_owned));
+                pending.extend(target.rsplit('/').next().map(str::to_owned));
                 continue;
             }
             ("properties", Value::Object(all)) => (all.values_mut().collect(), true),
-            ("items" | "additionalProperties", one @ Value::Object(_)) => (vec![one], true),
-            ("propertyNames", one) => (vec![one], false),
+            ("items" | "additionalProperties", child @ Value::Object(_)) => (vec![child], true),
+            ("propertyNames", child) => (vec![child], false),
             ("anyOf" | "oneOf" | "allOf", Value::Array(all)) => (all.iter_mut().collect(), false),
             _ => continue,
         };
-        for one in inner {
-            adapt(one, open);
+        for child in inner {
+            allow_references(child, pending);
             if are_values {
-                let description = one.get("description").cloned();
-                *one = json!({"anyOf": [one.take(), defined("Reference")]});
+                let description = child.get("description").cloned();
+                *child = json!({"anyOf": [child.take(), defined("Reference")]});
                 if let Some(description) = description {
-                    one["description"] = description;
+                    child["description"] = description;
                 }
             }
         }
@@ -156,21 +160,24 @@ fn reference() -> Value {
         ),
         ("$env", "A secret from an environment variable."),
     ];
-    let one = |(name, description): (&str, &str)| {
-        let argument = json!({"description": description, "anyOf": [{"type": "string"}, defined("Reference")]});
+    let variant = |(name, description): (&str, &str)| {
+        let types = [json!({"type": "string"}), defined("Reference")];
+        let argument = json!({"description": description, "anyOf": types});
         object(&json!({ name: argument }), &[name])
     };
-    json!({ "anyOf": kinds.map(one) })
+    json!({ "anyOf": kinds.map(variant) })
 }
 
 fn test() -> Value {
     let refused = text("The error code with which the broker is to refuse the events.");
-    let event = json!({"type": "object", "description": "Other members are attributes.", "properties": {
+    let attributes = json!({
         "topic": text("The topic to publish to."),
         "queue": text("The queue to send to."),
         "data": {},
         "refused": refused,
-    }});
+    });
+    let description = "Other members are attributes.";
+    let event = json!({"type": "object", "description": description, "properties": attributes});
     let messages =
         json!({"type": "array", "items": {"type": "object", "properties": {"data": {}}}});
     let properties = json!({

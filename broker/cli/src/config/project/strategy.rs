@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::file::Rollout;
-use super::impact::{Counts, Facts};
+use super::impact::{Counts, VersionFacts};
 use crate::output::count;
 
 /// With fewer matching events in the last hour, a guard would wait for days.
@@ -17,31 +17,32 @@ const STEP_SECONDS: u32 = 60;
 const FAILURES_PERCENT: f64 = 1.0;
 const STEP_EVENTS: u64 = 20;
 
-/// The settings that can be right only together with a version. A trial would run one of the two
+/// The settings that are only correct together with a version. A trial would run one of the two
 /// versions under the other's setting.
 pub(super) const COUPLED: [&str; 3] = ["run", "unmatched", "schema"];
 
 /// How a version is rolled out.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Strategy {
-    /// The same in words.
+    /// A description for the plan.
     pub(super) text: String,
     /// The options of the deployment; `None` if one `PUT` writes the version with the settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) options: Option<Map<String, Value>>,
 }
 
-/// What the choice depends on, beside the file.
+/// The inputs of [`Strategy::choose`], apart from the file's `rollout`.
 pub(super) struct Situation<'s> {
-    pub(super) facts: &'s Facts,
+    pub(super) facts: &'s VersionFacts,
     pub(super) counts: Option<&'s Counts>,
     pub(super) is_paused: bool,
-    /// What changes too, and must not meet the old version: one of [`COUPLED`], or new readers.
+    /// A simultaneous change that must not meet the old version: one of [`COUPLED`], or new
+    /// readers.
     pub(super) coupled: Option<&'s str>,
 }
 
 impl Situation<'_> {
-    /// The events of the last hour that either filter takes, estimated from the backtest.
+    /// Estimates from the backtest how many events of the last hour pass either filter.
     fn matching_events(&self) -> u64 {
         let recent = self.facts.events_last_hour;
         self.counts
@@ -73,7 +74,8 @@ impl Strategy {
                 Some("a guard gets no events during the pause".to_owned())
             } else if events < TRIAL_EVENTS_MIN {
                 Some(format!(
-                    "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had {events}"
+                    "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
+                     {events}"
                 ))
             } else {
                 None
@@ -104,7 +106,7 @@ impl Strategy {
             guard.entry("seconds").or_insert(STEP_SECONDS.into());
         }
         if is_stateful {
-            // The broker refuses it, and the options may be those of the whole file.
+            // The broker refuses it for a stateful plugin, and it may be a file-wide default.
             options.remove("fallback");
         } else if mode == "canary" || mode == "switch" && has(&options, &["guard"]) {
             options.entry("fallback").or_insert(true.into());
@@ -115,7 +117,7 @@ impl Strategy {
         }
     }
 
-    /// A warning if the file asks for a guard that gets too few events.
+    /// Returns a warning if the file asks for a guard that gets too few events.
     pub(super) fn long_wait(&self, situation: &Situation<'_>) -> Option<String> {
         let options = self.options.as_ref().filter(|_| situation.facts.is_known)?;
         let guard = options.get("guard").filter(|it| !it["seconds"].is_null())?;
@@ -173,8 +175,8 @@ fn describe(options: &Value) -> String {
     text
 }
 
-/// Why the guard would roll the version back on the events of the backtest. A switch for lack of
-/// traffic has no guard, so the backtest is its only protection.
+/// Returns the reason if the guard would roll the version back on the events of the backtest. A
+/// version with little traffic switches without a guard, so this is its only protection.
 pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<String> {
     let Rollout::Options(options) = rollout else {
         return None;
@@ -195,21 +197,21 @@ pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<Strin
         .find_map(|(verb, number, name, default)| {
             let most = limit(name).or(default)?;
             (number as f64 * 100.0 > most * events as f64).then(|| {
-            format!(
-                "{number} of {events} events would {verb}, and the guard allows {most} %: fix the \
-                 version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
-            )
-        })
+                format!(
+                    "{number} of {events} events would {verb}, and the guard allows {most} %: fix \
+                     the version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
+                )
+            })
         })
 }
 
-/// The added permissions that `rollout.accept` lacks.
-pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f Facts) -> Vec<&'f String> {
+/// Returns the added permissions that `rollout.accept` lacks.
+pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f VersionFacts) -> Vec<&'f String> {
     let accepted = match rollout {
         Rollout::Options(options) => options.get("accept").and_then(Value::as_array),
         Rollout::Switch => None,
     };
-    let is_accepted = |it: &str| accepted.is_some_and(|all| all.iter().any(|own| own == it));
+    let is_accepted = |it: &str| accepted.is_some_and(|all| all.iter().any(|name| name == it));
     facts
         .added_permissions
         .iter()
@@ -222,7 +224,7 @@ mod tests {
     use super::*;
 
     fn chosen(options: &Value, events_last_hour: u64, stateful: bool) -> Value {
-        let mut facts = Facts::default();
+        let mut facts = VersionFacts::default();
         (facts.events_last_hour, facts.stateful) = (events_last_hour, stateful);
         let situation = Situation {
             facts: &facts,

@@ -14,6 +14,7 @@ use super::file::{Case, Project};
 use super::overwrite::overwrite;
 use crate::client::Client;
 use crate::client::process::{self, Process};
+use crate::config::Mode;
 use crate::config::apply::attempt;
 use crate::config::change::{Change, Verb};
 use crate::config::key::Key;
@@ -21,9 +22,10 @@ use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
 use crate::config::rounds::Refusals;
 use crate::output::{self, Output, one_line};
 use expectation::Mismatch;
-use run::Scene;
+use run::Fixture;
 
-/// The kinds that decide where an event goes. The others would reach outside, or have no effect.
+/// The kinds that decide where an event goes. The others would contact other systems, or have no
+/// effect.
 const ROUTING: [&str; 6] = [
     ACCOUNTS,
     "queues",
@@ -57,8 +59,8 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     let mut outcomes = Vec::new();
     let all = async {
         for (environment, project) in environments {
-            let project = routing_of(project);
-            let (creations, refused) = overwrite(&mut client, &project, false, false).await?;
+            let project = keep_routing(project);
+            let (creations, refused) = overwrite(&mut client, &project, Mode::default()).await?;
             check(&creations, refused)?;
             for case in &project.tests {
                 let mut outcome = run_case(&mut client, &project, &creations, case).await?;
@@ -71,7 +73,7 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
         }
         Ok(())
     };
-    // Leaving this function ends the broker and removes its data, which a signal would not.
+    // Catch Ctrl-C, so that the broker is killed and its data removed on return.
     tokio::select! {
         result = all => result,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
@@ -95,8 +97,8 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     Ok(())
 }
 
-/// The project without anything that would leave the temporary broker.
-fn routing_of(mut project: Project) -> Project {
+/// Removes everything from the project that would reach outside the temporary broker.
+fn keep_routing(mut project: Project) -> Project {
     project
         .resources
         .retain(|key, _| ROUTING.contains(&key.kind.as_str()));
@@ -139,25 +141,25 @@ async fn run_case(
             )),
         }
     }
-    let scene = Scene::of(project);
-    errors.extend(scene.settle(client).await?);
-    errors.extend(scene.parked(client).await?);
+    let fixture = Fixture::new(project);
+    errors.extend(fixture.settle(client).await?);
+    errors.extend(fixture.parked(client).await?);
     let kinds = project
         .resources
         .iter()
         .filter(|(key, _)| key.kind == "queues");
     let kinds = BTreeMap::from_iter(kinds.map(|(key, it)| (key.full_name(), &it.body["kind"])));
     let mut queues = Vec::new();
-    for (queue, actual) in scene.messages(client).await? {
+    for (queue, actual) in fixture.messages(client).await? {
         let expected = case.expected.get(&queue).map_or(&[][..], Vec::as_slice);
-        queues.extend(Mismatch::of(
+        queues.extend(Mismatch::find(
             &queue,
             expected,
             &actual,
             kinds[&queue] == "fifo",
         ));
     }
-    // Accounts stay, since their plugins do.
+    // Accounts are kept, because they hold the uploaded plugins.
     let created = creations
         .iter()
         .rev()

@@ -16,7 +16,7 @@ pub(super) use write::text;
 /// The most that aliases and variables may add to a file, in bytes.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
-/// What a node counts towards [`COPIED_BYTES_MAX`], beside its text.
+/// The fixed cost of a node towards [`COPIED_BYTES_MAX`], in addition to its text.
 const NODE_BYTES: usize = 32;
 
 const DEPTH_MAX: usize = 100;
@@ -103,34 +103,38 @@ impl Node {
         Some(entries.remove(at).value)
     }
 
-    /// `what` names the node in the error.
-    pub(super) fn entries(&self, what: &str) -> Result<&[Entry], Invalid> {
+    /// Returns the entries of a mapping. `description` names the node in the error.
+    pub(super) fn entries(&self, description: &str) -> Result<&[Entry], Invalid> {
         match &self.content {
             Content::Map(entries) => Ok(entries),
             _ => Err(self
                 .at
-                .error(format!("{what} must be a mapping, such as {{}}"))),
+                .error(format!("{description} must be a mapping, such as {{}}"))),
         }
     }
 
-    pub(super) fn items(&self, what: &str) -> Result<&[Self], Invalid> {
+    pub(super) fn items(&self, description: &str) -> Result<&[Self], Invalid> {
         match &self.content {
             Content::List(items) => Ok(items),
-            _ => Err(self.at.error(format!("{what} must be a list, such as []"))),
+            _ => Err(self
+                .at
+                .error(format!("{description} must be a list, such as []"))),
         }
     }
 
-    pub(super) fn text(&self, what: &str) -> Result<&str, Invalid> {
+    pub(super) fn text(&self, description: &str) -> Result<&str, Invalid> {
         match &self.content {
             Content::Scalar {
                 value: Value::String(text),
                 ..
             } => Ok(text),
-            _ => Err(self.at.error(format!("{what} must be text: quote it"))),
+            _ => Err(self
+                .at
+                .error(format!("{description} must be text: quote it"))),
         }
     }
 
-    /// The node as JSON, with any references left as they are.
+    /// Converts the node to JSON, without resolving references.
     pub(super) fn value(&self) -> Value {
         match &self.content {
             Content::Scalar { value, .. } => value.clone(),
@@ -142,21 +146,28 @@ impl Node {
         }
     }
 
-    /// Its size in bytes, and its depth.
-    fn measure(&self) -> (usize, usize) {
-        let add = |(bytes, depth): (usize, usize), (key, child): (usize, &Self)| {
-            let inner = child.measure();
-            (bytes + key + inner.0, depth.max(inner.1 + 1))
+    fn size(&self) -> Size {
+        let mut size = Size {
+            bytes: NODE_BYTES,
+            depth: 1,
+        };
+        let mut add = |key: &str, child: &Self| {
+            let child = child.size();
+            size.bytes += key.len() + child.bytes;
+            size.depth = size.depth.max(child.depth + 1);
         };
         match &self.content {
-            Content::Scalar { value, .. } => (NODE_BYTES + value.as_str().map_or(0, str::len), 1),
-            Content::List(items) => items.iter().map(|it| (0, it)).fold((NODE_BYTES, 1), add),
-            Content::Map(entries) => {
-                let children = entries.iter().map(|it| (it.key.len(), &it.value));
-                children.fold((NODE_BYTES, 1), add)
-            }
+            Content::List(items) => items.iter().for_each(|it| add("", it)),
+            Content::Map(entries) => entries.iter().for_each(|it| add(&it.key, &it.value)),
+            Content::Scalar { value, .. } => size.bytes += value.as_str().map_or(0, str::len),
         }
+        size
     }
+}
+
+struct Size {
+    bytes: usize,
+    depth: usize,
 }
 
 /// Limits the copies that aliases and variables make, which can multiply.
@@ -166,9 +177,9 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// A copy of `node` for the reference at `at`.
-    pub(super) fn of(&mut self, node: &Node, at: Position) -> Result<Node, Invalid> {
-        let (bytes, depth) = node.measure();
+    /// Copies `node` for the reference at `at`, unless that exceeds the limits.
+    pub(super) fn copy(&mut self, node: &Node, at: Position) -> Result<Node, Invalid> {
+        let Size { bytes, depth } = node.size();
         self.bytes += bytes;
         if self.bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX {
             let most = COPIED_BYTES_MAX >> 20;
@@ -225,7 +236,7 @@ struct Reader<'t> {
 }
 
 impl<'t> Reader<'t> {
-    /// The next child of the open list or mapping; `None` at its end.
+    /// Reads the next child of the open list or mapping, or `None` at its end.
     fn child(&mut self) -> Result<Option<(Event<'t>, Position)>, Invalid> {
         let next = self.events.next().transpose()?;
         Ok(next.filter(|(event, _)| event.is_node()))
@@ -246,7 +257,7 @@ impl<'t> Reader<'t> {
                 let inside = || at.error("an alias cannot stand inside its own anchor");
                 return self
                     .copies
-                    .of(self.anchors.get(&anchor_id).ok_or_else(inside)?, at);
+                    .copy(self.anchors.get(&anchor_id).ok_or_else(inside)?, at);
             }
             Event::Scalar { value, style, .. } => Content::Scalar {
                 is_quoted: !matches!(style, ScalarStyle::Plain { .. }),
@@ -266,7 +277,7 @@ impl<'t> Reader<'t> {
         };
         let node = Node { at, content };
         if let Some(anchor) = anchor {
-            self.anchors.insert(anchor, self.copies.of(&node, at)?);
+            self.anchors.insert(anchor, self.copies.copy(&node, at)?);
         }
         Ok(node)
     }
@@ -312,6 +323,7 @@ impl<'t> Reader<'t> {
     }
 }
 
+/// Determines the type of an unquoted scalar.
 fn unquoted(text: &str) -> Result<Value, String> {
     match text {
         "" | "~" | "null" => return Ok(Value::Null),

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use anyhow::{Result, ensure};
 
 use super::response::Fault;
-use crate::output::{count, one_line, tell};
+use crate::output::{count, eprint_line, one_line};
 
 #[derive(Default)]
 pub(super) struct Findings {
@@ -70,10 +70,10 @@ impl Findings {
             ("next:", &self.advice),
         ] {
             if !lines.is_empty() {
-                tell(title);
+                eprint_line(title);
             }
             for line in lines {
-                tell(&format!("  {}", one_line(line)));
+                eprint_line(&format!("  {}", one_line(line)));
             }
         }
         ensure!(

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::api::Api;
 use crate::client::Client;
 use crate::client::process::{Process, wait_until_ready};
-use crate::config::{self, Things};
+use crate::config::{self, Resources};
 use crate::input::credentials::Credentials;
 
 /// The kinds of resources that the vendors' APIs create.
@@ -81,7 +81,7 @@ impl Scratch {
         })
     }
 
-    pub(super) async fn export(&self) -> Result<Things> {
+    pub(super) async fn export(&self) -> Result<Resources> {
         let mut resources = config::all(&mut Client::new(self.url())?).await?;
         resources.retain(|kind, _| KINDS.contains(&kind.as_str()));
         Ok(resources)

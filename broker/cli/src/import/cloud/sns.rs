@@ -10,7 +10,7 @@ use super::api::Api;
 use super::aws::{self, Arn};
 use super::findings::Findings;
 use super::response::{items, text};
-use crate::config::Things;
+use crate::config::Resources;
 use crate::output;
 
 /// Prefixes of the topic attributes that are read-only, or set at creation.
@@ -249,7 +249,7 @@ fn without_query(endpoint: &Value) -> &str {
 
 /// Removes the scratch broker's URL, unsubscribe tokens and ids from the subscriptions. They get
 /// the source's ids, so that ARNs stay valid and every import gives the same names.
-pub(super) fn relocate(file: &mut Things, ids: &Ids, scratch_url: &str, broker_url: &str) {
+pub(super) fn relocate(file: &mut Resources, ids: &Ids, scratch_url: &str, broker_url: &str) {
     let subscriptions = file.entry("subscriptions".to_owned()).or_default();
     for (key, mut config) in std::mem::take(subscriptions) {
         let old = key.rsplit('/').next().unwrap_or_default();

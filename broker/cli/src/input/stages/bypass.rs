@@ -1,19 +1,43 @@
-//! Notes on subscriptions that carry events past a topic's admission.
+//! Notes subscriptions whose events bypass a topic's admission.
+
+use serde::Deserialize;
 
 use crate::client::{Client, Endpoint};
 use crate::failure;
 
-/// Prints the broker's findings of this kind for a topic, or for `TOPIC/SUBSCRIPTION`. The command
-/// has succeeded by then, so an error only omits the note.
-pub(crate) async fn note(client: &mut Client, about: &str) {
-    let diagnosis = client.get(Endpoint::of(["v1", "diagnosis"])).await;
-    let diagnosis = diagnosis.unwrap_or_default();
-    for found in diagnosis["findings"].as_array().into_iter().flatten() {
-        let mut topics = found["evidence"]["names"].as_array().into_iter().flatten();
-        let is_about = found["name"] == about || topics.any(|it| it == about);
-        if found["code"] == "admission_bypassed" && is_about {
-            let text = |field: &str| found[field].as_str().unwrap_or_default();
-            let (name, text, fix) = (text("name"), text("text"), text("fix"));
+#[derive(Default, Deserialize)]
+struct Diagnosis {
+    findings: Vec<Finding>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Finding {
+    code: String,
+    name: String,
+    text: String,
+    fix: Option<String>,
+    evidence: Evidence,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Evidence {
+    /// The topics whose admission is bypassed.
+    names: Vec<String>,
+}
+
+/// Prints the broker's findings of this kind for `resource`, a topic or `TOPIC/SUBSCRIPTION`. The
+/// command has already succeeded, so errors are ignored.
+pub(crate) async fn note(client: &mut Client, resource: &str) {
+    let diagnosis = client.get_as(Endpoint::of(["v1", "diagnosis"])).await;
+    let Diagnosis { findings } = diagnosis.unwrap_or_default();
+    for finding in findings {
+        let topics = &finding.evidence.names;
+        let is_relevant = finding.name == resource || topics.iter().any(|it| it == resource);
+        if finding.code == "admission_bypassed" && is_relevant {
+            let (name, text) = (finding.name, finding.text);
+            let fix = finding.fix.unwrap_or_default();
             failure::note(&format!("subscription {name}: {text} {fix}"));
         }
     }

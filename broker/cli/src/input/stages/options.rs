@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 use millrace_trust::text;
 
 use super::{
-    CONFIG, FLAGS, JQ, JQ_FILE, NO_PLUGIN, OF_COMMAND, OF_SUBSCRIPTION, OF_TOPIC, PLUGIN,
+    CONFIG, FLAGS, IN_COMMAND, IN_SUBSCRIPTION, IN_TOPIC, JQ, JQ_FILE, NO_PLUGIN, PLUGIN,
     POSITIONAL, Stage, Stages, USE_VERSION, jq_config,
 };
 use crate::input::values::{JsonArg, PluginChoice};
@@ -15,8 +15,8 @@ use crate::input::values::{JsonArg, PluginChoice};
 const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq, and a new one \
                        gets the broker's newest";
 
-/// The jq expression in a file. Line endings differ between checkouts, and must not make a new
-/// version.
+/// Reads a jq expression from a file. Line endings are normalized, because they differ between
+/// checkouts and must not create a new version.
 pub(crate) fn read_expression(file: &str) -> Result<String, String> {
     Ok(text::read(Path::new(file))?
         .replace("\r\n", "\n")
@@ -24,7 +24,7 @@ pub(crate) fn read_expression(file: &str) -> Result<String, String> {
         .to_owned())
 }
 
-/// An expression on the command line, where `"$(cat FILE)"` keeps a byte order mark.
+/// Parses an expression on the command line. Strips a byte order mark, which `"$(cat FILE)"` keeps.
 pub(crate) fn typed_expression(text: &str) -> Result<String, &'static str> {
     let is_jq_file = Path::new(text).extension().is_some_and(|it| it == "jq");
     if is_jq_file && Path::new(text).is_file() {
@@ -33,8 +33,11 @@ pub(crate) fn typed_expression(text: &str) -> Result<String, &'static str> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// The values of an argument, each with its position on the command line.
-fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Vec<(usize, T)> {
+/// Returns the values of an argument, each with its position on the command line.
+fn values_with_positions<T: Clone + Send + Sync + 'static>(
+    matches: &ArgMatches,
+    id: &str,
+) -> Vec<(usize, T)> {
     let positions = matches.indices_of(id).into_iter().flatten();
     let values = matches.get_many::<T>(id).into_iter().flatten();
     positions.zip(values.cloned()).collect()
@@ -42,12 +45,12 @@ fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) 
 
 impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut plugins = positioned::<PluginChoice>(matches, PLUGIN);
-        if PLACE == OF_COMMAND {
-            plugins.extend(positioned(matches, POSITIONAL));
+        let mut plugins = values_with_positions::<PluginChoice>(matches, PLUGIN);
+        if PLACE == IN_COMMAND {
+            plugins.extend(values_with_positions(matches, POSITIONAL));
         }
-        let mut configs = positioned::<JsonArg>(matches, CONFIG);
-        // The configuration of the only plugin may stand anywhere.
+        let mut configs = values_with_positions::<JsonArg>(matches, CONFIG);
+        // With a single plugin, `--config` may come before or after it.
         let only = (plugins.len() <= 1 && configs.len() == 1).then(|| configs.remove(0));
         let mut config = only.map(|(_, JsonArg(config))| config);
         let mut stages = Vec::new();
@@ -55,7 +58,7 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             let config = config.take();
             stages.push((position, Stage { plugin, config }));
         }
-        let expressions = [JQ, JQ_FILE].map(|id| positioned::<String>(matches, id));
+        let expressions = [JQ, JQ_FILE].map(|id| values_with_positions::<String>(matches, id));
         for (position, expression) in expressions.into_iter().flatten() {
             let (name, version) = (JQ.to_owned(), None);
             let (plugin, config) = (PluginChoice { name, version }, Some(jq_config(&expression)));
@@ -68,16 +71,17 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             clap::Error::raw(ErrorKind::ArgumentConflict, sentence)
         };
         for (position, JsonArg(config)) in configs {
-            let before = stages.iter_mut().rfind(|(own, _)| *own < position);
-            let open = before.filter(|(_, stage)| stage.config.is_none());
-            open.ok_or_else(misplaced)?.1.config = Some(config);
+            let preceding = stages.iter_mut().rfind(|(start, _)| *start < position);
+            let unconfigured = preceding.filter(|(_, stage)| stage.config.is_none());
+            let (_, stage) = unconfigured.ok_or_else(misplaced)?;
+            stage.config = Some(config);
         }
-        let is_named = !stages.is_empty() || (PLACE != OF_TOPIC && matches.get_flag(NO_PLUGIN));
-        if config.is_some() && (is_named || PLACE == OF_COMMAND) {
+        let is_named = !stages.is_empty() || (PLACE != IN_TOPIC && matches.get_flag(NO_PLUGIN));
+        if config.is_some() && (is_named || PLACE == IN_COMMAND) {
             return Err(misplaced());
         }
         let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
-        let number = (PLACE == OF_COMMAND).then(|| matches.get_one(USE_VERSION).copied());
+        let number = (PLACE == IN_COMMAND).then(|| matches.get_one(USE_VERSION).copied());
         Ok(Self {
             stages,
             config,
@@ -106,7 +110,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             flags.jq
         ));
         let config = match PLACE {
-            OF_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
+            IN_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
             _ => repeated(CONFIG, "JSON|FILE"),
         };
         let config = config.long(flags.config).help(format!(
@@ -119,7 +123,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
         let jq_file = repeated(JQ_FILE, "FILE").long(flags.jq_file);
         let jq_file = jq_file.value_parser(read_expression);
         let jq_file = jq_file.help(format!("As --{}, with the expression in a file", flags.jq));
-        if PLACE == OF_TOPIC {
+        if PLACE == IN_TOPIC {
             let help = format!(
                 "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
             );
@@ -135,7 +139,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             .conflicts_with_all([PLUGIN, JQ, JQ_FILE])
             .help("Run no plugin");
         let options = [plugin, config, jq, jq_file, none];
-        if PLACE == OF_SUBSCRIPTION {
+        if PLACE == IN_SUBSCRIPTION {
             return command.args(options.map(|option| option.help_heading("Plugin")));
         }
         let positional = repeated(POSITIONAL, "PLUGIN")

@@ -9,13 +9,15 @@ use super::{JQ, with_later};
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
 
-/// The version of an equal stage that exists, or else the newest. No version contains `@`.
+/// The placeholder for the version of an equal existing stage, or else the newest. No real version
+/// contains `@`.
 pub(super) const MATCHING: &str = "@matching";
 
-/// The newest version. An existing plugin that is named without a configuration asks for that.
+/// The placeholder for the newest version. It is used when an existing plugin is named without a
+/// configuration.
 pub(super) const NEWEST: &str = "@newest";
 
-/// Where the body of a `PUT` has a stage or a list of them, in the order in which they run.
+/// The pointers at which the body of a `PUT` has stages, in the order in which they run.
 const PLACES: [&str; 4] = [
     "/plugin",
     "/plugins",
@@ -23,7 +25,7 @@ const PLACES: [&str; 4] = [
     "/admission/then",
 ];
 
-/// What the stages are for.
+/// The kind of request that the stages are part of.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Purpose {
     Create,
@@ -32,48 +34,49 @@ pub(crate) enum Purpose {
     Rollout,
 }
 
-/// Whether the body of a `PUT` has a stage without a version.
+/// Returns whether the body of a `PUT` has a stage without a version.
 pub(crate) fn is_used(body: &Value) -> bool {
-    let is_open = |pointer: &String| body.pointer(pointer).is_some_and(has_placeholder);
-    pointers(body).iter().any(is_open)
+    let lacks_version = |pointer: &String| body.pointer(pointer).is_some_and(has_placeholder);
+    pointers(body).iter().any(lacks_version)
 }
 
-/// Chooses the missing versions in the body of a `PUT`. `present` is the resource, if it exists.
+/// Chooses the missing versions in the body of a `PUT`. `current` is the resource, if it exists.
 pub(crate) async fn resolve(
     client: &mut Client,
     body: &mut Value,
-    present: &Value,
+    current: &Value,
     purpose: Purpose,
 ) {
     for (index, pointer) in pointers(body).iter().enumerate() {
         if let Some(stage) = body.pointer_mut(pointer).filter(|it| has_placeholder(it)) {
-            stage["version"] = version(client, stage, index, present, purpose).await.into();
+            stage["version"] = version(client, stage, index, current, purpose).await.into();
         }
     }
 }
 
-/// The resource whose stages may match: `null` if it does not exist, or may not be read.
-pub(crate) async fn present(client: &mut Client, endpoint: Endpoint) -> Result<Value> {
+/// Fetches the resource whose stages may match. Returns `null` if it is missing or forbidden.
+pub(crate) async fn fetch_current(client: &mut Client, endpoint: Endpoint) -> Result<Value> {
     client.get(endpoint).await.or_else(|error| {
         let code = failure::code(&error);
-        match code == "forbidden" || code.ends_with("not_found") {
-            true => Ok(Value::Null),
-            false => Err(error),
+        if code == "forbidden" || code.ends_with("not_found") {
+            Ok(Value::Null)
+        } else {
+            Err(error)
         }
     })
 }
 
-/// The version for the placeholder in the stage at `index`.
+/// Chooses the version for the placeholder in the stage at `index`.
 pub(super) async fn version(
     client: &mut Client,
     stage: &Value,
     index: usize,
-    present: &Value,
+    current: &Value,
     purpose: Purpose,
 ) -> String {
     let name = stage["name"].as_str().unwrap_or_default();
     let may_match = stage["version"] == MATCHING;
-    let existing = matching(stage, index, present, purpose).filter(|_| may_match);
+    let existing = matching_version(stage, index, current, purpose).filter(|_| may_match);
     if let (Some(existing), Purpose::Create) = (existing, purpose) {
         return existing.to_owned();
     }
@@ -89,19 +92,19 @@ pub(super) async fn version(
     existing.map_or(newest, str::to_owned)
 }
 
-/// The version of an existing stage with the same plugin, and the same configuration if `stage` has
-/// one. A pipeline may have several, so the one at `index` comes first.
-fn matching<'p>(
+/// Finds the version of an existing stage with the same plugin, and with the same configuration if
+/// `stage` has one. If several match, the one at `index` is preferred.
+fn matching_version<'p>(
     stage: &Value,
     index: usize,
-    present: &'p Value,
+    current: &'p Value,
     purpose: Purpose,
 ) -> Option<&'p str> {
     let mut pipelines = [
-        present,
-        &present["admission"],
-        &present["canary"],
-        &present["admission_canary"],
+        current,
+        &current["admission"],
+        &current["canary"],
+        &current["admission_canary"],
     ];
     if purpose == Purpose::Rollout {
         pipelines.reverse();
@@ -123,14 +126,14 @@ fn has_placeholder(stage: &Value) -> bool {
     stage["version"] == MATCHING || stage["version"] == NEWEST
 }
 
-/// The JSON pointer of each stage.
+/// Returns the JSON pointer of each stage.
 fn pointers(body: &Value) -> Vec<String> {
-    let at = |place: &str| match body.pointer(place) {
-        Some(Value::Array(all)) => (0..all.len()).map(|at| format!("{place}/{at}")).collect(),
+    let at_place = |place: &str| match body.pointer(place) {
+        Some(Value::Array(all)) => (0..all.len()).map(|it| format!("{place}/{it}")).collect(),
         Some(Value::Object(_)) => vec![place.to_owned()],
         _ => Vec::new(),
     };
-    PLACES.into_iter().flat_map(at).collect()
+    PLACES.into_iter().flat_map(at_place).collect()
 }
 
 #[cfg(test)]
@@ -145,12 +148,12 @@ mod tests {
 
     #[test]
     fn a_stage_matches_its_own_position_first_and_a_rollout_its_trial() {
-        let present = json!({
+        let current = json!({
             "plugins": [jq("1", ".a"), jq("2", ".a"), jq("3", ".b")],
             "canary": {"plugin": jq("4", ".b")},
         });
         let found = |expression, index, purpose| {
-            matching(&jq(MATCHING, expression), index, &present, purpose)
+            matching_version(&jq(MATCHING, expression), index, &current, purpose)
         };
         assert_eq!(found(".a", 0, Purpose::Update), Some("1"));
         assert_eq!(found(".a", 1, Purpose::Update), Some("2"));

@@ -3,27 +3,36 @@
 use serde::Deserialize;
 
 use crate::client::Client;
-use crate::client::response::decode;
 use crate::failure;
 use crate::input::values::Subscription;
 use crate::output::count;
 
 #[derive(Deserialize)]
+struct Versions {
+    timers: Option<Timers>,
+}
+
+#[derive(Deserialize)]
 struct Timers {
     #[serde(default)]
     pending: u64,
+    /// The timers that were set by an earlier version, and run in it.
     behind: u64,
+    /// The timers whose version had another filter, or other stages before the timers.
     other_input: u64,
+    /// Whether the broker stopped counting early.
     #[serde(default)]
     partial: bool,
 }
 
-/// A warning for a change that is still to be made, if timers are pending. No backtest shows this.
+async fn fetch(client: &mut Client, on: &Subscription) -> Option<Timers> {
+    let versions: Versions = client.get_as(on.endpoint("versions")).await.ok()?;
+    versions.timers
+}
+
+/// Returns a warning for a planned change if timers are pending. A backtest cannot show this risk.
 pub(crate) async fn before_change(client: &mut Client, on: &Subscription) -> Option<String> {
-    let versions = client.get(on.endpoint("versions")).await.ok()?;
-    let timers = decode::<Timers>(&versions["timers"])
-        .ok()
-        .filter(|it| it.pending > 0)?;
+    let timers = fetch(client, on).await.filter(|it| it.pending > 0)?;
     Some(format!(
         "it has {}; if the change gives events other keys or filters them out, they miss those \
          open windows",
@@ -31,32 +40,28 @@ pub(crate) async fn before_change(client: &mut Client, on: &Subscription) -> Opt
     ))
 }
 
-/// The change has succeeded by then, so an error only omits the warning.
+/// Warns after a change of version. The change has already succeeded, so errors are ignored.
 pub(crate) async fn warn(client: &mut Client, on: &Subscription) {
-    let versions = client
-        .get(on.endpoint("versions"))
-        .await
-        .unwrap_or_default();
-    let Ok(timers) = decode::<Timers>(&versions["timers"]) else {
+    let Some(timers) = fetch(client, on).await else {
         return;
     };
-    let some = |number, thing| {
+    let amount = |number, noun| {
         let at_least = if timers.partial { "at least " } else { "" };
-        format!("{at_least}{}", count(number, thing))
+        format!("{at_least}{}", count(number, noun))
     };
     if timers.other_input > 0 {
         failure::warn(&format!(
             "the filter or a stage before the timers has changed, with {}. If new events get other \
              keys or are filtered out, those windows end without them, and `absent` reports them \
              as missing.",
-            some(timers.other_input, "pending timer")
+            amount(timers.other_input, "pending timer")
         ));
     }
     if timers.behind > 0 {
         failure::note(&format!(
             "an earlier version keeps {}, and fires or redrives them with its own stages: see \
              `millrace plugin versions {on}`",
-            some(timers.behind, "timer")
+            amount(timers.behind, "timer")
         ));
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Data {
 }
 
 impl Data {
-    /// The body for a content type that the user gave. Only JSON is decoded.
+    /// Returns the body for a content type that the user gave. Only JSON is decoded.
     pub(super) fn into_body(self, content_type: &str) -> Vec<u8> {
         let content_type = content_type.to_ascii_lowercase();
         let (media_type, parameters) = content_type.split_once(';').unwrap_or((&content_type, ""));
@@ -34,10 +34,11 @@ impl Data {
         self.bytes
     }
 
-    /// The content type that the data looks like, and the body.
+    /// Detects the content type, and returns it with the body.
     ///
     /// # Errors
-    /// A file or standard input is meant to be JSON and is not: filters would silently miss it.
+    /// When a file or standard input looks like JSON but is invalid. Filters would silently miss
+    /// it.
     pub(super) fn guess(self) -> Result<(&'static str, Vec<u8>)> {
         let error = match self.json() {
             Ok(json) if self.has_suffix(".cloudevent.json") => {
@@ -79,8 +80,8 @@ impl Data {
         }
     }
 
-    /// Whether this is text that opens a JSON object, alone or in an array. Binary data, RTF
-    /// (`{\rtf`) and templates (`{{`, `{%`) may begin with a brace, too.
+    /// Returns whether this is text that opens a JSON object, alone or in an array. Binary data,
+    /// RTF (`{\rtf`) and templates (`{{`, `{%`) may begin with a brace, too.
     fn begins_like_json(&self) -> bool {
         let decoded = text::decode(&"", &self.bytes);
         let is_decoded = decoded.is_ok();
@@ -95,8 +96,8 @@ impl Data {
         (opens && is_printable(text)) || (!is_decoded && is_wide_object(&self.bytes))
     }
 
-    /// The text behind a byte order mark. Binary data can begin with the same bytes, and nearly
-    /// any bytes are valid UTF-16, so that also has to look like text.
+    /// Decodes text that starts with a byte order mark. Binary data can start with the same bytes,
+    /// and almost any bytes are valid UTF-16, so the result must also look like text.
     fn text(&self) -> Option<String> {
         if let Ok(text) = std::str::from_utf8(&self.bytes) {
             let text = text.strip_prefix(BOM)?;
@@ -110,8 +111,8 @@ impl Data {
     }
 }
 
-/// Whether the bytes are a JSON object in an encoding that the reader refuses: UTF-32, or UTF-16
-/// without a byte order mark. Their ASCII is readable without the zeros.
+/// Returns whether the bytes are a JSON object in an encoding that the reader refuses: UTF-32, or
+/// UTF-16 without a byte order mark. Their ASCII is readable without the zeros.
 fn is_wide_object(bytes: &[u8]) -> bool {
     let ascii = bytes
         .iter()

@@ -1,4 +1,4 @@
-//! A file of CloudEvents, sent in requests as large as the contract allows.
+//! Sends a file of CloudEvents in requests that are as large as the API allows.
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,14 +16,14 @@ use crate::input::json_file;
 use crate::messaging::header::Headers;
 use crate::output::{self, Output};
 
-/// Most events of one request (the contract's limit).
+/// The API's limit on the events of one request.
 const REQUEST_EVENTS_MAX: usize = 1000;
 
-/// Most bytes of one request: the contract's limit of 4 MiB, less some room for the brackets and
-/// for a lower setting.
+/// The most bytes of one request. The API allows 4 MiB; the margin is for brokers with a lower
+/// setting.
 const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
 
-/// Refusals that are shown one by one; the rest is only counted.
+/// The most rejections that are listed with their errors. The rest are only counted.
 const SHOWN_MAX: usize = 10;
 
 /// The events to send.
@@ -36,7 +36,7 @@ pub(super) struct Source<'a> {
     pub(super) is_ordered: bool,
 }
 
-/// What became of the events so far.
+/// The results of the events that were sent so far.
 #[derive(Debug, Default)]
 struct Tally {
     accepted: u64,
@@ -48,26 +48,27 @@ struct Tally {
     rejected: Vec<Range<usize>>,
     /// The indexes of the events that an ordered request did not try.
     unattempted: Vec<usize>,
-    /// Whether the last request had a rejection that a later one may not get.
+    /// Whether the last request had a temporary rejection, such as a full queue.
     is_backed_up: bool,
 }
 
 /// Sends every event of the file, with a progress bar, and reports how many were accepted.
 ///
 /// # Errors
-/// When one was refused, after all were tried. At once when the broker cannot be reached, or when
-/// later events could overtake refused ones with their key.
+/// After the whole file if an event was rejected. At once if the broker is unreachable, or if later
+/// events could overtake rejected ones with the same key.
 pub(super) async fn post(
     client: &mut Client,
     out: Output,
     endpoint: &Endpoint,
-    Source {
+    source: Source<'_>,
+    headers: &Headers,
+) -> Result<()> {
+    let Source {
         file,
         skip,
         is_ordered,
-    }: Source<'_>,
-    headers: &Headers,
-) -> Result<()> {
+    } = source;
     let (name, text) = if file.as_os_str() == "-" {
         (text::STDIN.to_owned(), text::read_stdin()?)
     } else {
@@ -86,12 +87,12 @@ pub(super) async fn post(
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     for batch in batches(rest) {
         let sent = tokio::select! {
-            sent = tally.request(client, endpoint, batch, first, headers) => sent,
+            sent = tally.send(client, endpoint, batch, first, headers) => sent,
             _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
         };
         if sent.is_err() && batch.len() < events.len() {
             bar.finish_and_clear();
-            failure::note(&tally.resumption(first..first + batch.len(), events.len()));
+            failure::note(&tally.resume_advice(first..first + batch.len(), events.len()));
         }
         sent?;
         bar.inc(batch.len() as u64);
@@ -117,7 +118,7 @@ fn batches<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t 
 }
 
 impl Tally {
-    async fn request(
+    async fn send(
         &mut self,
         client: &mut Client,
         endpoint: &Endpoint,
@@ -126,36 +127,40 @@ impl Tally {
         headers: &Headers,
     ) -> Result<()> {
         let body = serde_json::to_vec(events)?;
-        let mut all = vec![(
+        let mut request_headers = vec![(
             "content-type",
             "application/cloudevents-batch+json".to_owned(),
         )];
-        // Each request of the file needs a key of its own, the same one when the file is sent
-        // again.
-        all.extend(headers.pairs().into_iter().map(|(name, value)| match name {
+        // Each request needs its own key, which must be the same when the file is sent again.
+        request_headers.extend(headers.pairs().into_iter().map(|(name, value)| match name {
             "idempotency-key" => (name, format!("{value}-{first}")),
             other => (other, value.to_owned()),
         }));
-        let all: Vec<_> = all
+        let request_headers: Vec<_> = request_headers
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
             .collect();
-        let answer = client
-            .exchange(Method::POST, endpoint.clone(), &all, Payload::bytes(body))
+        let response = client
+            .exchange(
+                Method::POST,
+                endpoint.clone(),
+                &request_headers,
+                Payload::bytes(body),
+            )
             .await?;
-        if [500, 502, 504].contains(&answer.status.as_u16()) {
+        if [500, 502, 504].contains(&response.status.as_u16()) {
             // These events were not rejected: they may be stored.
-            return Err(Problem::read(answer.status.as_u16(), &answer.body).into());
+            return Err(Problem::read(response.status.as_u16(), &response.body).into());
         }
-        let json = answer.json()?;
+        let json = response.json()?;
         match decode::<Published>(&json) {
             Ok(published) => {
-                for (at, result) in published.messages.into_iter().enumerate() {
-                    self.count(first + at, result);
+                for (index, result) in published.messages.into_iter().enumerate() {
+                    self.record(first + index, result);
                 }
             }
-            Err(error) if answer.status.is_success() => return Err(error),
-            Err(_) => self.refused(
+            Err(error) if response.status.is_success() => return Err(error),
+            Err(_) => self.record_rejection(
                 first,
                 events.len() as u64,
                 decode(&json).unwrap_or_default(),
@@ -164,18 +169,18 @@ impl Tally {
         Ok(())
     }
 
-    fn count(&mut self, index: usize, result: PublishResult) {
+    fn record(&mut self, index: usize, result: PublishResult) {
         if let Some(error) = result.error {
             if error.code == "not_attempted" {
                 return self.unattempted.push(index);
             }
-            return self.refused(index, 1, error);
+            return self.record_rejection(index, 1, error);
         }
         self.accepted += 1;
         self.deliveries += result.deliveries.unwrap_or(0);
     }
 
-    fn refused(&mut self, index: usize, count: u64, error: Problem) {
+    fn record_rejection(&mut self, index: usize, count: u64, error: Problem) {
         self.failed += count;
         self.is_backed_up |= matches!(error.status, 429 | 503 | 507)
             || error.code.ends_with("_full")
@@ -190,7 +195,7 @@ impl Tally {
         }
     }
 
-    /// How to go on after a stop before the event with the index `next`.
+    /// Explains how to resume after a stop before the event at index `next`.
     fn order_advice(&self, next: usize) -> String {
         let how = match &self.rejected[..] {
             [only] if only.end == next => format!("resume with `--skip {}`", only.start),
@@ -202,7 +207,7 @@ impl Tally {
         )
     }
 
-    /// How to go on after a rejection in an ordered batch, whose last request ended before `next`.
+    /// Explains how to resume an ordered batch whose last request ended before index `next`.
     fn stop_advice(&self, next: usize) -> String {
         let first = self.rejected.first().map_or(next, |it| it.start);
         if self.failed + self.unattempted.len() as u64 == (next - first) as u64 {
@@ -214,28 +219,25 @@ impl Tally {
             );
         }
         // Other partitions have accepted later events.
-        let open = self
+        let unsent = self
             .rejected
             .iter()
             .cloned()
             .flatten()
             .chain(self.unattempted.iter().copied());
-        let open = Vec::from_iter(open.map(|it| (it + 1).to_string()));
+        let unsent = Vec::from_iter(unsent.map(|it| (it + 1).to_string()));
         format!(
             "stopped after event {next}; send these events again, then resume with \
              `--skip {next}`: {}",
-            open.join(", ")
+            unsent.join(", ")
         )
     }
 
-    /// What is done and in doubt when the request for the events `pending` has no result.
-    fn resumption(&self, pending: Range<usize>, total: usize) -> String {
-        let (
-            Range { start, end },
-            Self {
-                accepted, failed, ..
-            },
-        ) = (pending, self);
+    /// Explains which events are stored, and how to resume, if the request for `pending` has no
+    /// result.
+    fn resume_advice(&self, pending: Range<usize>, total: usize) -> String {
+        let Range { start, end } = pending;
+        let (accepted, failed) = (self.accepted, self.failed);
         let rejected = match failed {
             0 => String::new(),
             _ => format!(
@@ -254,7 +256,11 @@ impl Tally {
     }
 
     fn report(self, out: Output) -> Result<()> {
-        let errors = Vec::from_iter(self.errors.iter().map(|(at, error)| shown(*at, error)));
+        let errors = Vec::from_iter(
+            self.errors
+                .iter()
+                .map(|(index, error)| error_json(*index, error)),
+        );
         let json = json!({
             "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
             "errors": errors,
@@ -277,7 +283,7 @@ impl Tally {
     fn rejections(&self) -> String {
         let mut text = format!("rejected: {}", output::count(self.failed, "event"));
         for (index, error) in &self.errors {
-            // People count from 1, and programs read the JSON.
+            // The text counts events from 1, and the JSON output from 0.
             let (number, detail, code) = (index + 1, &error.detail, &error.code);
             let place = match output::one_line(error.pointer.as_deref().unwrap_or_default()) {
                 pointer if pointer.is_empty() => pointer,
@@ -298,14 +304,14 @@ impl Tally {
     }
 }
 
-/// An error for JSON output. The response of a proxy may have neither code nor detail.
-fn shown(index: usize, error: &Problem) -> Value {
+/// Converts an error for JSON output. The response of a proxy may have neither code nor detail.
+fn error_json(index: usize, error: &Problem) -> Value {
     let [code, detail] = [&error.code, &error.detail].map(|it| (!it.is_empty()).then_some(it));
-    let mut shown = json!({ "event": index, "code": code, "detail": detail });
+    let mut json = json!({ "event": index, "code": code, "detail": detail });
     if let Some(pointer) = &error.pointer {
-        shown["pointer"] = json!(pointer);
+        json["pointer"] = json!(pointer);
     }
-    shown
+    json
 }
 
 #[cfg(test)]
@@ -314,24 +320,24 @@ mod tests {
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
+    use crate::output::OutputForm;
 
     #[test]
     fn the_advice_to_resume_names_all_rejected_events() {
         let mut tally = Tally::default();
         for (index, count) in [(4, 1), (1_500, 500), (2_000, 1)] {
-            tally.refused(index, count, Problem::default());
+            tally.record_rejection(index, count, Problem::default());
         }
-        let text = tally.resumption(3_000..4_000, 5_000);
+        let text = tally.resume_advice(3_000..4_000, 5_000);
         assert!(text.ends_with("all of them: 5, 1501 to 2001"), "{text}");
     }
-    use crate::output::OutputForm;
 
     fn split(text: &str) -> Result<Vec<&RawValue>> {
         json_file::values("events", text)
     }
 
     #[tokio::test]
-    async fn every_event_is_sent_and_refusals_are_told_at_the_end() {
+    async fn every_event_is_sent_and_rejections_are_reported_at_the_end() {
         let first = r#"{"messages":[{"id":"1","sequence":1,"deliveries":2},{"error":{"code":"x","detail":"no"}}]}"#;
         let server = Scripted::start(vec![reply(200, first)]).await;
         let mut client = Client::new(&server.url).expect("a URL");
@@ -340,7 +346,7 @@ mod tests {
             .expect("written");
         let mut headers = Headers::default();
         headers
-            .give("--idempotency-key", "idempotency-key", "k".to_owned())
+            .insert("--idempotency-key", "idempotency-key", "k".to_owned())
             .expect("given once");
         let out = Output::new(OutputForm::Json);
         let result = post(
@@ -360,18 +366,18 @@ mod tests {
             error.contains("rejected: 1 event\n") && error.contains("event 2 of"),
             "{error}"
         );
-        let asked = &server.requests()[0];
+        let request = &server.requests()[0];
         assert!(
-            asked.head.contains("application/cloudevents-batch+json"),
+            request.head.contains("application/cloudevents-batch+json"),
             "{}",
-            asked.head
+            request.head
         );
         assert!(
-            asked.head.contains("idempotency-key: k-0"),
+            request.head.contains("idempotency-key: k-0"),
             "{}",
-            asked.head
+            request.head
         );
-        assert_eq!(asked.json(), json!([{"id": "1"}, {"id": "2"}]));
+        assert_eq!(request.json(), json!([{"id": "1"}, {"id": "2"}]));
     }
 
     #[test]
@@ -403,11 +409,11 @@ mod tests {
         let mut tally = Tally::default();
         let accepted = json!({"id": "1", "sequence": 1, "deliveries": 2});
         let rejected = json!({"id": "2", "error": {"code": "schema_violation", "detail": "no"}});
-        tally.count(0, decode(&accepted).expect("a result"));
-        tally.count(1, decode(&rejected).expect("a result"));
+        tally.record(0, decode(&accepted).expect("a result"));
+        tally.record(1, decode(&rejected).expect("a result"));
         assert_eq!((tally.accepted, tally.deliveries, tally.failed), (1, 2, 1));
         assert_eq!(tally.errors[0].0, 1);
         let expected = json!({"event": 1, "code": null, "detail": null});
-        assert_eq!(shown(1, &Problem::default()), expected);
+        assert_eq!(error_json(1, &Problem::default()), expected);
     }
 }

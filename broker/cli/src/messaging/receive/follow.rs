@@ -14,38 +14,44 @@ use crate::messaging::settle;
 use crate::output::{self, Output, Verbatim};
 use crate::resource::Fields;
 
-/// Pause before a broker that went away is asked again.
-const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The pause before a retry while the broker is unavailable.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The leases are first extended after this long. The queue's own can be as short as a second.
+/// The delay before the first extension of the leases, which can be as short as a second.
 const FIRST_EXTEND_AFTER: Duration = Duration::from_millis(300);
 
 /// The length of an extension without `--visibility`.
 const EXTEND_SECONDS: u64 = 30;
 
 #[derive(Deserialize)]
+struct Settled {
+    #[serde(default)]
+    failed: Vec<FailedReceipt>,
+}
+
+#[derive(Deserialize)]
 struct FailedReceipt {
     receipt: String,
 }
 
-/// Receives until the user stops it, also while the broker is away for some time.
+/// Receives until the user stops the command. After one success, it retries transient errors.
 pub(super) async fn run(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
     failure::note(&format!(
         "--follow acknowledges each event that it prints, which deletes it from the queue. To \
          view events without deleting them: `{}`",
         client.hints.command("queue peek", &[&args.queue])
     ));
-    let (mut has_worked, mut is_away) = (false, false);
+    let (mut has_succeeded, mut is_retrying) = (false, false);
     let mut printed = Vec::new();
     loop {
         match print_next(client, out, args, &mut printed).await {
-            Ok(()) => (has_worked, is_away) = (true, false),
-            Err(error) if has_worked && failure::may_pass(&error) => {
-                if !is_away {
+            Ok(()) => (has_succeeded, is_retrying) = (true, false),
+            Err(error) if has_succeeded && failure::is_transient(&error) => {
+                if !is_retrying {
                     failure::note(&format!("{error:#}. Retrying"));
                 }
-                is_away = true;
-                tokio::time::sleep(TRY_AGAIN_AFTER).await;
+                is_retrying = true;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             Err(error) => return Err(error),
         }
@@ -59,7 +65,7 @@ async fn print_next(
     args: &ReceiveArgs,
     printed: &mut Vec<String>,
 ) -> Result<()> {
-    // Never sent twice: after a failure the receipts may be used up.
+    // The receipts are sent only once, because a failed request may have consumed them.
     let receipts = std::mem::take(printed);
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
     let body = Fields::default()
@@ -69,17 +75,17 @@ async fn print_next(
         .with("visibility_seconds", args.visibility)
         .with("ack", Some(&receipts).filter(|it| !it.is_empty()));
     let response = match client.post_json(endpoint, &body).await {
-        // An older broker.
-        Err(error) if failure::is(&error, "unknown_field") && !receipts.is_empty() => {
+        // An older broker cannot acknowledge as part of a receive.
+        Err(error) if failure::has_code(&error, "unknown_field") && !receipts.is_empty() => {
             let acked = settle::post(client, &args.queue, "ack", &receipts, Fields::default());
-            let expired = receipts_of(&acked.await?["failed"])?;
+            let expired = receipts_of(decode::<Settled>(&acked.await?)?.failed);
             ack_late(client, &args.queue, &expired).await;
             return Ok(());
         }
         response => response?.verbatim()?,
     };
     if let Some(failed) = response.member("failed") {
-        let expired = receipts_of(&failed.view())?;
+        let expired = receipts_of(decode(&failed.view())?);
         ack_late(client, &args.queue, &expired).await;
     }
     let messages = response.into_items("messages");
@@ -96,17 +102,16 @@ async fn print_next(
         }
         let fields = Fields::default().with("visibility_seconds", Some(seconds));
         let extended = settle::post(client, &args.queue, "extend", &receipts, fields).await;
-        // If it keeps failing, the leases expire, and the late ack reports what that means.
+        // If extending keeps failing, the leases expire, and `ack_late` reports that.
         pause = match extended {
             Ok(_) => Duration::from_secs(seconds) / 3,
-            Err(_) => TRY_AGAIN_AFTER,
+            Err(_) => RETRY_INTERVAL,
         };
     }
 }
 
-fn receipts_of(failed: &Value) -> Result<Vec<String>> {
-    let failed: Vec<FailedReceipt> = decode(failed)?;
-    Ok(failed.into_iter().map(|it| it.receipt).collect())
+fn receipts_of(failed: Vec<FailedReceipt>) -> Vec<String> {
+    failed.into_iter().map(|it| it.receipt).collect()
 }
 
 /// Deletes printed events whose leases have expired, so that they are not printed again.
@@ -131,7 +136,7 @@ fn print(out: Output, messages: &[Verbatim]) -> Result<()> {
     Ok(())
 }
 
-/// A message in a line for people.
+/// Formats a message as its sequence, type, id and data.
 fn line(message: &Message) -> String {
     let event = &message.event;
     let text = |value: &Value| {

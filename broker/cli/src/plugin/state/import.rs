@@ -8,18 +8,18 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::client::response::decode;
+use crate::client::response::{Cursor, Subscription, decode};
 use crate::client::steps::Steps;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
 use crate::input::json_file;
 use crate::output::Output;
 
-/// Most keys of one request (the contract's limit).
+/// The API's limit on the keys of one request.
 const REQUEST_KEYS_MAX: usize = 1_000;
 
-/// Most bytes of one request: the contract's limit of 512 KiB, less some room for what is around
-/// the keys. A longer line goes alone: the largest key and value fit the contract, even if escaped.
+/// The most bytes of keys in one request. The API allows 512 KiB for the whole body. A longer item
+/// gets its own request, into which the largest key and value fit even when escaped.
 const REQUEST_BYTES_MAX: usize = 384 * 1024;
 
 /// No valid item is this long, even if escaped, and a longer one would exceed a request.
@@ -27,6 +27,14 @@ const KEY_BYTES_MAX: usize = 511 * 1024;
 
 const NOT_EMPTY: &str = "The import could overwrite the subscription's timers or their state, such \
     as open windows: let it run until the state is empty, or delete the state with --reset.";
+
+#[derive(Clone, Copy)]
+pub(super) struct ImportOptions {
+    /// Whether all other keys and timers are deleted.
+    pub(super) resets: bool,
+    /// Whether timers are accepted regardless of the version that set them.
+    pub(super) adopts_timers: bool,
+}
 
 #[derive(Deserialize)]
 struct State {
@@ -59,6 +67,10 @@ impl Batch {
         }
         error
     }
+}
+
+fn key_count(batches: &[Batch]) -> usize {
+    batches.iter().map(|it| it.items.len()).sum()
 }
 
 /// Splits the keys of a file into requests. An empty file needs one too, to reset the state.
@@ -108,40 +120,41 @@ async fn check(
     Ok(state)
 }
 
-/// Has the broker replace the state at once. Returns its last response; `None` if it cannot stage
-/// an import yet.
+/// Stages the keys, so that the broker replaces the state atomically. Returns the last response, or
+/// `None` if the broker cannot stage imports.
 async fn stage(
     client: &mut Client,
     endpoint: &Endpoint,
-    (batches, count): (&[Batch], usize),
+    batches: &[Batch],
     resets: bool,
 ) -> Result<Option<Value>> {
-    let steps = Steps::new("importing", Some(count as u64));
-    // Small enough for any JSON reader.
+    let steps = Steps::new("importing", Some(key_count(batches) as u64));
+    // 53 bits survive JSON parsers that use doubles.
     let id = uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
-    let mut answer = None;
+    let mut last_response = None;
     let importing = async {
         for (part, batch) in batches.iter().enumerate() {
             let import = json!({"id": id, "part": part, "last": part + 1 == batches.len()});
             let body = json!({"items": batch.items, "reset": resets, "import": import});
             match client.post(endpoint.clone(), &body).await {
                 Err(it)
-                    if failure::is_unknown(&it, "/import") || failure::is(&it, "upgrade_first") =>
+                    if failure::is_unknown_field(&it, "/import")
+                        || failure::has_code(&it, "upgrade_first") =>
                 {
                     break;
                 }
-                response => answer = Some(response.map_err(|error| batch.locate(error))?),
+                response => last_response = Some(response.map_err(|error| batch.locate(error))?),
             }
             steps.advance(batch.items.len() as u64);
         }
         Ok(())
     };
-    let resumption = |_| "the state has either all keys of the file or none".to_owned();
-    steps.run(importing, resumption).await?;
-    Ok(answer)
+    let resume_advice = |_| "the state has either all keys of the file or none".to_owned();
+    steps.run(importing, resume_advice).await?;
+    Ok(last_response)
 }
 
-/// Without staging, an import must neither overwrite the state of timers nor run while they can
+/// Checks that an unstaged import neither overwrites the state of timers nor runs while they can
 /// fire.
 async fn check_timers_are_safe(
     client: &mut Client,
@@ -149,15 +162,15 @@ async fn check_timers_are_safe(
     state: &State,
     resets: bool,
 ) -> Result<()> {
-    let cursor = client.get(subscription.clone().then("cursor")).await?;
-    if !resets && (state.keys > 0 || cursor.get("timers").is_some()) {
+    let cursor: Cursor = client.get_as(subscription.clone().then("cursor")).await?;
+    if !resets && (state.keys > 0 || cursor.timers.is_some()) {
         bail!(
             "the import could overwrite the subscription's timers or their state, such as open \
              windows: let it run and redrive its parked timers until the state is empty, or delete \
              the state with --reset"
         );
     }
-    if client.get(subscription).await?["paused"] != true {
+    if !client.get_as::<Subscription>(subscription).await?.paused {
         bail!(
             "timers could be set or fire before the import is complete: run `millrace \
              subscription pause TOPIC SUBSCRIPTION` first"
@@ -170,38 +183,45 @@ async fn check_timers_are_safe(
 async fn merge(
     client: &mut Client,
     endpoint: &Endpoint,
-    (batches, count): (&[Batch], usize),
-    (mut resets, has_timers): (bool, bool),
+    batches: &[Batch],
+    mut resets: bool,
+    has_timers: bool,
 ) -> Result<Value> {
+    let count = key_count(batches);
     let steps = Steps::new("importing", Some(count as u64));
-    let mut answer = Value::Null;
+    let mut last_response = Value::Null;
     let importing = async {
         for batch in batches {
             let body = json!({"items": batch.items, "reset": resets});
             let response = client.post(endpoint.clone(), &body).await;
-            answer = response.map_err(|error| batch.locate(error))?;
+            last_response = response.map_err(|error| batch.locate(error))?;
             steps.advance(batch.items.len() as u64);
             resets = false;
         }
         Ok(())
     };
-    let resumption = |done| {
+    let resume_advice = |done| {
         let option = if has_timers { " with --reset" } else { "" };
         format!(
             "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
              the command{option} to finish"
         )
     };
-    steps.run(importing, resumption).await?;
-    Ok(answer)
+    steps.run(importing, resume_advice).await?;
+    Ok(last_response)
 }
 
 pub(super) async fn import(
     client: &mut Client,
     out: Output,
     subscription: Endpoint,
-    (file, resets, adopts_timers): (&Path, bool, bool),
+    file: &Path,
+    options: ImportOptions,
 ) -> Result<()> {
+    let ImportOptions {
+        resets,
+        adopts_timers,
+    } = options;
     let (name, text) = (file.display().to_string(), text::read(file)?);
     let keys = json_file::values(&name, &text)?;
     let mut batches = batches(&name, &keys)?;
@@ -217,39 +237,51 @@ pub(super) async fn import(
     let state = check(client, endpoint, &batches).await?;
     let is_empty = state.as_ref().is_some_and(|it| it.keys == 0);
     let can_stage = state.is_some();
-    let timed = state.filter(|it| timers > 0 || it.uses_timers);
-    let all = (&batches[..], keys.len());
-    let mut answer = None;
-    if can_stage && (resets || is_empty || timed.is_some()) {
-        answer = match stage(client, endpoint, all, resets).await {
+    let state_with_timers = state.filter(|it| timers > 0 || it.uses_timers);
+    let mut response = None;
+    if can_stage && (resets || is_empty || state_with_timers.is_some()) {
+        response = match stage(client, endpoint, &batches, resets).await {
             // The plugin has written a key meanwhile.
-            Err(it) if failure::is(&it, "state_not_empty") && timed.is_none() => None,
-            staged => staged.map_err(|it| failure::advised(it, "state_not_empty", NOT_EMPTY))?,
+            Err(it) if failure::has_code(&it, "state_not_empty") && state_with_timers.is_none() => {
+                None
+            }
+            staged => {
+                staged.map_err(|it| failure::with_advice(it, "state_not_empty", NOT_EMPTY))?
+            }
         };
     }
-    if let Some(state) = timed.as_ref().filter(|_| answer.is_none()) {
+    if let Some(state) = state_with_timers.as_ref().filter(|_| response.is_none()) {
         check_timers_are_safe(client, subscription, state, resets).await?;
     }
-    let answer = match answer {
-        Some(answer) => answer,
-        None => merge(client, endpoint, all, (resets, timed.is_some())).await?,
+    let response = match response {
+        Some(response) => response,
+        None => {
+            merge(
+                client,
+                endpoint,
+                &batches,
+                resets,
+                state_with_timers.is_some(),
+            )
+            .await?
+        }
     };
     let count = keys.len();
-    let State { keys, .. } = decode(&answer)?;
+    let State { keys, .. } = decode(&response)?;
     let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
     if timers > 0 {
         sentence += &format!("; timers imported: {timers}");
     }
-    out.done(&sentence, &answer)
+    out.done(&sentence, &response)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::scripted::{Asked, Scripted, reply};
+    use crate::client::scripted::{RecordedRequest, Scripted, reply};
     use crate::output::OutputForm;
 
-    /// What a broker without dry runs responds to one.
+    /// The response of a broker that has no dry runs.
     const OLDER: &str = r#"{"code": "unknown_field", "pointer": "/dry_run"}"#;
 
     #[tokio::test]
@@ -260,22 +292,31 @@ mod tests {
             .map(|key| format!("{{\"key\":\"{key}\"}}\n"))
             .collect();
         std::fs::write(&file, lines).expect("a file");
-        let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
+        let response = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
         let older = reply(400, &OLDER.replace("dry_run", "import"));
-        let broker = Scripted::start(vec![answer(), answer(), older, answer(), answer()]).await;
+        let broker =
+            Scripted::start(vec![response(), response(), older, response(), response()]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
         let endpoint = Endpoint::of(["s"]);
-        let import = import(&mut client, out, endpoint, (&file, true, false));
+        let options = ImportOptions {
+            resets: true,
+            adopts_timers: false,
+        };
+        let import = import(&mut client, out, endpoint, &file, options);
         import.await.expect("it is taken");
-        let bodies: Vec<_> = broker.requests().iter().map(Asked::json).collect();
-        let told = bodies.iter().map(|body| {
+        let bodies: Vec<_> = broker
+            .requests()
+            .iter()
+            .map(RecordedRequest::json)
+            .collect();
+        let sent = bodies.iter().map(|body| {
             let count = body["items"].as_array().map(Vec::len);
             (count, body["reset"].as_bool())
         });
-        let told: Vec<_> = told.collect();
+        let sent: Vec<_> = sent.collect();
         let expected = [(Some(1_000), Some(true)), (Some(1), Some(false))];
-        assert_eq!(told[3..], expected);
+        assert_eq!(sent[3..], expected);
         assert!(bodies[..2].iter().all(|it| it["dry_run"] == true));
     }
 
@@ -285,12 +326,16 @@ mod tests {
         let file = dir.path().join("state");
         let line = |size: usize| json!({"key": "k", "value": "\0".repeat(size * 1024)});
         std::fs::write(&file, format!("{}\n{}\n", line(50), line(64))).expect("a file");
-        let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
-        let broker = Scripted::start(vec![reply(400, OLDER), answer(), answer()]).await;
+        let response = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
+        let broker = Scripted::start(vec![reply(400, OLDER), response(), response()]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
         let endpoint = Endpoint::of(["s"]);
-        let import = import(&mut client, out, endpoint, (&file, false, false));
+        let options = ImportOptions {
+            resets: false,
+            adopts_timers: false,
+        };
+        let import = import(&mut client, out, endpoint, &file, options);
         import.await.expect("the file is taken");
         let requests = broker.requests();
         assert_eq!(requests.len(), 3);

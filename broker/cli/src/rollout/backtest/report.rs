@@ -1,4 +1,4 @@
-//! The report of a backtest: for people, and put together from the reports about parts of a range.
+//! Prints the report of a backtest, and merges the reports of consecutive ranges.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use crate::client::response::{Versions, decode, numbered_name};
 use crate::input::values::Subscription;
 use crate::output::{self, Output, Verbatim};
 
-/// Most groups of changes in a report, and most examples of a group.
+/// The most groups of changes in a report, and the most examples in a group.
 const GROUPS_MAX: usize = 100;
 const EXAMPLES_MAX: usize = 10;
 
@@ -63,7 +63,8 @@ struct Timers {
 }
 
 impl Report {
-    /// The events that both versions only add to a window, if every window was compared.
+    /// Returns the number of events that both versions only add to a window, or 0 unless every
+    /// window was compared.
     pub(super) fn stored(&self) -> u64 {
         let timers = self.state.as_ref().and_then(|it| it.timers.as_ref());
         let is_whole = |it: &&Timers| it.fired_pending || it.pending.from + it.pending.to == 0;
@@ -135,7 +136,7 @@ struct Edit {
     changes: String,
 }
 
-/// Prints what would change.
+/// Prints a summary of the report, and a row for each group of changes.
 pub(crate) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
     let (report, json) = (decode(view)?, Verbatim::from_report(view));
     let columns = ["change", "events", "examples"];
@@ -157,8 +158,9 @@ fn summary(report: &Report) -> String {
         (None, None) => "no plugin".to_owned(),
         (label, number) => numbered_name(label.unwrap_or("none"), number),
     };
-    let mut said = format!(
-        "{to} compared with {from} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
+    let mut text = format!(
+        "{to} compared with {from} on {} (sequence {} to {}):\n\
+         {} same, {} changed, {} filtered out",
         output::count(report.events, "event"),
         report.from_sequence,
         report.to_sequence,
@@ -168,15 +170,15 @@ fn summary(report: &Report) -> String {
     );
     let (fuel, time) = (&report.fuel, &report.costs.time_ns_p99);
     if fuel.from > 0 {
-        said += &format!("; {:.2} times the fuel", fuel.to as f64 / fuel.from as f64);
+        text += &format!("; {:.2} times the fuel", fuel.to as f64 / fuel.from as f64);
         let (from, to) = (time.from as f64 / 1_000.0, time.to as f64 / 1_000.0);
-        said += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
+        text += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
     }
     if report.gone > 0 {
-        said += &format!("; {} no longer retained", report.gone);
+        text += &format!("; {} no longer retained", report.gone);
     }
     if report.excluded + report.included > 0 {
-        said += &format!(
+        text += &format!(
             "\nthe new filter rejects {} that the current one takes, and takes {} more",
             output::count(report.excluded, "event"),
             report.included
@@ -188,30 +190,31 @@ fn summary(report: &Report) -> String {
         .filter(|it| it.changed != report.changed)
     {
         let events = output::count(redo.changed, "event");
-        said += &format!("\na redo would change {events}, compared with what was delivered");
+        text += &format!("\na redo would change {events}, compared with what was delivered");
     }
     if let Some(States { keys, timers }) = &report.state {
-        said += &format!(
+        text += &format!(
             "\neach version started with an empty state at sequence {}, and the new one ended \
              with {} (was {}); the stored state was not used or migrated",
             report.from_sequence,
             output::count(keys.to, "key"),
             keys.from
         );
-        said.extend(timers.as_ref().map(Timers::summary));
+        text.extend(timers.as_ref().map(Timers::summary));
     }
-    said
+    text
 }
 
 impl Timers {
     fn summary(&self) -> String {
         let (fired, pending) = (&self.fired, &self.pending);
-        let rest = match self.fired_pending {
-            true => format!(
+        let rest = if self.fired_pending {
+            format!(
                 "{} of them early, as their windows were still open",
                 pending.to
-            ),
-            false => format!("and {} are not due yet", pending.to),
+            )
+        } else {
+            format!("and {} are not due yet", pending.to)
         };
         let stored = match self.stored {
             0 => String::new(),
@@ -220,7 +223,8 @@ impl Timers {
             }
         };
         format!(
-            "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {}){stored}",
+            "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {})\
+             {stored}",
             output::count(self.compared, "timer"),
             fired.to,
             fired.from,
@@ -229,13 +233,14 @@ impl Timers {
     }
 }
 
-/// A row for each group of changes.
+/// Returns a row for each group of changes.
 fn changes(report: &Report) -> Vec<Value> {
     let mut rows = Vec::new();
     let mut add = |change: String, events: &Events| {
-        let examples = match events.timers.len() == events.examples.len() {
-            true => Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}"))),
-            false => Vec::from_iter(events.examples.iter().map(u64::to_string)),
+        let examples = if events.timers.len() == events.examples.len() {
+            Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}")))
+        } else {
+            Vec::from_iter(events.examples.iter().map(u64::to_string))
         };
         rows.push(
             json!({"change": change, "events": events.count, "examples": examples.join(", ")}),
@@ -273,7 +278,8 @@ fn changes(report: &Report) -> Vec<Value> {
             &events(edited.other_paths, Vec::new()),
         );
     }
-    // One example shows values. An older broker has no paths, so all its examples are shown.
+    // The paths have no values, so one example is added. An older broker reports no paths, so all
+    // its examples are shown.
     let (label, most) = match edited.paths[..] {
         [] => ("edited", usize::MAX),
         _ => ("for example", 1),
@@ -287,8 +293,8 @@ fn changes(report: &Report) -> Vec<Value> {
     rows
 }
 
-/// Adds the report about the next events. Numbers are summed up, and groups of the same changes are
-/// one group; the range ends where that of the new report does.
+/// Merges the report of the next range into `report`. Counts are summed, equal groups of changes
+/// are joined, and the range is extended.
 pub(super) fn add(report: &mut Value, mut more: Value) {
     if report.is_null() {
         *report = more;
@@ -306,7 +312,7 @@ fn sum(total: &mut Value, more: Value) {
             for (name, value) in more {
                 let total = total.entry(&name).or_insert(Value::Null);
                 match name.as_str() {
-                    "costs" => raise(total, value),
+                    "costs" => keep_larger(total, value),
                     "from_version" | "to_version" => *total = value,
                     _ => sum(total, value),
                 }
@@ -316,20 +322,20 @@ fn sum(total: &mut Value, more: Value) {
             more.into_iter().for_each(|group| sum_group(total, group));
         }
         (total @ Value::Number(_), Value::Number(more)) => {
-            let (own, more) = (total.as_u64(), more.as_u64());
-            *total = json!(own.unwrap_or_default() + more.unwrap_or_default());
+            let (existing, more) = (total.as_u64(), more.as_u64());
+            *total = json!(existing.unwrap_or_default() + more.unwrap_or_default());
         }
         (total @ Value::Null, more) => *total = more,
         _ => {}
     }
 }
 
-/// Merges the costs per event: keeps the larger of each pair of figures.
-fn raise(total: &mut Value, more: Value) {
+/// Merges the costs per event by keeping the larger of each pair.
+fn keep_larger(total: &mut Value, more: Value) {
     match (total, more) {
         (Value::Object(total), Value::Object(more)) => {
             for (name, value) in more {
-                raise(total.entry(name).or_insert(Value::Null), value);
+                keep_larger(total.entry(name).or_insert(Value::Null), value);
             }
         }
         (total, more) if more.as_u64() > total.as_u64() => *total = more,
@@ -337,7 +343,7 @@ fn raise(total: &mut Value, more: Value) {
     }
 }
 
-/// Adds a group of changes to the one with the same description, or as one more.
+/// Adds `group` to the one with the same description, or else appends it.
 fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
     let without_events = |group: &Value| {
         let mut group = group.clone();
@@ -346,7 +352,7 @@ fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
     };
     let is_counted = !group["count"].is_null();
     let description = without_events(&group);
-    let is_same = |one: &Value| is_counted && without_events(one) == description;
+    let is_same = |other: &Value| is_counted && without_events(other) == description;
     let Some(at) = groups.iter().position(is_same) else {
         if groups.len() < GROUPS_MAX {
             groups.push(group);
@@ -355,9 +361,9 @@ fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
     };
     sum(&mut groups[at]["count"], group["count"].take());
     let examples = groups[at]["examples"].as_array_mut();
-    if let (Some(own), Value::Array(more)) = (examples, group["examples"].take()) {
-        own.extend(more);
-        own.truncate(EXAMPLES_MAX);
+    if let (Some(existing), Value::Array(more)) = (examples, group["examples"].take()) {
+        existing.extend(more);
+        existing.truncate(EXAMPLES_MAX);
     }
 }
 
@@ -366,8 +372,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_about_parts_of_a_range_make_one() {
-        let route = |to: &str, count: u64, examples: &[u64]| json!({"from": ["eu"], "to": [to], "count": count, "examples": examples});
+    fn reports_of_consecutive_ranges_are_merged() {
+        let route = |to: &str, count: u64, examples: &[u64]| {
+            json!({
+                "from": ["eu"], "to": [to], "count": count, "examples": examples,
+            })
+        };
         let part = |range: [u64; 2], changed: u64, routes: &[Value]| {
             json!({
                 "from": "r@1", "to": "r@2", "from_sequence": range[0], "to_sequence": range[1],

@@ -1,4 +1,4 @@
-//! The findings for the firing alarms of an older node.
+//! Turns the firing alarms of an older node into findings.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::admin::doctor::finding::{Finding, Severity};
 use crate::client::response::{Page, decode};
 use crate::client::{Client, Endpoint};
 
-/// Most objects that the finding of one alarm names.
+/// The most objects that the finding of one alarm names.
 const NAMED_MAX: usize = 3;
 
 #[derive(Deserialize)]
@@ -19,8 +19,13 @@ struct State {
     severity: String,
 }
 
-/// Leaves out the objects that have a `known` finding.
-pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Vec<Finding> {
+#[derive(Default, Deserialize)]
+struct Alarm {
+    note: Option<String>,
+}
+
+/// Returns a finding for each firing alarm, without the objects that have a `known` finding.
+pub(super) async fn check(client: &mut Client, known: &[Finding]) -> Vec<Finding> {
     let states = Endpoint::of(["v1", "alarm-states"]).query("state", Some("firing"));
     let states = client.get(states.query("limit", Some(1_000))).await;
     // A user who may not see alarms still gets the other findings.
@@ -33,10 +38,9 @@ pub(super) async fn look(client: &mut Client, known: &[Finding]) -> Vec<Finding>
     }
     let mut findings = Vec::new();
     for (name, states) in firing {
-        let alarm = client.get(Endpoint::of(["v1", "alarms", name])).await;
-        let alarm = alarm.unwrap_or_default();
-        let note = alarm["note"].as_str().unwrap_or_default();
-        findings.push(fired(name, &states, note));
+        let alarm = client.get_as(Endpoint::of(["v1", "alarms", name])).await;
+        let Alarm { note } = alarm.unwrap_or_default();
+        findings.push(to_finding(name, &states, &note.unwrap_or_default()));
     }
     findings
 }
@@ -53,7 +57,7 @@ fn is_known(state: &State, known: &[Finding]) -> bool {
     known.iter().any(|it| it.text.starts_with(&start))
 }
 
-fn fired(alarm: &str, states: &[&State], note: &str) -> Finding {
+fn to_finding(alarm: &str, states: &[&State], note: &str) -> Finding {
     let names = Vec::from_iter(states.iter().take(NAMED_MAX).map(|it| it.object.as_str()));
     let more = match states.len() - names.len() {
         0 => String::new(),

@@ -1,4 +1,4 @@
-//! The findings for the groups and nodes of an older cluster.
+//! Checks the groups and nodes of an older cluster.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::admin::doctor::node::{CERTIFICATE_FIX, CERTIFICATE_LEFT_MIN, CLOCK_OF
 use crate::client::response::{Cluster, Group, Live, decode};
 use crate::client::{Client, Endpoint, Hints};
 
-/// Log entries that a replica may lack: a busy one lacks some at any time.
+/// The most log entries that a healthy replica may lack. Under load it always lacks some.
 const LAG_MAX: u64 = 10_000;
 
 /// With a smaller share of its disk free, a node soon refuses events.
@@ -23,8 +23,8 @@ struct Stats {
     certificate_seconds: Option<f64>,
 }
 
-pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Vec<Finding> {
-    let mut findings = judge(cluster, &client.hints);
+pub(super) async fn check(client: &mut Client, cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = evaluate(cluster, &client.hints);
     let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
     let live = Endpoint::of(["v1", "live"]).query("watch", Some(nodes.join(",")));
     // This fails if a node has just been removed.
@@ -35,14 +35,14 @@ pub(super) async fn look(client: &mut Client, cluster: &Cluster) -> Vec<Finding>
             findings.extend(
                 stats
                     .iter()
-                    .flat_map(|it| measured(&name.replace(':', " "), it, &client.hints)),
+                    .flat_map(|it| check_stats(&name.replace(':', " "), it, &client.hints)),
             );
         }
     }
     findings
 }
 
-fn judge(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
+fn evaluate(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
     let halted = cluster.groups.iter().filter_map(|it| it.halted.as_ref());
     let halted = halted.map(|why| Finding::new(Severity::Bad, "group_halted", why, ""));
     let members = cluster.groups.iter().flat_map(|it| &it.members);
@@ -53,9 +53,9 @@ fn judge(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
         .chain(
             unreachable
                 .into_iter()
-                .map(|node| away(cluster, node, hints)),
+                .map(|node| unreachable_node(cluster, node, hints)),
         )
-        .chain(cluster.groups.iter().flat_map(behind))
+        .chain(cluster.groups.iter().flat_map(lagging_members))
         .collect()
 }
 
@@ -75,9 +75,9 @@ fn leaderless(cluster: &Cluster) -> Option<Finding> {
     Some(Finding::new(Severity::Bad, "no_leader", text, fix))
 }
 
-fn away(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
-    let own = cluster.nodes.iter().find(|it| it.node == node);
-    let address = own.and_then(|it| it.address.as_deref());
+fn unreachable_node(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
+    let member = cluster.nodes.iter().find(|it| it.node == node);
+    let address = member.and_then(|it| it.address.as_deref());
     let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
     let text = format!("node {node} is unreachable from the other nodes{at}");
     // Without a majority a replacement fails, and every data directory may be needed.
@@ -92,7 +92,7 @@ fn away(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
     Finding::new(Severity::Bad, "node_away", text, fix.unwrap_or_default())
 }
 
-fn behind(group: &Group) -> impl Iterator<Item = Finding> {
+fn lagging_members(group: &Group) -> impl Iterator<Item = Finding> {
     let last = group.members.iter().filter_map(|it| it.match_index).max();
     let reachable = group
         .members
@@ -107,19 +107,20 @@ fn behind(group: &Group) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// The findings in the statistics that a running node reports to the others.
-fn measured(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
+/// Checks the statistics that a running node reports to the others.
+fn check_stats(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(left) = stats
         .certificate_seconds
         .filter(|it| *it < CERTIFICATE_LEFT_MIN)
     {
-        let (severity, when) = match left > 0.0 {
-            true => (
+        let (severity, when) = if left > 0.0 {
+            (
                 Severity::Warn,
                 format!("expires in {:.0} days", left / 86_400.0),
-            ),
-            false => (Severity::Bad, "has expired".to_owned()),
+            )
+        } else {
+            (Severity::Bad, "has expired".to_owned())
         };
         let text = format!("a certificate of {name} {when}");
         findings.push(Finding::new(
@@ -166,7 +167,7 @@ mod tests {
         };
         let found = |groups: &[Value]| {
             let cluster = json!({"format_version": 1, "nodes": [], "groups": groups});
-            codes(judge(
+            codes(evaluate(
                 &decode(&cluster).expect("a cluster"),
                 &Hints::default(),
             ))
@@ -179,7 +180,7 @@ mod tests {
     #[test]
     fn a_node_is_judged_by_its_statistics() {
         let found = |stats: &Value| {
-            codes(measured(
+            codes(check_stats(
                 "node 2",
                 &decode(stats).expect("numbers"),
                 &Hints::default(),

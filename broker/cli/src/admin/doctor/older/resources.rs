@@ -1,4 +1,4 @@
-//! The findings for the queues and links of an older node.
+//! Checks the queues and links of an older node.
 
 use std::cmp::Reverse;
 
@@ -11,13 +11,13 @@ use crate::client::response::{Diagnosis, Pages, Queue, decode};
 use crate::client::{Client, Endpoint, Hints};
 use crate::failure;
 
-/// From this age of its oldest message on, in seconds, a queue can count as having no consumer.
+/// The age of the oldest message, in seconds, from which a queue may lack a consumer.
 const WAITED_MIN: u64 = 45;
 
-/// From this share of a limit on, a queue is nearly full.
+/// The share of a limit from which a queue is nearly full.
 const FILL_MIN: f64 = 0.8;
 
-/// Most queues that are diagnosed.
+/// The most queues that are diagnosed.
 const EXAMINED_MAX: usize = 25;
 
 /// Lets the node diagnose the queues that are full, or whose messages have waited longest.
@@ -25,26 +25,26 @@ pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
     let all = crate::client::response::queues(client, None)
         .await?
         .into_iter();
-    let mut suspects = Vec::from_iter(all.filter_map(|it| Some((suspicion(&it)?, it.name))));
+    let mut suspects = Vec::from_iter(all.filter_map(|it| Some((urgency(&it)?, it.name))));
     suspects.sort_unstable();
     let mut findings = Vec::new();
     for (_, name) in suspects.iter().take(EXAMINED_MAX) {
         let diagnosis = Endpoint::of(["v1", "queues", name, "diagnosis"]);
         let diagnosis: Diagnosis = match client.get(diagnosis).await {
-            Err(error) if failure::is(&error, "queue_not_found") => continue,
+            Err(error) if failure::has_code(&error, "queue_not_found") => continue,
             response => decode(&response?)?,
         };
         let found = diagnosis.findings.into_iter().map(|it| {
             let (text, fix) = (format!("{name}: {}", it.text), it.fix.unwrap_or_default());
-            Finding::new(Severity::named(&it.severity), &it.code, text, fix)
+            Finding::new(Severity::from_name(&it.severity), &it.code, text, fix)
         });
-        findings.extend(found.filter(Finding::asks));
+        findings.extend(found.filter(Finding::needs_action));
     }
     Ok(findings)
 }
 
-/// For a queue that may have a finding: a key that sorts the likely worst first.
-fn suspicion(queue: &Queue) -> Option<Reverse<(bool, u64)>> {
+/// Returns a sort key that puts the worst queues first, or `None` if the queue looks healthy.
+fn urgency(queue: &Queue) -> Option<Reverse<(bool, u64)>> {
     let counters = queue.counters?;
     let share = |used: u64, most: Option<u64>| most.map_or(0.0, |most| used as f64 / most as f64);
     let entries = counters.ready + counters.leased + counters.delayed;
@@ -53,7 +53,8 @@ fn suspicion(queue: &Queue) -> Option<Reverse<(bool, u64)>> {
     (fill >= FILL_MIN || age >= WAITED_MIN).then_some(Reverse((fill >= FILL_MIN, age)))
 }
 
-/// The failing links. Release 0.1.0 has no links, and a user may lack the permission to list them.
+/// Reports the failing links. Errors are ignored, because release 0.1.0 has no links, and the user
+/// may not be allowed to list them.
 pub(super) async fn links(client: &mut Client) -> Vec<Finding> {
     let mut pages = Pages::new(Endpoint::of(["v1", "links"]).query("usage", Some(true)));
     let mut findings = Vec::new();
@@ -64,16 +65,28 @@ pub(super) async fn links(client: &mut Client) -> Vec<Finding> {
 }
 
 #[derive(Deserialize)]
+struct Link {
+    name: String,
+    counters: LinkCounters,
+}
+
+#[derive(Deserialize)]
+struct LinkCounters {
+    state: String,
+    error: Option<LinkError>,
+}
+
+#[derive(Deserialize)]
 struct LinkError {
     code: String,
     detail: String,
 }
 
 fn link_failure(link: &Value, hints: &Hints) -> Option<Finding> {
-    let (name, counters) = (link["name"].as_str()?, &link["counters"]);
-    let LinkError { code, detail } = decode(&counters["error"]).ok()?;
+    let Link { name, counters } = decode(link).ok()?;
+    let LinkError { code, detail } = counters.error?;
     let text = format!("link {name} fails with {code}: {detail}");
-    let show = hints.command("link show", &[name]);
+    let show = hints.command("link show", &[&name]);
     let fix = format!("Run `{show}`. The link retries by itself.");
-    (counters["state"] == "failing").then(|| Finding::new(Severity::Warn, "link_fails", text, fix))
+    (counters.state == "failing").then(|| Finding::new(Severity::Warn, "link_fails", text, fix))
 }

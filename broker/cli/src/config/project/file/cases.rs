@@ -1,4 +1,4 @@
-//! The member `tests` of a project file.
+//! Parses the member `tests` of a project file.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(in crate::config::project) struct Case {
     pub(in crate::config::project) name: String,
     pub(in crate::config::project) at: Position,
     pub(in crate::config::project) events: Vec<Input>,
-    /// The messages of each queue that is not to be empty.
+    /// The expected messages by queue. All other queues must stay empty.
     pub(in crate::config::project) expected: BTreeMap<String, Vec<Message>>,
 }
 
@@ -27,7 +27,7 @@ pub(in crate::config::project) struct Input {
     pub(in crate::config::project) kind: &'static str,
     pub(in crate::config::project) target: String,
     pub(in crate::config::project) event: Message,
-    /// The error code with which the broker is to refuse it.
+    /// The error code with which the broker must refuse the event, if any.
     pub(in crate::config::project) refused: Option<String>,
 }
 
@@ -122,9 +122,10 @@ impl Reader<'_> {
     }
 
     fn check_declared(&self, kind: &str, name: &str, at: Position) -> Result<(), Invalid> {
-        match (self.is_declared)(kind, name) {
-            true => Ok(()),
-            false => Err(at.error(format!("{name:?} is not among the file's {kind}"))),
+        if (self.is_declared)(kind, name) {
+            Ok(())
+        } else {
+            Err(at.error(format!("{name:?} is not among the file's {kind}")))
         }
     }
 }

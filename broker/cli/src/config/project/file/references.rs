@@ -1,4 +1,4 @@
-//! The references of a project file: `{$var: NAME}`, `{$file: PATH}` and `{$env: NAME}`.
+//! Resolves the references of a project file: `{$var: NAME}`, `{$file: PATH}` and `{$env: NAME}`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ pub(super) const VAR: &str = "$var";
 pub(super) const FILE: &str = "$file";
 pub(super) const ENV: &str = "$env";
 
-/// The argument of `node`, if that is a reference of this kind.
+/// Returns the argument of `node`, if that is a reference of this kind.
 pub(super) fn argument<'n>(node: &'n Node, kind: &str) -> Option<&'n Node> {
     match &node.content {
         Content::Map(entries) if entries.len() == 1 => node.get(kind),
@@ -24,12 +24,13 @@ pub(super) fn argument<'n>(node: &'n Node, kind: &str) -> Option<&'n Node> {
 pub(super) struct Variables<'f> {
     /// The names of all environments.
     names: Vec<String>,
+    /// The name and the values of the chosen environment.
     chosen: Option<(&'f str, &'f Node)>,
     copies: Copies,
 }
 
 impl<'f> Variables<'f> {
-    /// `all` is the member `environments`, or an empty mapping.
+    /// Selects an environment from `all`, which is the member `environments` or an empty mapping.
     pub(super) fn new(all: &'f Node, chosen: Option<&'f str>) -> Result<Self, Invalid> {
         let mut names = Vec::new();
         for entry in all.entries("`environments`")? {
@@ -56,7 +57,7 @@ impl<'f> Variables<'f> {
     pub(super) fn substitute(&mut self, node: &mut Node) -> Result<(), Invalid> {
         if let Some(name) = argument(node, VAR) {
             let value = self.value(name)?;
-            *node = self.copies.of(value, node.at)?;
+            *node = self.copies.copy(value, node.at)?;
             return Ok(());
         }
         match &mut node.content {
@@ -89,8 +90,8 @@ impl<'f> Variables<'f> {
 pub(super) struct Directory(pub(super) PathBuf);
 
 impl Directory {
-    /// The file that `node` names. A pull request must not make a plan print the files of its
-    /// runner, so it has to lie inside the directory, also after following links.
+    /// Resolves the path in `node`, which must be inside the directory even after following links.
+    /// Otherwise a pull request could make a plan print the files of its CI runner.
     pub(super) fn inside(&self, node: &Node) -> Result<PathBuf, Invalid> {
         let name = node.text("a path")?;
         let unreadable = |error| node.at.error(format!("cannot read {name:?}: {error}"));
@@ -103,7 +104,8 @@ impl Directory {
         Ok(path)
     }
 
-    /// `node` as JSON, with the content of each `$file` in its place. `key` is its member's name.
+    /// Converts `node` to JSON, and replaces each `$file` with its content. `key` is the name of
+    /// the member that holds `node`.
     pub(super) fn value(&self, key: &str, node: &Node) -> Result<Value, Invalid> {
         if let Some(path) = argument(node, FILE) {
             let read = load(&self.inside(path)?, key == "schema");
@@ -129,7 +131,7 @@ impl Directory {
     }
 }
 
-/// A JSON or YAML file as its value, and any other as text.
+/// Loads a JSON or YAML file as its value, and any other file as text.
 fn load(path: &Path, is_document: bool) -> Result<Value, String> {
     let text = text::read(path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -141,7 +143,7 @@ fn load(path: &Path, is_document: bool) -> Result<Value, String> {
             )
         }),
         extension if is_document || extension == Some("json") => {
-            document::exact_json(&text).map_err(|why| format!("{name}: {why}"))
+            document::parse_exact_json(&text).map_err(|why| format!("{name}: {why}"))
         }
         // Line endings differ between checkouts, and must not make a new version.
         _ => Ok(text.replace("\r\n", "\n").trim_end().into()),

@@ -1,8 +1,9 @@
 //! The write-only fields of a project file. They are kept apart from the other settings, so no
 //! difference, digest or error can contain a secret.
 //!
-//! Which secrets a resource has is not secret. That *outline* is compared as a field of its own,
-//! such as `push.headers`, once the file has named the member. Until then, the stored secrets stay.
+//! The names of a resource's secrets, called their *outline*, are not secret. Once the file has
+//! named a member such as `push.headers`, its outline is compared as a field. Until then, the
+//! stored secrets are left alone.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,9 +16,10 @@ use crate::config::fields::Fields;
 use crate::config::project::record::Record;
 use crate::config::project::yaml::{Content, Invalid, Node, Position};
 
-/// Valid for every signature scheme, as a header and as a credential. It is never stored.
-const STAND_IN: &str = "whsec_U3RhbmRzSW5Gb3JBU2VjcmV0SW5BUGxhbg==";
-const STAND_IN_URL: &str = "https://stand-in.invalid/";
+/// A placeholder that is valid for every signature scheme, as a header and as a credential. It is
+/// used only in dry runs.
+const PLACEHOLDER: &str = "whsec_U3RhbmRzSW5Gb3JBU2VjcmV0SW5BUGxhbg==";
+const PLACEHOLDER_URL: &str = "https://stand-in.invalid/";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Shape {
@@ -26,49 +28,41 @@ enum Shape {
     Map,
 }
 
-/// The outline of a list of secrets, of which the broker shows nothing.
+/// The outline of a list of secrets, which have no names that could be compared.
 const HIDDEN: &str = "(secret)";
 
 /// A write-only member of a field.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Place {
+struct SecretMember {
     kind: &'static str,
     field: &'static str,
     member: &'static str,
     shape: Shape,
-    /// A member that the field cannot do without has no outline.
-    is_optional: bool,
+    /// A required member is always present, so it has no outline.
+    optional: bool,
 }
 
-impl Place {
-    const fn new(
-        kind: &'static str,
-        [field, member]: [&'static str; 2],
-        shape: Shape,
-        is_optional: bool,
-    ) -> Self {
-        Self {
-            kind,
-            field,
-            member,
-            shape,
-            is_optional,
-        }
-    }
-
-    /// The name of its outline among the [`Fields`].
+impl SecretMember {
+    /// Returns the name of the member's outline among the [`Fields`].
     fn outline(&self) -> String {
         format!("{}.{}", self.field, self.member)
     }
 }
 
-const PLACES: [Place; 6] = [
-    Place::new("queues", ["push", "secrets"], Shape::List, true),
-    Place::new("queues", ["push", "headers"], Shape::Map, true),
-    Place::new("topics", ["webhook", "secrets"], Shape::List, false),
-    Place::new("notifiers", ["webhook", "secrets"], Shape::List, true),
-    Place::new("notifiers", ["slack", "url"], Shape::Url, false),
-    Place::new("links", ["remote", "credentials"], Shape::Map, true),
+#[rustfmt::skip]
+const SECRET_MEMBERS: [SecretMember; 6] = [
+    SecretMember { kind: "queues", field: "push", member: "secrets", shape: Shape::List,
+        optional: true },
+    SecretMember { kind: "queues", field: "push", member: "headers", shape: Shape::Map,
+        optional: true },
+    SecretMember { kind: "topics", field: "webhook", member: "secrets", shape: Shape::List,
+        optional: false },
+    SecretMember { kind: "notifiers", field: "webhook", member: "secrets", shape: Shape::List,
+        optional: true },
+    SecretMember { kind: "notifiers", field: "slack", member: "url", shape: Shape::Url,
+        optional: false },
+    SecretMember { kind: "links", field: "remote", member: "credentials", shape: Shape::Map,
+        optional: true },
 ];
 
 #[derive(Clone, Debug)]
@@ -87,6 +81,7 @@ struct Reference {
     value: Option<Hidden>,
 }
 
+/// A secret value, which `Debug` does not print.
 #[derive(Clone)]
 struct Hidden(String);
 
@@ -99,46 +94,51 @@ impl std::fmt::Debug for Hidden {
 /// The secrets of a resource in the file.
 #[derive(Clone, Debug)]
 pub(in crate::config::project) struct Secrets {
-    /// The places of its kind, each with its references if the file names the member.
-    places: Vec<(Place, Option<Vec<Reference>>)>,
+    /// The write-only members of the resource's kind, each with its references if the file names
+    /// it.
+    places: Vec<(SecretMember, Option<Vec<Reference>>)>,
 }
 
 /// Removes the write-only members from a resource.
 pub(super) fn take(
     kind: &str,
     resource: &mut Node,
-    within: &Directory,
+    directory: &Directory,
 ) -> Result<Secrets, Invalid> {
     let mut places = Vec::new();
-    for place in PLACES.into_iter().filter(|it| it.kind == kind) {
+    for place in SECRET_MEMBERS.into_iter().filter(|it| it.kind == kind) {
         let node = resource.get_mut(place.field);
         let node = node.and_then(|it| it.remove(place.member));
-        let found = node.map(|it| references(&place, &it, within));
+        let found = node.map(|it| references(&place, &it, directory));
         places.push((place, found.transpose()?));
     }
     Ok(Secrets { places })
 }
 
-fn references(place: &Place, node: &Node, within: &Directory) -> Result<Vec<Reference>, Invalid> {
-    let one = |name: &str, node: &Node| reference(name, node, within);
+fn references(
+    place: &SecretMember,
+    node: &Node,
+    directory: &Directory,
+) -> Result<Vec<Reference>, Invalid> {
+    let parse = |name: &str, node: &Node| reference(name, node, directory);
     let is_single = argument(node, ENV).or(argument(node, FILE)).is_some();
     match (place.shape, &node.content) {
-        (Shape::List, Content::List(items)) => items.iter().map(|it| one("", it)).collect(),
+        (Shape::List, Content::List(items)) => items.iter().map(|it| parse("", it)).collect(),
         (Shape::Map, Content::Map(all)) if !is_single => {
-            all.iter().map(|it| one(&it.key, &it.value)).collect()
+            all.iter().map(|it| parse(&it.key, &it.value)).collect()
         }
         (Shape::Map, _) => {
             let message = format!("`{}` must map names to secrets", place.member);
             Err(node.at.error(message))
         }
-        _ => one("", node).map(|it| vec![it]),
+        _ => parse("", node).map(|it| vec![it]),
     }
 }
 
-fn reference(name: &str, node: &Node, within: &Directory) -> Result<Reference, Invalid> {
+fn reference(name: &str, node: &Node, directory: &Directory) -> Result<Reference, Invalid> {
     let source = match (argument(node, ENV), argument(node, FILE)) {
         (Some(name), _) => Source::Variable(name.text("the name of a variable")?.to_owned()),
-        (_, Some(path)) => Source::File(within.0.join(path.text("a path")?)),
+        (_, Some(path)) => Source::File(directory.0.join(path.text("a path")?)),
         _ => {
             let message = "a secret must not be in the file: write {$env: NAME} or {$file: PATH}";
             return Err(node.at.error(message));
@@ -154,28 +154,32 @@ fn reference(name: &str, node: &Node, within: &Directory) -> Result<Reference, I
 
 impl Secrets {
     pub(in crate::config::project) fn is_empty(&self) -> bool {
-        self.places.iter().all(|(_, own)| own.is_none())
+        self.places.iter().all(|(_, declared)| declared.is_none())
     }
 
-    /// Whether the file has secrets in this field.
+    /// Returns whether the file has secrets in this field.
     pub(in crate::config::project) fn are_in(&self, field: &str) -> bool {
         let mut places = self.places.iter();
-        places.any(|(place, own)| place.field == field && own.is_some())
+        places.any(|(place, declared)| place.field == field && declared.is_some())
     }
 
     /// Reads the values from the environment and from files.
     pub(super) fn read(&mut self) -> Result<(), Invalid> {
-        for reference in self.places.iter_mut().flat_map(|it| &mut it.1).flatten() {
+        let members = self
+            .places
+            .iter_mut()
+            .flat_map(|(_, references)| references);
+        for reference in members.flatten() {
             let value = reference.source.read();
             reference.value = Some(Hidden(value.map_err(|why| reference.at.error(why))?));
         }
         Ok(())
     }
 
-    /// The fields with the file's outlines.
+    /// Adds the outlines of the file's secrets to `fields`.
     pub(in crate::config::project) fn outlined(&self, mut fields: Fields) -> Fields {
-        for (place, own) in self.places.iter().filter(|it| it.0.is_optional) {
-            let names = own.iter().flatten().map(|it| &it.name);
+        for (place, declared) in self.places.iter().filter(|(it, _)| it.optional) {
+            let names = declared.iter().flatten().map(|it| &it.name);
             fields.set(&place.outline(), outline(place, names).as_ref());
         }
         fields
@@ -183,12 +187,12 @@ impl Secrets {
 
     /// Adds the outlines of a resource that the broker has `shown` to its fields.
     pub(in crate::config::project) fn outline_stored(&self, shown: &Value, fields: &mut Fields) {
-        let recorded = Record::of(shown).unwrap_or_default().fields;
-        let places = self.places.iter().filter(|it| it.0.is_optional);
-        for (place, own) in places.filter(|it| shown[it.0.field].is_object()) {
+        let recorded = Record::from_response(shown).unwrap_or_default().fields;
+        let places = self.places.iter().filter(|(it, _)| it.optional);
+        for (place, declared) in places.filter(|(it, _)| shown[it.field].is_object()) {
             let is_recorded = recorded.contains_key(&place.outline());
             let value = match place.shape {
-                Shape::Map if is_recorded || own.is_some() => {
+                Shape::Map if is_recorded || declared.is_some() => {
                     let stored = shown[place.field][place.member].as_object();
                     outline(place, stored.into_iter().flat_map(|it| it.keys()))
                 }
@@ -199,35 +203,36 @@ impl Secrets {
     }
 
     /// Adds the secrets to the `body` of a change from the outlines in `before` to those in
-    /// `after`. Values that have not been read get stand-ins. The `drifted` fields get no values,
-    /// since a secret must not follow an endpoint that somebody has set by hand.
+    /// `after`. Values that have not been read get placeholders. The `drifted` fields get no
+    /// values, because a secret must not be sent to an endpoint that was set outside the project.
     pub(in crate::config::project) fn add_to(
         &self,
         body: &mut Value,
-        [before, after]: [&Fields; 2],
+        before: &Fields,
+        after: &Fields,
         drifted: &[String],
     ) {
-        for (place, own) in &self.places {
+        for (place, declared) in &self.places {
             let name = place.outline();
             body.as_object_mut().and_then(|it| it.remove(&name));
-            let is_named = own.is_some() || !before.get(&name).is_null();
+            let is_named = declared.is_some() || !before.get(&name).is_null();
             let is_drifted = drifted.iter().any(|it| it == place.field);
-            let own = own.as_deref().filter(|_| !is_drifted);
-            let member = match (place.shape, own) {
+            let declared = declared.as_deref().filter(|_| !is_drifted);
+            let member = match (place.shape, declared) {
                 // `null` keeps the stored value.
                 (Shape::Map, _) if is_named => {
                     let names = after.get(&name).as_array().into_iter().flatten();
                     let entry = |name: &str| {
-                        let own = own.into_iter().flatten().find(|it| it.name == name);
+                        let declared = declared.into_iter().flatten().find(|it| it.name == name);
                         (
                             name.to_owned(),
-                            own.map_or(Value::Null, |it| it.or(STAND_IN)),
+                            declared.map_or(Value::Null, |it| it.value_or(PLACEHOLDER)),
                         )
                     };
                     names.filter_map(Value::as_str).map(entry).collect()
                 }
-                (Shape::Url, Some([url])) => url.or(STAND_IN_URL),
-                (Shape::List, Some(all)) => all.iter().map(|it| it.or(STAND_IN)).collect(),
+                (Shape::Url, Some([url])) => url.value_or(PLACEHOLDER_URL),
+                (Shape::List, Some(all)) => all.iter().map(|it| it.value_or(PLACEHOLDER)).collect(),
                 (Shape::List, None)
                     if !before.get(&name).is_null() && after.get(&name).is_null() =>
                 {
@@ -242,8 +247,8 @@ impl Secrets {
     }
 }
 
-/// The outline of the secrets with these names, unless there are none.
-fn outline<'n>(place: &Place, names: impl Iterator<Item = &'n String>) -> Option<Value> {
+/// Returns the outline of the secrets with these names, unless there are none.
+fn outline<'n>(place: &SecretMember, names: impl Iterator<Item = &'n String>) -> Option<Value> {
     let names = Some(BTreeSet::from_iter(names)).filter(|it| !it.is_empty())?;
     Some(match place.shape {
         Shape::Map => names.into_iter().map(String::as_str).collect(),
@@ -252,8 +257,8 @@ fn outline<'n>(place: &Place, names: impl Iterator<Item = &'n String>) -> Option
 }
 
 impl Reference {
-    fn or(&self, stand_in: &str) -> Value {
-        self.value.as_ref().map_or(stand_in, |it| &it.0).into()
+    fn value_or(&self, placeholder: &str) -> Value {
+        self.value.as_ref().map_or(placeholder, |it| &it.0).into()
     }
 }
 

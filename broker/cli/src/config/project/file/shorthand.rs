@@ -29,7 +29,7 @@ pub(super) struct Expander<'d> {
     pub(super) directory: &'d Directory,
     /// The components that have been read, by their paths.
     pub(super) read: BTreeMap<PathBuf, Component>,
-    /// Those of the current resource.
+    /// The components that the current resource uses.
     pub(super) used: Vec<Component>,
 }
 
@@ -37,8 +37,8 @@ impl Expander<'_> {
     pub(super) fn body(&mut self, kind: &str, mut resource: Node) -> Result<Value, Invalid> {
         let mut expanded = Vec::new();
         if kind == SUBSCRIPTIONS {
-            only_one(&resource, &["jq", "wasm", "plugin", "plugins"])?;
-            only_one(&resource, &["to", "destinations"])?;
+            check_exclusive(&resource, &["jq", "wasm", "plugin", "plugins"])?;
+            check_exclusive(&resource, &["to", "destinations"])?;
             expanded.extend(
                 self.take_short_stage(&mut resource)?
                     .map(|it| ("plugin", it)),
@@ -72,7 +72,7 @@ impl Expander<'_> {
         Ok(body)
     }
 
-    /// A stage, a list of them, or the form of the API.
+    /// Expands an admission, which may be one stage, a list of stages, or the API's form.
     fn admission(&mut self, mut node: Node) -> Result<Value, Invalid> {
         if matches!(node.content, Content::List(_)) {
             let all = self.stages(&node, "`admission`")?;
@@ -91,15 +91,15 @@ impl Expander<'_> {
         Ok(stages::admission(&all, &self.directory.value("", &node)?))
     }
 
-    fn stages(&mut self, list: &Node, what: &str) -> Result<Vec<Value>, Invalid> {
-        list.items(what)?
+    fn stages(&mut self, list: &Node, description: &str) -> Result<Vec<Value>, Invalid> {
+        list.items(description)?
             .iter()
             .map(|it| self.stage(it.clone()))
             .collect()
     }
 
     fn stage(&mut self, mut node: Node) -> Result<Value, Invalid> {
-        only_one(&node, &["jq", "wasm", "name"])?;
+        check_exclusive(&node, &["jq", "wasm", "name"])?;
         let Some(stage) = self.take_short_stage(&mut node)? else {
             let expression = node.get("config").and_then(|it| it.get("expression"));
             if node.get("name").is_some_and(|it| it.value() == stages::JQ) {
@@ -174,7 +174,8 @@ impl Expander<'_> {
     }
 }
 
-/// The name of the file. `plugin build` calls each file `plugin.wasm`, so there it is the folder's.
+/// Derives a plugin's name from its file name. `plugin build` names every file `plugin.wasm`, so
+/// for those the directory's name is used.
 fn plugin_name(path: &Path) -> String {
     let stem = path.file_stem().unwrap_or_default();
     let folder = path.parent().and_then(Path::file_name);
@@ -182,9 +183,10 @@ fn plugin_name(path: &Path) -> String {
     name.to_string_lossy().into_owned()
 }
 
-fn only_one(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
-    let present = Vec::from_iter(keys.iter().filter_map(|it| node.entry(it)));
-    let [first, second, ..] = present[..] else {
+/// Fails if `node` has more than one of `keys`.
+fn check_exclusive(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
+    let current = Vec::from_iter(keys.iter().filter_map(|it| node.entry(it)));
+    let [first, second, ..] = current[..] else {
         return Ok(());
     };
     let message = format!("`{}` cannot be combined with `{}`", second.key, first.key);

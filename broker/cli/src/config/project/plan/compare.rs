@@ -9,17 +9,17 @@ use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::config::listing::RESOURCE_POLICIES;
 use crate::config::project::file::Resource;
-use crate::config::project::item::{Action, Exit, Item, Present, Write};
-use crate::config::project::merge::{Baseline, Merge, Standing};
+use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
+use crate::config::project::merge::{Baseline, Merge, VersionState};
 use crate::config::project::record::{Record, digest, digests};
 
 /// The fields that connect the broker to another system.
 const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
 
 impl Planner<'_> {
-    /// The project's own record of a resource.
-    fn record<'p>(&self, present: &'p Present) -> Option<&'p Record> {
-        present
+    /// Returns the project's own record of a resource.
+    fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p Record> {
+        current
             .record
             .as_ref()
             .filter(|it| it.project == self.project.name)
@@ -29,20 +29,20 @@ impl Planner<'_> {
         self.options.overwrites_all || self.options.overwritten.contains(&key.id())
     }
 
-    /// Whether the file has not changed a resource since the last apply.
+    /// Returns whether the file has not changed a resource since the last apply.
     fn has_same_source(&self, key: &Key, resource: &Resource) -> bool {
         let record = self.state.resources.get(key).and_then(|it| self.record(it));
         record.is_some_and(|it| it.source == Some(resource.digest()))
     }
 
-    /// Whether a plan would write none of the file's fields to a resource.
+    /// Returns whether a plan would write none of the file's fields to a resource.
     pub(super) fn is_unedited(&self, key: &Key, resource: &Resource) -> bool {
         self.has_same_source(key, resource) && !self.overwrites(key)
     }
 
-    /// Whether neither the file nor the broker has changed a resource since the last apply.
+    /// Returns whether neither the file nor the broker has changed a resource since the last apply.
     pub(super) fn is_in_sync(&self, key: &Key, resource: &Resource) -> bool {
-        let is_as_applied = |it: &Present| {
+        let is_as_applied = |it: &StoredResource| {
             it.fields.trial.is_none()
                 && it
                     .record
@@ -53,34 +53,34 @@ impl Planner<'_> {
             && self.state.resources.get(key).is_some_and(is_as_applied)
     }
 
-    /// `wanted` are the file's fields with their defaults. Without them, the record stands for the
-    /// file.
+    /// Compares a resource with the broker. `wanted` has the file's fields with their defaults. If
+    /// it is `None`, the digests of the last apply are used instead.
     pub(super) fn compare(&self, key: &Key, resource: &Resource, wanted: Option<Fields>) -> Item {
-        let present = self.state.resources.get(key);
-        let own = present.and_then(|it| self.record(it));
-        let mut item = Item::new(key, Action::Create, present.cloned());
+        let current = self.state.resources.get(key);
+        let own_record = current.and_then(|it| self.record(it));
+        let mut item = Item::new(key, Action::Create, current.cloned());
         item.record = Record {
             project: self.project.name.clone(),
             fields: wanted
                 .as_ref()
                 .map(digests)
-                .or_else(|| Some(own?.fields.clone()))
+                .or_else(|| Some(own_record?.fields.clone()))
                 .unwrap_or_default(),
             source: Some(resource.digest()),
-            previous: own.and_then(|it| it.previous.clone()),
-            environment: self.project.environment.as_deref().map(Record::word),
+            previous: own_record.and_then(|it| it.previous.clone()),
+            environment: self.project.environment.as_deref().map(Record::encode_name),
         };
         item.wanted = wanted
-            .or_else(|| Some(present?.fields.clone()))
+            .or_else(|| Some(current?.fields.clone()))
             .unwrap_or_default();
-        let Some(present) = present else {
+        let Some(current) = current else {
             let declared = resource.declared(&key.kind);
             item.differences = difference::between(&key.kind, &Fields::default(), &declared);
             item.result = item.wanted.clone();
             return item;
         };
         item.action = Action::Keep;
-        let owner = present.record.as_ref().filter(|_| own.is_none());
+        let owner = current.record.as_ref().filter(|_| own_record.is_none());
         if let Some(other) = owner.filter(|_| !self.options.overwritten.contains(&key.id())) {
             let detail = format!(
                 "it belongs to project {}: remove it from this file, or take it over with \
@@ -92,27 +92,29 @@ impl Planner<'_> {
             item.action = Action::Change;
             return item;
         }
-        item.merge = Merge::of(
+        item.merge = Merge::compare(
             &item.record.fields,
-            &present.fields,
-            self.baseline(key, resource, own),
+            &current.fields,
+            self.baseline(key, resource, own_record),
         );
-        if self.options.overwrites_all && item.merge.standing.take() == Some(Standing::OnTrial) {
+        if self.options.overwrites_all
+            && item.merge.version_state.take() == Some(VersionState::OnTrial)
+        {
             // Under the rules of `config apply`, the file's version is in force at once.
             item.merge.ends_trial = true;
             item.merge.written.push(VERSION.to_owned());
         }
-        complete(&mut item, present);
-        if let Some(own) = own.filter(|_| item.action == Action::Change) {
-            warn(&mut item, present, own);
+        derive_result(&mut item, current);
+        if let Some(own_record) = own_record.filter(|_| item.action == Action::Change) {
+            note_likely_mistakes(&mut item, current, own_record);
         }
         item
     }
 
-    /// Notes a change of a resource that has the values of another environment. It is stopped if it
-    /// would replace that environment's endpoints or secrets.
+    /// Notes a change to a resource that was last applied in another environment. Blocks the change
+    /// if it would replace that environment's endpoints or secrets.
     pub(super) fn check_environment(&self, item: &mut Item) {
-        let last = item.present.as_ref().and_then(|it| self.record(it));
+        let last = item.current.as_ref().and_then(|it| self.record(it));
         let last = last.and_then(|it| it.environment.as_ref());
         let Some((old, new)) = last.zip(item.record.environment.as_ref()) else {
             return;
@@ -133,19 +135,21 @@ impl Planner<'_> {
         }
     }
 
-    /// Names what a deletion takes along. Another project's policy stops it.
-    pub(super) fn add_casualties(&self, item: &mut Item) {
-        let trial = item.present.as_ref().and_then(|it| it.fields.trial_name());
+    /// Notes the trial, pause and policy that a deletion also removes. Blocks the deletion if that
+    /// policy belongs to another project.
+    pub(super) fn note_side_effects(&self, item: &mut Item) {
+        let trial = item.current.as_ref().and_then(|it| it.fields.trial_name());
         item.notes
             .extend(trial.map(|it| format!("the open trial ends: {it}")));
         if item
-            .present
+            .current
             .as_ref()
             .is_some_and(|it| it.fields.is_paused())
         {
             item.notes.push("it is paused".to_owned());
         }
-        let Some((kind, _)) = RESOURCE_POLICIES.iter().find(|it| it.1 == item.key.kind) else {
+        let mut policies = RESOURCE_POLICIES.iter();
+        let Some((kind, _)) = policies.find(|(_, owner)| *owner == item.key.kind) else {
             return;
         };
         let key = Key::new(item.key.account.as_deref(), kind, &item.key.name);
@@ -164,11 +168,11 @@ impl Planner<'_> {
         &self,
         key: &Key,
         resource: &Resource,
-        own: Option<&'r Record>,
+        own_record: Option<&'r Record>,
     ) -> Baseline<'r> {
         let names_pause = |it: &Value| it.get("paused").is_some();
         let names_pause = names_pause(&resource.body) || names_pause(&resource.body["push"]);
-        match own {
+        match own_record {
             _ if self.options.overwrites_all && !names_pause => Baseline::OverwrittenButPauses,
             _ if self.overwrites(key) => Baseline::Overwritten,
             Some(record) => Baseline::Applied(record),
@@ -185,40 +189,40 @@ impl Planner<'_> {
         let (mut settings, mut record) = (item.result.clone(), item.record.clone());
         let mut needs_put = item.action != Action::Keep;
         let options = item.strategy.as_ref().and_then(|it| it.options.clone());
-        if let Some((options, present)) = options.zip(item.present.as_ref()) {
+        if let Some((options, current)) = options.zip(item.current.as_ref()) {
             let mut body = item.result.get(VERSION).clone();
-            body.as_object_mut()
-                .into_iter()
-                .for_each(|it| it.extend(options.clone()));
+            if let Some(fields) = body.as_object_mut() {
+                fields.extend(options);
+            }
             item.deployment = Some(Write {
                 body,
                 record: record.clone(),
             });
             // Until the deployment has started, the record must not claim its version.
-            settings.set(VERSION, present.fields.version());
+            settings.set(VERSION, current.fields.version());
             record.fields.extend(
-                present
+                current
                     .fields
                     .version()
                     .map(|it| (VERSION.to_owned(), digest(it))),
             );
             record.source = None;
-            needs_put = settings != present.fields;
-        } else if let Some(present) = &item.present {
+            needs_put = settings != current.fields;
+        } else if let Some(current) = &item.current {
             needs_put |= self
-                .record(present)
+                .record(current)
                 .is_none_or(|it| it.fields != record.fields);
         }
         let mut body = settings.body(&item.key.kind);
-        let before = item.present.as_ref().map_or(&settings, |it| &it.fields);
+        let before = item.current.as_ref().map_or(&settings, |it| &it.fields);
         let secrets = &resource.secrets;
         let is_at_same_url = |field: &str| {
-            let (own, stored) = (&resource.body[field], settings.get(field));
-            own["url"].is_string() && ["url", "ca"].iter().all(|it| own[it] == stored[it])
+            let (declared, stored) = (&resource.body[field], settings.get(field));
+            declared["url"].is_string() && ["url", "ca"].iter().all(|it| declared[it] == stored[it])
         };
         let mut moved = item.merge.drifted.clone();
         moved.retain(|it| secrets.are_in(it) && !is_at_same_url(it));
-        secrets.add_to(&mut body, [before, &settings], &moved);
+        secrets.add_to(&mut body, before, &settings, &moved);
         item.notes.extend(moved.iter().map(|field| {
             format!(
                 "its secrets are NOT written while `{field}` has drift: take that into the file, \
@@ -232,47 +236,48 @@ impl Planner<'_> {
 }
 
 /// Derives the result of an item from its comparison.
-fn complete(item: &mut Item, present: &Present) {
-    let mut result = present.fields.clone();
+fn derive_result(item: &mut Item, current: &StoredResource) {
+    let mut result = current.fields.clone();
     for field in &item.merge.written {
         result.set(field, item.wanted.values.get(field));
     }
     result.trial.take_if(|_| item.merge.ends_trial);
-    item.notes = result.ended(&present.fields);
-    if item.merge.writes(VERSION) || item.merge.standing == Some(Standing::OnTrial) {
-        item.record.previous = present.fields.version().map(digest);
+    item.notes = result.ended(&current.fields);
+    if item.merge.writes(VERSION) || item.merge.version_state == Some(VersionState::OnTrial) {
+        item.record.previous = current.fields.version().map(digest);
     }
     if !item.merge.conflicting.is_empty() {
         let detail = format!(
-            "the file has changed, and the broker has a value that it did not get from the project: \
-             take that into the file, or let the file win with `millrace apply --overwrite {}`",
+            "the file has changed, and the broker has a value that it did not get from the \
+             project: take that into the file, or let the file win with `millrace apply \
+             --overwrite {}`",
             item.key.id()
         );
         item.block(Exit::Unsafe, "conflict", detail);
     }
-    if result != present.fields || !item.blockers.is_empty() {
+    if result != current.fields || !item.blockers.is_empty() {
         item.action = Action::Change;
     }
-    item.differences = difference::between(&item.key.kind, &present.fields, &result);
-    if let Some(tried) = present.fields.tried().filter(|_| item.merge.ends_trial)
+    item.differences = difference::between(&item.key.kind, &current.fields, &result);
+    if let Some(tried) = current.fields.tried().filter(|_| item.merge.ends_trial)
         && !item.merge.writes(VERSION)
     {
-        let versions = [Some(&tried), result.version()];
-        item.differences
-            .extend(difference::in_field(&item.key.kind, VERSION, versions));
+        let kind = &item.key.kind;
+        let ended = difference::in_field(kind, VERSION, Some(&tried), result.version());
+        item.differences.extend(ended);
     }
     item.result = result;
 }
 
-/// Notes the changes that are probably not what their author wants.
-fn warn(item: &mut Item, present: &Present, last: &Record) {
-    let version = present.fields.version().map(digest);
+/// Notes changes that are probably unintended.
+fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last: &Record) {
+    let version = current.fields.version().map(digest);
     let is_same = item.record.fields.get(VERSION) == last.fields.get(VERSION);
     if item.merge.writes(VERSION) && is_same && version == last.previous {
         let note = "this version was rolled back, and is deployed again";
         item.notes.push(note.to_owned());
     }
-    if item.merge.writes("start") && present.fields.get("run") == "from_events" {
+    if item.merge.writes("start") && current.fields.get("run") == "from_events" {
         let note = "`start` has no effect on a running subscription: `millrace subscription \
                     replay` moves its cursor";
         item.notes.push(note.to_owned());
@@ -282,8 +287,8 @@ fn warn(item: &mut Item, present: &Present, last: &Record) {
 /// Handles the `PUT` of an item in which only the secrets can differ. `is_changed` is the result of
 /// its dry run.
 pub(super) fn note_secrets(item: &mut Item, is_changed: bool) {
-    let Some(present) = item
-        .present
+    let Some(current) = item
+        .current
         .as_ref()
         .filter(|_| item.action == Action::Keep)
     else {
@@ -294,7 +299,7 @@ pub(super) fn note_secrets(item: &mut Item, is_changed: bool) {
     if is_changed {
         item.action = Action::Change;
         item.notes.push(SECRETS_CHANGE.to_owned());
-    } else if present.record.as_ref().is_some_and(is_recorded) {
+    } else if current.record.as_ref().is_some_and(is_recorded) {
         item.put = None;
     }
 }

@@ -1,24 +1,33 @@
-//! Reads what a plan needs to know of the broker.
+//! Reads the resources and plugin versions that a plan is compared with.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
+use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::config::fields::Fields;
 use crate::config::key::{Key, in_account};
 use crate::config::listing::{self, ACCOUNTS, RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS};
-use crate::config::project::file::{Component, Project};
-use crate::config::project::item::Present;
+use crate::config::project::file::Project;
+use crate::config::project::item::{StoredResource, Upload};
 use crate::config::project::record::Record;
 use crate::failure;
 use crate::resource::ReadOnly;
 
+#[derive(Deserialize)]
+struct Metadata {
+    /// The version number, which is also the entity tag.
+    #[serde(default)]
+    version: Value,
+    updated_at: Option<String>,
+}
+
 pub(super) struct State {
-    pub(super) resources: BTreeMap<Key, Present>,
-    /// The project's components that the broker lacks, each with its account.
-    pub(super) missing: Vec<(Option<String>, Component)>,
+    pub(super) resources: BTreeMap<Key, StoredResource>,
+    pub(super) missing: Vec<Upload>,
     read_only: ReadOnly,
 }
 
@@ -31,14 +40,14 @@ impl State {
         };
         state.add_account(client, project, None).await?;
         // An account can have lost its section, and still hold resources of the project.
-        let own = state
+        let owned = state
             .resources
             .iter()
-            .filter(|(key, it)| key.kind == ACCOUNTS && is_of(it, project));
+            .filter(|(key, it)| key.kind == ACCOUNTS && belongs_to(it, project));
         let sections = project.accounts.iter().cloned();
-        for account in BTreeSet::from_iter(own.map(|(key, _)| key.name.clone()).chain(sections)) {
+        for account in BTreeSet::from_iter(owned.map(|(key, _)| key.name.clone()).chain(sections)) {
             match state.add_account(client, project, Some(&account)).await {
-                Err(error) if failure::is(&error, "account_not_found") => {}
+                Err(error) if failure::has_code(&error, "account_not_found") => {}
                 read => read.with_context(|| format!("account {account}"))?,
             }
         }
@@ -64,9 +73,9 @@ impl State {
                 declared.insert(owner);
             }
         }
-        // The key of a team that deploys queues need not be allowed to list users.
+        // A key that only deploys queues need not be allowed to list users.
         let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-            !declared.contains(kind) && (kind == ACCOUNTS || failure::is(error, "forbidden"))
+            !declared.contains(kind) && (kind == ACCOUNTS || failure::has_code(error, "forbidden"))
         };
         let listed = async |client: &mut Client| listing::shown(client, &mut is_optional).await;
         for (kind, all) in in_account(client, account, listed).await? {
@@ -77,46 +86,52 @@ impl State {
                 if let Some(resource) = project.resources.get(&key) {
                     resource.secrets.outline_stored(shown, &mut fields);
                 }
-                let present = Present {
+                let Metadata {
+                    version,
+                    updated_at,
+                } = decode(shown)?;
+                let current = StoredResource {
                     fields,
-                    record: Record::of(shown),
-                    tag: format!("\"{}\"", shown["version"]),
-                    updated_at: shown["updated_at"].as_str().map(str::to_owned),
+                    record: Record::from_response(shown),
+                    tag: format!("\"{version}\""),
+                    updated_at,
                 };
-                self.resources.insert(key, present);
+                self.resources.insert(key, current);
             }
         }
         Ok(())
     }
 
-    /// The settings in a response.
+    /// Returns the settings in a response.
     pub(super) fn fields(&self, kind: &str, shown: &Value) -> Fields {
-        Fields::of(kind, &listing::settings_of(kind, shown, &self.read_only))
+        Fields::from_config(kind, &listing::settings_of(kind, shown, &self.read_only))
     }
 
-    /// The project's resources that have left its file.
+    /// Returns the project's resources that have left its file.
     pub(super) fn removed<'s>(&'s self, project: &'s Project) -> impl Iterator<Item = &'s Key> {
-        let own = self.resources.iter().filter(|(_, it)| is_of(it, project));
-        own.map(|(key, _)| key)
+        let owned = self
+            .resources
+            .iter()
+            .filter(|(_, it)| belongs_to(it, project));
+        owned
+            .map(|(key, _)| key)
             .filter(|key| !project.resources.contains_key(key))
     }
 }
 
-fn is_of(present: &Present, project: &Project) -> bool {
-    present
+fn belongs_to(current: &StoredResource, project: &Project) -> bool {
+    current
         .record
         .as_ref()
         .is_some_and(|it| it.project == project.name)
 }
 
-async fn missing(
-    client: &mut Client,
-    project: &Project,
-) -> Result<Vec<(Option<String>, Component)>> {
-    let (mut asked, mut missing) = (BTreeSet::new(), Vec::new());
+/// Finds the project's components that the broker lacks.
+async fn missing(client: &mut Client, project: &Project) -> Result<Vec<Upload>> {
+    let (mut checked, mut missing) = (BTreeSet::new(), Vec::new());
     for (key, resource) in &project.resources {
         for component in &resource.components {
-            if !asked.insert((&key.account, &component.name, &component.version)) {
+            if !checked.insert((&key.account, &component.name, &component.version)) {
                 continue;
             }
             let endpoint = Endpoint::of([
@@ -129,7 +144,10 @@ async fn missing(
             let get = async |client: &mut Client| client.get(endpoint).await;
             match in_account(client, key.account.as_ref(), get).await {
                 Err(error) if failure::code(&error).ends_with("_not_found") => {
-                    missing.push((key.account.clone(), component.clone()));
+                    missing.push(Upload {
+                        account: key.account.clone(),
+                        component: component.clone(),
+                    });
                 }
                 found => drop(found.with_context(|| format!("{key}: plugin {}", component.name))?),
             }

@@ -1,4 +1,4 @@
-//! The changes of a plan that affect each other.
+//! Handles the changes of a plan that affect each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,9 @@ use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::config::project::file::Project;
 use crate::config::project::item::{Action, Exit, Item};
-use crate::config::project::merge::Standing;
+use crate::config::project::merge::VersionState;
 
-/// The topic whose events a new or changed resource starts to pass on.
+/// Returns the topic whose events a new or changed resource starts to pass on.
 fn source(item: &Item) -> Option<Key> {
     let topic = match item.key.kind.as_str() {
         SUBSCRIPTIONS if item.action == Action::Create || item.merge.writes(VERSION) => {
@@ -27,55 +27,51 @@ fn source(item: &Item) -> Option<Key> {
 pub(super) struct Upstream(BTreeMap<Key, Vec<Key>>);
 
 impl Upstream {
-    pub(super) fn of(project: &Project) -> Self {
+    pub(super) fn new(project: &Project) -> Self {
         let mut feeders = BTreeMap::<Key, Vec<Key>>::new();
         let all = project.resources.iter();
-        for (key, resource) in all.filter(|it| it.0.kind == SUBSCRIPTIONS) {
+        for (key, resource) in all.filter(|(key, _)| key.kind == SUBSCRIPTIONS) {
             let topic = |name: &str| Key::new(key.account.as_deref(), TOPICS, name);
             let to = &resource.body["to"];
             let named = to["destinations"].as_object().into_iter().flatten();
-            for name in named
-                .map(|it| it.1)
-                .chain([to])
-                .filter_map(|it| it["topic"].as_str())
-            {
-                let own = key.name.split_once('/').map(|it| topic(it.0));
+            let destinations = named.map(|(_, to)| to).chain([to]);
+            for name in destinations.filter_map(|it| it["topic"].as_str()) {
+                let source = key.name.split_once('/').map(|(name, _)| topic(name));
                 let entry = feeders.entry(topic(name)).or_default();
-                entry.extend(own.into_iter().chain([key.clone()]));
+                entry.extend(source.into_iter().chain([key.clone()]));
             }
         }
         Self(feeders)
     }
 
-    /// The versions that the new readers among the items may rely on, such as for a redaction. No
-    /// event of another version than the file's may reach those readers.
-    pub(super) fn of_readers<'i>(
-        &self,
-        items: impl IntoIterator<Item = &'i Item>,
-    ) -> BTreeSet<Key> {
-        let mut open = Vec::from_iter(items.into_iter().filter_map(source));
+    /// Returns the topics and subscriptions upstream of the new readers among `items`. A reader may
+    /// rely on their versions, such as for a redaction, so no other version may feed it.
+    pub(super) fn needed_by<'i>(&self, items: impl IntoIterator<Item = &'i Item>) -> BTreeSet<Key> {
+        let mut pending = Vec::from_iter(items.into_iter().filter_map(source));
         let mut found = BTreeSet::new();
-        while let Some(key) = open.pop() {
+        while let Some(key) = pending.pop() {
             let feeders = self.0.get(&key).filter(|_| !found.contains(&key));
-            open.extend(feeders.into_iter().flatten().cloned());
+            pending.extend(feeders.into_iter().flatten().cloned());
             found.insert(key);
         }
         found
     }
 }
 
-/// Stops the new readers that may rely on a version of the file that is not in force.
-pub(super) fn await_upstream(items: &mut [Item], project: &Project) {
-    let open = items
+/// Blocks the new readers that may rely on a version of the file that is not in force.
+pub(super) fn block_on_upstream(items: &mut [Item], project: &Project) {
+    let unsettled = items
         .iter()
-        .filter_map(|it| Some((it.key.clone(), it.merge.standing?)));
-    let (open, upstream) = (Vec::from_iter(open), Upstream::of(project));
+        .filter_map(|it| Some((it.key.clone(), it.merge.version_state?)));
+    let (unsettled, upstream) = (Vec::from_iter(unsettled), Upstream::new(project));
     for item in items {
-        let needed = upstream.of_readers([&*item]);
-        if let Some((key, standing)) = open.iter().find(|it| needed.contains(&it.0)) {
-            let (exit, state) = match standing {
-                Standing::OnTrial => (Exit::Running, "is still on trial: repeat the command later"),
-                Standing::RolledBack => (Exit::Unsafe, "was rolled back: fix or revert it"),
+        let needed = upstream.needed_by([&*item]);
+        if let Some((key, version_state)) = unsettled.iter().find(|(key, _)| needed.contains(key)) {
+            let (exit, state) = match version_state {
+                VersionState::OnTrial => {
+                    (Exit::Running, "is still on trial: repeat the command later")
+                }
+                VersionState::RolledBack => (Exit::Unsafe, "was rolled back: fix or revert it"),
             };
             let detail = format!("it may rely on the file's version of {key}, which {state}");
             item.block(exit, "upstream_not_in_force", detail);
@@ -83,10 +79,10 @@ pub(super) fn await_upstream(items: &mut [Item], project: &Project) {
     }
 }
 
-/// A rename is a creation and a deletion. This notes what it does not carry over.
+/// Notes what is lost if a deletion and a creation are meant as a rename.
 pub(super) fn note_renames(items: &mut [Item]) {
     let scope = |key: &Key| {
-        let topic = key.name.split_once('/').map(|it| it.0.to_owned());
+        let topic = key.name.split_once('/').map(|(topic, _)| topic.to_owned());
         (key.account.clone(), key.kind.clone(), topic)
     };
     let created = items.iter().filter(|it| it.action == Action::Create);

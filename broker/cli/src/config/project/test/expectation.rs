@@ -13,25 +13,27 @@ use crate::output::one_line;
 pub(super) struct Mismatch {
     queue: String,
     expected: Vec<Message>,
-    /// With the data, and the attributes that the test names.
+    /// The messages with their data, and only the attributes that the test names.
     actual: Vec<Message>,
 }
 
 impl Mismatch {
-    /// Only a FIFO queue promises an order, so only there does it count.
-    pub(super) fn of(
+    /// Compares the messages. Their order counts only in a FIFO queue, since no other guarantees
+    /// it.
+    pub(super) fn find(
         queue: &str,
         expected: &[Message],
         actual: &[Message],
         is_fifo: bool,
     ) -> Option<Self> {
         let is_met = expected.len() == actual.len()
-            && match is_fifo {
-                true => expected
+            && if is_fifo {
+                expected
                     .iter()
                     .zip(actual)
-                    .all(|(wanted, it)| matches(wanted, it)),
-                false => can_pair(expected, actual),
+                    .all(|(wanted, it)| matches(wanted, it))
+            } else {
+                can_pair(expected, actual)
             };
         let named =
             BTreeSet::from_iter(expected.iter().flat_map(Message::keys).map(String::as_str));
@@ -70,24 +72,27 @@ impl Mismatch {
     }
 }
 
-/// Whether each expected message can have an actual one of its own. An expectation that names less
-/// fits more messages, so an earlier choice may have to be revised.
+/// Returns whether each expected message can be paired with a distinct actual one. This is a
+/// bipartite matching with augmenting paths, because a vague expectation fits several messages.
 fn can_pair(expected: &[Message], actual: &[Message]) -> bool {
     fn assign(
-        one: usize,
+        expectation: usize,
         fits: &[Vec<usize>],
         owners: &mut [Option<usize>],
         tried: &mut BTreeSet<usize>,
     ) -> bool {
-        if let Some(&free) = fits[one].iter().find(|at| owners[**at].is_none()) {
-            owners[free] = Some(one);
+        if let Some(&free) = fits[expectation]
+            .iter()
+            .find(|message| owners[**message].is_none())
+        {
+            owners[free] = Some(expectation);
             return true;
         }
-        for &at in &fits[one] {
-            if tried.insert(at)
-                && owners[at].is_some_and(|other| assign(other, fits, owners, tried))
+        for &message in &fits[expectation] {
+            if tried.insert(message)
+                && owners[message].is_some_and(|other| assign(other, fits, owners, tried))
             {
-                owners[at] = Some(one);
+                owners[message] = Some(expectation);
                 return true;
             }
         }
@@ -95,12 +100,13 @@ fn can_pair(expected: &[Message], actual: &[Message]) -> bool {
     }
     let fitting = |wanted| {
         (0..actual.len())
-            .filter(|at| matches(wanted, &actual[*at]))
+            .filter(|message| matches(wanted, &actual[*message]))
             .collect()
     };
     let fits: Vec<Vec<usize>> = expected.iter().map(fitting).collect();
     let mut owners = vec![None; actual.len()];
-    (0..expected.len()).all(|one| assign(one, &fits, &mut owners, &mut BTreeSet::new()))
+    (0..expected.len())
+        .all(|expectation| assign(expectation, &fits, &mut owners, &mut BTreeSet::new()))
 }
 
 fn matches(expected: &Message, actual: &Message) -> bool {
@@ -115,7 +121,7 @@ fn matches(expected: &Message, actual: &Message) -> bool {
     )
 }
 
-/// Equality in which `1.0` is `1`.
+/// Compares JSON values, and treats `1.0` and `1` as equal.
 fn is_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
@@ -144,7 +150,7 @@ mod tests {
             json!([{"data": {"a": 1.0}, "type": "x", "n": "2"}, {"data": {"a": 1}, "type": "y"}]);
         let [expected, actual] = [expected.clone(), actual]
             .map(|it| serde_json::from_value::<Vec<Message>>(it).expect("messages"));
-        Mismatch::of("q", &expected, &actual, is_fifo).is_none()
+        Mismatch::find("q", &expected, &actual, is_fifo).is_none()
     }
 
     #[test]

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use hyper::Method;
 use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::response::Pages;
+use crate::client::response::{Cursor, Obstacle, Pages, decode};
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::listing::SUBSCRIPTIONS;
 use crate::config::project::file::{Input, Message, Project};
@@ -21,15 +22,31 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long asynchronous subscriptions may take for the events of a test.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 
+#[derive(Deserialize)]
+struct ParkedEvent {
+    code: String,
+    reason: String,
+}
+
+#[derive(Deserialize)]
+struct QueueEntry {
+    event: Message,
+}
+
+#[derive(Deserialize)]
+struct Timer {
+    due_at: Option<String>,
+}
+
 /// The resources of a project in the temporary broker, with the prefixes of their accounts.
-pub(super) struct Scene {
+pub(super) struct Fixture {
     queues: Vec<String>,
     subscriptions: Vec<Subscription>,
     asynchronous: Vec<Subscription>,
 }
 
-impl Scene {
-    pub(super) fn of(project: &Project) -> Self {
+impl Fixture {
+    pub(super) fn new(project: &Project) -> Self {
         let of_kind = |kind: &'static str| {
             project
                 .resources
@@ -69,24 +86,21 @@ impl Scene {
         loop {
             let (mut cursors, mut obstacles, mut is_busy) = (Vec::new(), Vec::new(), false);
             for on in &self.asynchronous {
-                let cursor = client.get(on.endpoint("cursor")).await?;
-                let next_due = cursor["timers"]["next_due_at"]
-                    .as_str()
-                    .and_then(|it| it.parse().ok());
-                let has_timer = next_due
-                    .zip(due)
-                    .is_some_and(|(next, due): (Timestamp, _)| next <= due);
-                // An obstacle without a plugin passes, such as one that is still being compiled.
-                match cursor["obstacle"]["plugin"].as_str() {
-                    Some(_) => obstacles.push(format!(
-                        "{on} has stopped: {}",
-                        text(&cursor["obstacle"]["detail"])
-                    )),
-                    None => is_busy |= cursor["lag"] != 0 || has_timer,
+                let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
+                let next_due = cursor.timers.and_then(|it| parse_time(it.next_due_at));
+                let has_timer = next_due.zip(due).is_some_and(|(next, due)| next <= due);
+                match cursor.obstacle {
+                    // An obstacle that names no plugin is temporary, such as a pending compilation.
+                    Some(Obstacle {
+                        plugin: Some(_),
+                        detail,
+                        ..
+                    }) => obstacles.push(format!("{on} has stopped: {}", one_line(&detail))),
+                    _ => is_busy |= cursor.lag != 0 || has_timer,
                 }
-                cursors.push(cursor["last"].clone());
+                cursors.push(cursor.last);
             }
-            // One subscription can feed the topic of another that was read before it.
+            // Two polls must agree, because a subscription can feed one that was read before it.
             if !is_busy && before.as_ref() == Some(&cursors) {
                 return Ok(obstacles);
             }
@@ -99,24 +113,22 @@ impl Scene {
         }
     }
 
-    /// A line for each subscription that has parked events.
+    /// Returns a line for each subscription that has parked events.
     pub(super) async fn parked(&self, client: &mut Client) -> Result<Vec<String>> {
         let mut lines = Vec::new();
         for on in &self.subscriptions {
             let parked = items(client, on.endpoint("parked")).await?;
             if let Some(first) = parked.first() {
+                let ParkedEvent { code, reason } = decode(first)?;
                 let events = count(parked.len() as u64, "event");
-                lines.push(format!(
-                    "{on} has parked {events}: {} ({})",
-                    text(&first["reason"]),
-                    text(&first["code"])
-                ));
+                let cause = one_line(&format!("{reason} ({code})"));
+                lines.push(format!("{on} has parked {events}: {cause}"));
             }
         }
         Ok(lines)
     }
 
-    /// The events in each queue.
+    /// Returns the events in each queue.
     pub(super) async fn messages(
         &self,
         client: &mut Client,
@@ -124,17 +136,18 @@ impl Scene {
         let mut all = BTreeMap::new();
         for queue in &self.queues {
             let entries = items(client, Endpoint::of(["v1", "queues", queue, "messages"])).await?;
-            let events = entries
-                .iter()
-                .filter_map(|it| it["event"].as_object().cloned());
-            all.insert(queue.clone(), events.collect());
+            let entries: Vec<QueueEntry> = decode(&entries.into())?;
+            all.insert(
+                queue.clone(),
+                entries.into_iter().map(|it| it.event).collect(),
+            );
         }
         Ok(all)
     }
 }
 
-fn text(value: &Value) -> String {
-    one_line(value.as_str().unwrap_or_default())
+fn parse_time(text: Option<String>) -> Option<Timestamp> {
+    text?.parse().ok()
 }
 
 async fn items(client: &mut Client, list: Endpoint) -> Result<Vec<Value>> {
@@ -153,10 +166,9 @@ pub(super) async fn publish(
 ) -> Result<Option<Problem>> {
     let mut event =
         json!({"specversion": "1.0", "id": number.to_string(), "source": "/test", "type": "test"});
-    event
-        .as_object_mut()
-        .into_iter()
-        .for_each(|it| it.extend(input.event.clone()));
+    if let Some(attributes) = event.as_object_mut() {
+        attributes.extend(input.event.clone());
+    }
     let endpoint = Endpoint::of(["v1", input.kind, &input.target, "messages"]);
     let headers = [("content-type", "application/cloudevents+json")];
     match client
@@ -170,7 +182,8 @@ pub(super) async fn publish(
 
 /// Moves the pending timers of a subscription to now, in their order. Returns the last due time.
 async fn make_timers_due(client: &mut Client, on: &Subscription) -> Result<Option<Timestamp>> {
-    if client.get(on.endpoint("cursor")).await?["timers"].is_null() {
+    let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
+    if cursor.timers.is_none() {
         return Ok(None);
     }
     // Without the pause, a timer could fire after it was read, and would then be set again.
@@ -178,11 +191,7 @@ async fn make_timers_due(client: &mut Client, on: &Subscription) -> Result<Optio
     config["paused"] = json!(true);
     client.put(on.path(), &config, None).await?;
     let mut timers = items(client, on.endpoint("state").query("timers", Some(true))).await?;
-    timers.sort_by_cached_key(|it| {
-        it["due_at"]
-            .as_str()
-            .and_then(|it| it.parse::<Timestamp>().ok())
-    });
+    timers.sort_by_cached_key(|it| parse_time(decode::<Timer>(it).ok()?.due_at));
     let mut due = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
     for timer in &mut timers {
         due += SignedDuration::from_millis(1);

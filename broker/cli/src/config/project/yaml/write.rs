@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use crate::output;
 
-/// A collection of scalars up to this length stands on one line.
+/// A collection of scalars up to this length is written on one line.
 const INLINE_CHARS_MAX: usize = 60;
 
-/// Words that some YAML readers do not take for text.
+/// Words that some YAML parsers read as booleans or null.
 const TYPED_WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
-/// The lines of one member of a mapping at the top level.
+/// Formats one member of the top-level mapping.
 pub(in crate::config::project) fn text(key: &str, value: &Value) -> String {
     member(key, value)
         .into_iter()
@@ -37,7 +37,7 @@ fn block(value: &Value) -> Vec<String> {
             None => block(item),
         };
         let lines = lines.into_iter().enumerate();
-        lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' }))
+        lines.map(|(index, line)| format!("{} {line}", if index == 0 { '-' } else { ' ' }))
     };
     match value {
         Value::Object(members) => members
@@ -54,7 +54,7 @@ fn block(value: &Value) -> Vec<String> {
     }
 }
 
-/// The value of the member `key` on one line; `None` if it needs a block.
+/// Formats the value of the member `key` on one line. Returns `None` if it needs a block.
 fn inline(key: &str, value: &Value) -> Option<String> {
     let is_expression = ["jq", "expression"].contains(&key);
     let scalar =
@@ -82,7 +82,7 @@ fn is_printable(text: &str) -> bool {
     output::one_line(text) == text && !text.contains(['\u{feff}', '\u{fffe}', '\u{ffff}'])
 }
 
-/// Whether `text` has several lines, and a literal block keeps it as it is.
+/// Returns whether `text` has several lines, and a literal block keeps it as it is.
 fn fits_block(text: &str) -> bool {
     text.contains('\n') && text.trim() == text && text.split('\n').all(is_printable)
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn written_yaml_parses_to_the_same_value() {
         let value = json!({
             "texts": ["no", "007", "1.10", "", " a", "a: b # c", "it's", "a\nb", "\u{1b}\u{202e}", "é"],
             "<<": {"12": null, "nested": [[1, 2.5], [], {}, {"a": [{"b": true}]}]},

@@ -1,4 +1,4 @@
-//! The response to a request.
+//! A response whose body has been read completely.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -13,20 +13,20 @@ use crate::output::Verbatim;
 
 const NOT_JSON: &str = "the response is not JSON; is the server a Millrace broker?";
 
-/// An answer: its status, its version tag and its whole body.
+/// A buffered response, with the headers that commands use.
 #[derive(Debug)]
-pub struct Answer {
-    /// The status, of whatever kind.
+pub struct HttpResponse {
+    /// The status, which may be an error.
     pub status: StatusCode,
-    /// The `etag` of the thing that was asked for, when it has one.
+    /// The entity tag of the requested resource, if it has one.
     pub etag: Option<String>,
-    /// The time of the server, in whole seconds, if it tells.
+    /// The server's time from the `Date` header, in whole seconds.
     pub date: Option<Timestamp>,
-    /// The body, to its end.
+    /// The complete body.
     pub body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(super) fn new(head: &Parts, body: Bytes) -> Self {
         let header = |name: HeaderName| head.headers.get(name)?.to_str().ok();
         let date = header(DATE).and_then(|date| rfc2822::parse(date).ok());
@@ -38,10 +38,10 @@ impl Answer {
         }
     }
 
-    /// The body as JSON; an empty one (204) is `null`.
+    /// Parses the body as JSON. An empty body (204) is `null`.
     ///
     /// # Errors
-    /// When it is neither.
+    /// When the body is not JSON.
     pub fn json(&self) -> Result<Value> {
         if self.body.is_empty() {
             return Ok(Value::Null);
@@ -49,7 +49,7 @@ impl Answer {
         serde_json::from_slice(&self.body).context(NOT_JSON)
     }
 
-    /// The body as JSON in which event data keeps its text.
+    /// Parses the body as JSON, and keeps the text of event data unchanged.
     pub(crate) fn verbatim(&self) -> Result<Verbatim> {
         Verbatim::parse(&self.body).context(NOT_JSON)
     }

@@ -1,0 +1,216 @@
+//! Finds the data and behaviour of a source that an import does not carry over.
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use super::{PAGE_ITEMS, Source, Status, entries, outbound_links, subscription};
+use crate::client::Endpoint;
+use crate::client::response::{Page, Timers, decode};
+use crate::config::Resources;
+use crate::failure::Problem;
+use crate::import::item::Gap;
+use crate::import::request;
+use crate::input::values::Subscription;
+use crate::output::count;
+
+/// The size of a subscription's backlog or plugin state.
+#[derive(Default, Deserialize)]
+struct Size {
+    lag: Option<u64>,
+    keys: Option<u64>,
+    timers: Option<Timers>,
+}
+
+#[derive(Deserialize)]
+struct ParkedEvent {
+    event: Option<Event>,
+}
+
+#[derive(Deserialize)]
+struct Event {
+    #[serde(default)]
+    r#type: String,
+}
+
+#[derive(Default, Deserialize)]
+struct Link {
+    counters: Size,
+}
+
+#[derive(Default, Deserialize)]
+struct Cluster {
+    format_version: Option<u16>,
+}
+
+impl Source {
+    /// Finds the stored data that the target cannot import.
+    pub(super) async fn gaps(&mut self, shown: &Resources) -> Result<Vec<Gap>> {
+        let mut gaps = Vec::new();
+        for (name, queue) in &shown["queues"] {
+            let rewinds = queue["rewind_seconds"].as_u64().is_some_and(|it| it > 0);
+            if !rewinds && queue["transactions"].is_null() {
+                continue;
+            }
+            let status: Status = self
+                .get_or_default(&Endpoint::of(["v1", "queues", name]))
+                .await?;
+            if let Some(acked @ 1..) = status.counters.and_then(|it| it.rewindable) {
+                let acked = count(acked, "acked message");
+                gaps.push(Gap::new("queues", name, format!("{acked} to rewind to")));
+            }
+            if let open @ 1.. = entries(&status)
+                && !queue["transactions"].is_null()
+            {
+                let open = count(open, "open transaction");
+                let detail = format!("{open}: commit or roll back in the source");
+                gaps.push(Gap::new("queues", name, detail).failure());
+            }
+        }
+        for (name, _) in (shown["topics"].iter()).filter(|(_, it)| it["retention_seconds"] != 0) {
+            let topic = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
+            let status: Status = self.get_or_default(&topic).await?;
+            if let Some(kept @ 1..) = status.counters.and_then(|it| it.kept) {
+                let detail = format!("{} for replays", count(kept, "retained event"));
+                gaps.push(Gap::new("topics", name, detail));
+            }
+        }
+        let subscriptions = shown["subscriptions"].iter();
+        for (name, _) in subscriptions.filter(|(_, it)| it["run"] == "from_events") {
+            gaps.extend(self.cursor_gaps(name).await?);
+        }
+        for (name, subscription) in outbound_links(shown) {
+            let link: Link = self
+                .get_or_default(&Endpoint::of(["v1", "links", name]))
+                .await?;
+            if let Some(lag @ 1..) = link.counters.lag {
+                let detail = format!(
+                    "{} not yet sent: let it drain in the source",
+                    count(lag, "event")
+                );
+                gaps.push(Gap::new("links", name, detail).failure());
+            }
+            gaps.extend(self.state_gap(&subscription).await?);
+        }
+        gaps.extend(self.default_gaps(shown).await?);
+        for name in shown["users"].keys() {
+            let keys = Endpoint::of(["v1", "users", name, "keys"]);
+            let keys: Option<Page<IgnoredAny>> = self.get_or_default(&keys).await?;
+            if let Some(keys @ 1..) = keys.map(|it| it.items.len()) {
+                let noun = if keys == 1 { "key" } else { "keys" };
+                let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
+                gaps.push(Gap::new("users", name, detail));
+            }
+        }
+        Ok(gaps)
+    }
+
+    /// Finds the resources that rely on a default from before format 3, which the target no longer
+    /// has.
+    async fn default_gaps(&mut self, shown: &Resources) -> Result<Vec<Gap>> {
+        let detail = "its `exists: false` also matches events without message attributes: \
+                      update it in the target with `--absence lenient`";
+        let mut gaps = Vec::new();
+        for kind in ["subscriptions", "links"] {
+            let affected = shown.get(kind).into_iter().flatten().filter(|(_, it)| {
+                let filter = &it["filter"];
+                filter["scope"] == "message"
+                    && filter["match"].to_string().contains(r#""exists":false"#)
+            });
+            gaps.extend(affected.map(|(name, _)| Gap::new(kind, name, detail)));
+        }
+        let dropping = shown.get("links").into_iter().flatten().filter(|(_, it)| {
+            let queue = it["local"]["queue"].as_str();
+            let queue = queue.and_then(|name| shown["queues"].get(name));
+            queue.is_some_and(|it| it["overflow"] == "drop_oldest")
+        });
+        let detail = "it lets its full queue drop: update it in the target with `--drop-oldest`";
+        gaps.extend(dropping.map(|(name, _)| Gap::new("links", name, detail)));
+        if !gaps.is_empty() {
+            let cluster: Cluster = self
+                .get_or_default(&Endpoint::of(["v1", "cluster"]))
+                .await?;
+            gaps.retain(|_| cluster.format_version.is_some_and(|it| it < 3));
+        }
+        Ok(gaps)
+    }
+
+    async fn cursor_gaps(&mut self, name: &str) -> Result<Vec<Gap>> {
+        let (subscription, mut gaps) = (subscription(name), Vec::new());
+        let cursor: Size = self
+            .get_or_default(&subscription.endpoint("cursor"))
+            .await?;
+        if let Some(lag @ 1..) = cursor.lag {
+            let lag = count(lag, "event");
+            let detail = format!("{lag} not yet processed: let the source catch up");
+            gaps.push(Gap::new("subscriptions", name, detail).failure());
+        }
+        let state = self.state_gap(name).await?;
+        let timers = match cursor.timers {
+            Some(Timers { pending, .. }) => Some(count(pending, "pending timer")),
+            // A parked timer is copied, but its output depends on the state, which is not.
+            None if state.is_some() && self.has_parked_timer(&subscription).await? => {
+                Some("the state of parked timers".to_owned())
+            }
+            None => None,
+        };
+        gaps.extend(timers.map(|timers| {
+            let detail = format!(
+                "{timers}: fire or redrive the timers in the source; or let the source catch up, \
+                 pause both subscriptions, move the state with `millrace plugin state export` and \
+                 `import`, `reset` it in the source, repeat this import, and then resume the target"
+            );
+            Gap::new("subscriptions", name, detail).failure()
+        }));
+        gaps.extend(state);
+        Ok(gaps)
+    }
+
+    async fn has_parked_timer(&mut self, subscription: &Subscription) -> Result<bool> {
+        let list = subscription
+            .endpoint("parked")
+            .query("limit", Some(PAGE_ITEMS));
+        let mut after = None;
+        loop {
+            let page = list.clone().query("after", after);
+            let Some(page) = self
+                .get_or_default::<Option<Page<ParkedEvent>>>(&page)
+                .await?
+            else {
+                return Ok(false);
+            };
+            let mut events = page.items.iter().filter_map(|it| it.event.as_ref());
+            let has_timer = events.any(|it| it.r#type == "millrace.timer");
+            if has_timer || page.next.is_none() {
+                return Ok(has_timer);
+            }
+            after = page.next;
+        }
+    }
+
+    async fn state_gap(&mut self, name: &str) -> Result<Option<Gap>> {
+        let state = subscription(name).endpoint("state").query("limit", Some(1));
+        let keys = self
+            .get_or_default::<Size>(&state)
+            .await?
+            .keys
+            .filter(|it| *it > 0);
+        let detail = keys.map(|keys| format!("the state of its plugin (keys: {keys})"));
+        Ok(detail.map(|detail| Gap::new("subscriptions", name, detail)))
+    }
+
+    /// Fetches a document that is only needed for the report. Returns the default if the source
+    /// refuses the request.
+    async fn get_or_default<T: DeserializeOwned + Default>(
+        &mut self,
+        endpoint: &Endpoint,
+    ) -> Result<T> {
+        let is_denied = |it: &Problem| (400..500).contains(&it.status);
+        match request::get(&mut self.client, endpoint).await {
+            Err(error) if error.downcast_ref::<Problem>().is_some_and(is_denied) => {
+                Ok(T::default())
+            }
+            response => decode(&response?.json()?),
+        }
+    }
+}
