@@ -1,20 +1,26 @@
-//! The rules of the broker: a pure, synchronous state machine. Batches go in, outcomes come out,
-//! and rows of [`millrace_model::Tables`] hold everything that lasts.
+//! The broker's rules, as a deterministic state machine. [`Machine::apply`] takes a batch of
+//! commands, updates the rows of [`millrace_model::Tables`], and returns an outcome for each
+//! command. In group 0 the machine holds the catalog. In a data group it holds topics and queues.
 //!
-//! One type, [`Machine`], serves both kinds of groups. In group 0 it keeps the catalog; in a data
-//! group it keeps queues, parked events and deduplication windows. `commands` has a file for each
-//! verb, or for a few that belong together; the parts that they work on stand beside it, and know
-//! nothing of the machine. The life of an event is read in this order: `commands/publish.rs`
-//! (acceptance), `queue/append.rs` (it becomes an entry), `queue/receive.rs` (a lease),
-//! `queue/settle.rs` (ack, nack, extend), `queue/expire.rs` (what time does to it),
-//! `commands/redrive.rs` (dead letters come back). `commands/cursor.rs` takes subscriptions over
-//! the events that topics keep. What is for another group goes through `outbox.rs` here and
-//! `inbox.rs` there; a queue that moves to another group, through `moves.rs`.
+//! This crate has no I/O, clock, randomness, threads or hash maps. Equal batches produce equal rows
+//! on every node, byte for byte. All state in memory can be rebuilt from the rows.
 //!
-//! What it is not: there is no IO, clock, randomness, thread or hash map here, and nothing is known
-//! of logs, of Raft or of HTTP. The same batches give the same rows on every node, byte for byte;
-//! everything in memory can be made again from the rows, and never decides anything that the rows
-//! do not.
+//! Each folder holds the state of one feature, and implements its commands as methods of
+//! [`Machine`]. To follow an event, read `messaging/publish.rs`, and then `append.rs`,
+//! `receive.rs`, `settle.rs` and `expire.rs` in `queue`.
+//!
+//! # Terms
+//!
+//! - An *entry* is a message in a queue. It is ready, delayed or leased.
+//! - A *fresh* entry has never been received.
+//! - A *lane* holds the ready entries of one key or priority, in order.
+//! - A *payload* is an event's bytes in the log. Each row that refers to it holds one reference.
+//! - An *update* is a catalog change that a data group must *adopt*.
+//! - A *dead row* belongs to a purged or deleted resource, until a tick *sweeps* it.
+//! - A *touched* value may have changed in this batch, and is written at its end.
+//! - A *space* is the key range of one plugin state.
+//! - A moving queue is *frozen* in its source group. In its target it is first *awaited*, and then
+//!   *incoming* until all of its rows have arrived.
 
 mod audit;
 mod catalog;
@@ -35,8 +41,8 @@ mod topic;
 pub use catalog::layout::restore_layout;
 pub use group::recovery::mark_restored;
 pub use machine::{Applied, Machine};
-pub use messaging::outbox::{Cargo, Outbox};
-pub use moves::queue::source::{Departure, Portion};
+pub use messaging::outbox::{Outbox, OutboxBatch};
+pub use moves::queue::source::{Departure, MovePart};
 pub use queue::Receivable;
 pub use references::references;
 pub use salvage::{Discrepancy, Survivors, reconcile};

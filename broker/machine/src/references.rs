@@ -1,19 +1,19 @@
-//! Which rows refer to payloads: for code that moves or copies payloads and cannot read rows.
+//! Finds the payloads that a row refers to, for code that copies payloads but cannot decode rows.
 
 use millrace_model::{Fault, PayloadRef};
 
-use crate::messaging::outbox::Outgoing;
-use crate::messaging::parked::Parked;
+use crate::messaging::outbox::OutboxRow;
+use crate::messaging::parked::ParkedRow;
 use crate::queue::{AckedEntry, Entry};
 use crate::storage::keys::{self, row_kinds};
-use crate::topic::Kept;
+use crate::topic::EventRow;
 
 macro_rules! visit {
     (NoPayload, $value:ident, $each:ident) => {
         ()
     };
-    (Kept, $value:ident, $each:ident) => {
-        Kept::decode($value)?.payloads().for_each($each)
+    (EventRow, $value:ident, $each:ident) => {
+        EventRow::decode($value)?.payloads().for_each($each)
     };
     ($row:ident, $value:ident, $each:ident) => {
         $each($row::decode($value)?.payload)

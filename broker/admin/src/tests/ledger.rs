@@ -209,7 +209,7 @@ fn adopt(at: Timestamp, groups: &mut [Group]) {
     let (meta, data) = groups.split_first_mut().expect("group 0");
     for (id, group) in (1..).map(GroupId).zip(data) {
         if meta.machine.revision() > group.machine.revision() {
-            let news = meta.machine.news(group.machine.revision(), id);
+            let news = meta.machine.updates(group.machine.revision(), id);
             group.apply(at, &Proposal::bare(Command::Adopt(news.expect("news"))));
         }
     }
@@ -272,7 +272,7 @@ fn hand_part_over(
     let Some(part) = part.expect("sound tables") else {
         return Taken::Done;
     };
-    let places = part.places.iter();
+    let places = part.payloads.iter();
     let payloads = places.map(|place| home.payload(*place)).collect();
     let command = Command::TakeOver(part.take_over);
     let to = &mut groups[departure.to.0 as usize];
@@ -288,12 +288,12 @@ fn carry(at: Timestamp, groups: &mut [Group]) {
         for to in 1..groups.len() {
             let id = GroupId(to as u32);
             let home = &groups[from];
-            let Some(cargo) = home.machine.cargo(id, 0).expect("sound tables") else {
+            let Some(batch) = home.machine.next_outbox_batch(id, 0).expect("sound tables") else {
                 continue;
             };
-            let places = cargo.places.iter();
+            let places = batch.payloads.iter();
             let payloads = places.map(|place| home.payload(*place)).collect();
-            let (upto, command) = (cargo.last(), Command::Deliver(cargo.deliver));
+            let (upto, command) = (batch.last(), Command::Deliver(batch.deliver));
             let outcome = groups[to].apply(at, &Proposal { command, payloads });
             let Outcome::Carried(upto) = outcome else {
                 panic!("{outcome:?} up to {upto}");
@@ -313,8 +313,8 @@ impl Watch for MemoryLedger {
             values
         }
         self.groups().iter().find_map(|group| match thing {
-            StatsKey::Queue(id) => group.machine.queue_figures(id).map(list),
-            StatsKey::Topic(id) => group.machine.topic_figures(id).map(list),
+            StatsKey::Queue(id) => group.machine.queue_stats(id).map(list),
+            StatsKey::Topic(id) => group.machine.topic_stats(id).map(list),
             _ => None,
         })
     }

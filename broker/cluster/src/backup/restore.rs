@@ -99,7 +99,7 @@ fn install(
             ..NodeEntry::default()
         };
         millrace_machine::restore_layout(&mut tables, options.node, entry)?;
-        millrace_machine::mark_restored(&mut tables, (manifest.began_at, now), had_others)?;
+        millrace_machine::mark_restored(&mut tables, manifest.began_at, now, had_others)?;
         found(&mut tables, options.node, &own)?;
         check_whole(&tables, &log)?;
         let machine = Machine::open(tables.id(), tables)?;

@@ -63,7 +63,7 @@ impl Node {
         let news = self
             .meta
             .applier()
-            .call(|it| it.machine.news(after, group.id()));
+            .call(|it| it.machine.updates(after, group.id()));
         let catalog = self.catalog();
         let mut routes = catalog.topics.values();
         !news.is_ok_and(|it| it.changes.iter().all(is_general))

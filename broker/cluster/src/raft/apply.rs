@@ -379,12 +379,12 @@ impl Applier {
     }
 
     fn show_queue(&mut self, queue: QueueId) {
-        let figures = self.machine.queue_figures(queue);
+        let figures = self.machine.queue_stats(queue);
         self.board.write(StatsKey::Queue(queue), figures.as_ref());
     }
 
     fn show_topic(&mut self, topic: TopicId) {
-        let figures = self.machine.topic_figures(topic);
+        let figures = self.machine.topic_stats(topic);
         self.board.write(StatsKey::Topic(topic), figures.as_ref());
     }
 
@@ -392,7 +392,7 @@ impl Applier {
         let applied = self.applied.as_ref().map_or(0, |applied| applied.index);
         self.view.applied.store(applied, Ordering::Release);
         self.view.at.store(self.machine.at().0, Ordering::Relaxed);
-        let kept = self.machine.kept_bytes();
+        let kept = self.machine.retained_bytes();
         self.view.kept_bytes.store(kept, Ordering::Relaxed);
         set(&self.view.revision, self.machine.revision());
         let due = self.machine.next_due().unwrap_or(Timestamp::MAX);
@@ -421,7 +421,11 @@ impl Applier {
             &self.view.departures,
             self.machine.departures().collect::<Vec<_>>(),
         );
-        let dropped = self.machine.dropped().map(|(_, count)| count).sum();
+        let dropped = self
+            .machine
+            .dropped_deliveries()
+            .map(|(_, count)| count)
+            .sum();
         self.view.dropped.store(dropped, Ordering::Relaxed);
     }
 }

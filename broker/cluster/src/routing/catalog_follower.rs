@@ -58,7 +58,7 @@ async fn adopt(meta: &Group, data: &Group, have: Revision) -> Result<(), Unavail
 
 fn news(meta: &Group, after: Revision, group: millrace_model::GroupId) -> Result<Adopt, Fault> {
     meta.applier()
-        .call(|applier| applier.machine.news(after, group))
+        .call(|applier| applier.machine.updates(after, group))
 }
 
 /// Waits until every group of `data` has adopted `revision`.

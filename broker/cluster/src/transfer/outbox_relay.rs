@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use millrace_machine::Cargo;
+use millrace_machine::OutboxBatch;
 use millrace_model::log::command::Delivered;
 use millrace_model::{Command, Fault, Outcome, Proposal, Refusal, Unavailable};
 use tokio::time::Instant;
@@ -82,16 +82,16 @@ async fn carry(node: &Node, home: &Group, to: &Route) -> Result<(), Unavailable>
     let mut taken = home.view().outbox(to.id()).first - 1;
     loop {
         resumed(node.route(home.id())?).await;
-        let cargo = home
+        let batch = home
             .applier()
-            .call(|applier| applier.machine.cargo(to.id(), taken))?;
-        let is_done = cargo.is_none() && home.view().outbox(to.id()).first > taken;
+            .call(|applier| applier.machine.next_outbox_batch(to.id(), taken))?;
+        let is_done = batch.is_none() && home.view().outbox(to.id()).first > taken;
         if is_done {
             return Ok(());
         }
         let deliver = async {
-            match cargo {
-                Some(cargo) => deliver(node, home, to, cargo).await,
+            match batch {
+                Some(batch) => deliver(node, home, to, batch).await,
                 None => Ok(taken),
             }
         };
@@ -111,11 +111,16 @@ async fn resumed(home: &Route) {
 }
 
 /// Commits a batch of deliveries in `to`. Returns the last sequence that `to` has accepted.
-async fn deliver(node: &Node, home: &Group, to: &Route, cargo: Cargo) -> Result<u64, Unavailable> {
-    let (first, last, revision) = (cargo.deliver.first, cargo.last(), cargo.deliver.revision);
+async fn deliver(
+    node: &Node,
+    home: &Group,
+    to: &Route,
+    batch: OutboxBatch,
+) -> Result<u64, Unavailable> {
+    let (first, last, revision) = (batch.deliver.first, batch.last(), batch.deliver.revision);
     let proposal = Proposal {
-        payloads: home.payloads().read(&cargo.places)?,
-        command: Command::Deliver(cargo.deliver),
+        payloads: home.payloads().read(&batch.payloads)?,
+        command: Command::Deliver(batch.deliver),
     };
     match commit_once(node, to, proposal).await? {
         // `to` accepts only a part if it is waiting for a queue that is moving to it.

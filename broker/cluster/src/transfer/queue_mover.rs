@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_machine::{Departure, Portion};
+use millrace_machine::{Departure, MovePart};
 use millrace_model::log::command::{CatalogCommand, Part};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{
@@ -149,7 +149,7 @@ fn waits() -> Unavailable {
 }
 
 /// The queues that a `Part::Begin` names, in order.
-fn begun(portion: &Portion) -> Vec<QueueId> {
+fn begun(portion: &MovePart) -> Vec<QueueId> {
     match &portion.take_over.part {
         Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
         Part::Entries { .. }
@@ -188,11 +188,11 @@ async fn take_over(
     node: &Node,
     home: &Group,
     to: &Route,
-    portion: Portion,
+    portion: MovePart,
 ) -> Result<Vec<Taken>, Unavailable> {
-    let (revision, entries) = (portion.take_over.revision, portion.places.len() as u64);
+    let (revision, entries) = (portion.take_over.revision, portion.payloads.len() as u64);
     let proposal = Proposal {
-        payloads: home.payloads().read(&portion.places)?,
+        payloads: home.payloads().read(&portion.payloads)?,
         command: Command::TakeOver(portion.take_over),
     };
     match commit_once(node, to, proposal).await? {

@@ -1,4 +1,7 @@
-//! The audit: every invariant, checked from rows against memory. And the digest of all rows.
+//! Checks every invariant of the machine against its rows, and computes the digest of all rows.
+//!
+//! Each part has its own `audit`. This folder calls them, and checks the invariants that span
+//! several parts. It changes nothing, and may read every other folder.
 
 mod moves;
 
@@ -8,30 +11,30 @@ use millrace_model::base::digest::{Digest, Digester};
 use millrace_model::{Fault, GroupId, QueueId, SubscriptionId, Tables, TopicId};
 
 use crate::Machine;
-use crate::group::State;
+use crate::group::GroupState;
 use crate::plugin_state::values;
 use crate::queue::{Rules, Settings};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row, each_tagged};
 
 impl Machine<dyn Tables> {
-    /// What does not hold, in words; empty when everything does. Reads every row: for tests, for
-    /// `check`, and for a cluster that compares its members.
+    /// Returns a description of each violated invariant. Reads every row, so it is only for tests,
+    /// the `check` command and comparisons of replicas.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn audit(&self) -> Result<Vec<String>, Fault> {
         let mut violations = Vec::new();
-        if State::open(&self.tables)? != self.state {
-            violations.push("the row of the group is not as memory is".to_owned());
+        if GroupState::open(&self.tables)? != self.state {
+            violations.push("the row of the group is out of sync with memory".to_owned());
         }
         let is_ordered = self.inboxes.is_empty();
         for (id, queue) in self.queues.iter() {
             let dead = self.sweeps.dead(keys::ENTRY, id.0);
             violations.extend(queue.audit(&self.tables, dead.as_ref(), is_ordered)?);
         }
-        if !self.queues.agree() {
-            violations.push("queues are not listed as they are".to_owned());
+        if !self.queues.is_consistent() {
+            violations.push("the indexes of queues are out of date".to_owned());
         }
         self.audit_settings(&mut violations)?;
         self.audit_moves(&mut violations)?;
@@ -61,8 +64,8 @@ impl Machine<dyn Tables> {
         Ok(violations)
     }
 
-    /// The digest of all rows, and how many they are. Equal on every node that applied the same
-    /// batches.
+    /// Returns the digest and the number of all rows. Replicas that applied the same batches return
+    /// the same values.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read.
@@ -80,7 +83,7 @@ impl Machine<dyn Tables> {
         Ok((digester.finish(), rows))
     }
 
-    /// Every queue is configured as its row says, and no queue is missing.
+    /// Checks that the queues in memory match the configuration rows.
     fn audit_settings(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let mut rows = BTreeSet::new();
         each_tagged(&self.tables, keys::QUEUE_CONFIG, |key, value| {
@@ -105,7 +108,8 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Every cursor is at an event that its topic keeps or will have, and the topic knows that.
+    /// Checks that each cursor points at a retained or future event, and that its topic pins that
+    /// event.
     fn audit_cursors(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         for (id, cursor, last) in self.cursors() {
             let (topic, next) = (cursor.topic, cursor.next);
@@ -117,13 +121,14 @@ impl Machine<dyn Tables> {
         }
         let needs = self.cursors.iter();
         let needs = needs.map(|(id, cursor)| ((cursor.topic, id), cursor.needs));
-        if needs.collect::<BTreeMap<_, _>>() != self.topics.needs() {
+        if needs.collect::<BTreeMap<_, _>>() != self.topics.pins() {
             violations.push("topics keep other events than subscriptions need".to_owned());
         }
         self.audit_states(violations)
     }
 
-    /// Plugins remember as much as their subscriptions say, and what nobody has waits to be swept.
+    /// Checks that each plugin state has the size that its owner records, and that each space
+    /// without an owner is being swept.
     fn audit_states(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let mut sizes = values::sizes(&self.tables)?;
         let expiring: u64 = sizes.values().map(|(_, expiring)| expiring).sum();
@@ -140,9 +145,11 @@ impl Machine<dyn Tables> {
             violations.push(format!("subscription {id} has timers, but no cursor"));
         }
         let states = states.filter(|state| state.keys > 0);
-        let said: BTreeMap<_, _> = states.map(|state| (state.space, state)).collect();
-        if !said.values().eq(sizes.values().map(|(size, _)| size)) {
-            violations.push(format!("plugins remember {sizes:?}, and {said:?} is said"));
+        let recorded: BTreeMap<_, _> = states.map(|state| (state.space, state)).collect();
+        if !recorded.values().eq(sizes.values().map(|(size, _)| size)) {
+            violations.push(format!(
+                "plugin states have {sizes:?}, but record {recorded:?}"
+            ));
         }
         let mut found = 0;
         each_tagged(&self.tables, keys::VALUE_EXPIRES, |_, _| {
@@ -155,7 +162,8 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Every entry, delay and parked event belongs to something that lives, or waits to be swept.
+    /// Checks that each entry, index row, retained event and parked event has a live owner or is
+    /// being swept.
     fn audit_owners(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         for tag in [keys::ENTRY, keys::DELAY, keys::LATE, keys::EXPIRES] {
             each_tagged(&self.tables, tag, |key, _| {
@@ -164,14 +172,14 @@ impl Machine<dyn Tables> {
                 let dead = self.sweeps.dead(keys::ENTRY, id);
                 let dead = dead.is_some_and(|dead| dead.contains(&sequence));
                 let id = QueueId(id);
-                let is_here = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
-                if !dead && !is_here {
+                let is_local = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
+                if !dead && !is_local {
                     violations.push(format!("entry {sequence} belongs to no queue"));
                 }
                 Ok(())
             })?;
         }
-        each_tagged(&self.tables, keys::GONE, |key, _| {
+        each_tagged(&self.tables, keys::DELETED_SUBSCRIPTION, |key, _| {
             let id = keys::number(key).ok_or_else(|| damaged("a deleted subscription"))?;
             let id = SubscriptionId(id);
             if self.parked.extent(id).is_some() || self.cursors.get(id).is_some() {
@@ -181,12 +189,12 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
-        each_tagged(&self.tables, keys::KEPT, |key, _| {
+        each_tagged(&self.tables, keys::RETAINED, |key, _| {
             let row = keys::number(key).zip(keys::sequence(key));
             let (id, sequence) = row.ok_or_else(|| damaged("events of a topic"))?;
-            let dead = self.sweeps.dead(keys::KEPT, id);
+            let dead = self.sweeps.dead(keys::RETAINED, id);
             let is_dead = dead.is_some_and(|dead| dead.contains(&sequence));
-            if !is_dead && !self.topics.keeps(TopicId(id), sequence) {
+            if !is_dead && !self.topics.retains(TopicId(id), sequence) {
                 violations.push(format!("event {sequence} is kept by no topic"));
             }
             Ok(())

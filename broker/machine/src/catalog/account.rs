@@ -1,35 +1,35 @@
-//! Accounts of the catalog, and who works in them from other ones.
+//! Creates and deletes accounts, and enforces their limits.
 //!
-//! The full names of an account's things start with its number, so they sort together.
+//! The full names of an account's resources start with its number, so they sort together.
 
 use std::ops::Bound;
 
-use millrace_model::auth::user::{AccountConfig, AccountLimits, CollaboratorConfig};
+use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::base::account;
-use millrace_model::catalog::{Ownership, SharedMap, Size};
+use millrace_model::catalog::{Ownership, SharedMap};
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Catalog, Name, NamedConfig, Outcome, Refusal, for_each_named};
 
-use super::named::Plain;
-use super::{Changed, Changing, check};
+use super::named::NamedRules;
+use super::{CatalogEdit, ChangeResult, check_precondition};
 
-impl Plain for AccountConfig {
+impl NamedRules for AccountConfig {
     /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
         let named = for_each_named!(C => (
             C::KIND,
-            first_of(C::all(catalog), name).filter(|_| C::OWNERSHIP == Ownership::BlocksAccount),
+            first_in(C::all(catalog), name).filter(|_| C::OWNERSHIP == Ownership::BlocksAccount),
         ));
         let first = [
-            ("topic", first_of(&catalog.topics, name)),
-            ("queue", first_of(&catalog.queues, name)),
+            ("topic", first_in(&catalog.topics, name)),
+            ("queue", first_in(&catalog.queues, name)),
         ];
         let mut first =
             (first.into_iter().chain(named)).chain([("plugin", first_plugin(catalog, name))]);
         let found = first.find_map(|(kind, it)| Some((kind, it?)));
         match found {
-            Some((kind, thing)) => Err(Refusal::InUse(format!(
-                "account {name} has {kind} {thing:?}: delete its topics, queues, schedules and \
+            Some((kind, resource)) => Err(Refusal::InUse(format!(
+                "account {name} has {kind} {resource:?}: delete its topics, queues, schedules and \
                  plugins first"
             ))),
             None => Ok(()),
@@ -37,14 +37,14 @@ impl Plain for AccountConfig {
     }
 }
 
-impl Plain for CollaboratorConfig {
+impl NamedRules for CollaboratorConfig {
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         self.0.check(catalog)
     }
 }
 
-/// The things of an account, in order of their names.
-fn of_account<'m, V>(
+/// Returns the resources of an account, sorted by name.
+fn resources_of<'m, V>(
     all: &'m SharedMap<Name, V>,
     account: &Name,
 ) -> impl Iterator<Item = (&'m Name, &'m V)> {
@@ -53,8 +53,8 @@ fn of_account<'m, V>(
     from.take_while(move |(name, _)| name.as_str().starts_with(&first))
 }
 
-fn first_of<V>(all: &SharedMap<Name, V>, account: &Name) -> Option<Name> {
-    of_account(all, account)
+fn first_in<V>(all: &SharedMap<Name, V>, account: &Name) -> Option<Name> {
+    resources_of(all, account)
         .next()
         .map(|(name, _)| name.clone())
 }
@@ -69,43 +69,39 @@ pub(super) fn account_of(name: &Name) -> Option<String> {
     name.account().map(|it| it.to_string())
 }
 
-/// What an account may have a limited number of.
+/// A kind of resource with a limit per account.
 #[derive(Clone, Copy)]
-pub(super) enum Limited {
+pub(super) enum LimitedKind {
     Topics,
     Queues,
     Subscriptions,
 }
 
-impl Limited {
-    /// The name of the thing, how many there are, and how many there may be.
-    fn most(self, size: Size, limits: &AccountLimits) -> (&'static str, usize, Option<u64>) {
-        match self {
-            Self::Topics => ("topics", size.topics, limits.topics),
-            Self::Queues => ("queues", size.queues, limits.queues),
-            Self::Subscriptions => ("subscriptions", size.subscriptions, limits.subscriptions),
-        }
-    }
-
-    /// Refuses one more in the account that `name` is of.
+impl LimitedKind {
+    /// Refuses another resource if the account that owns `name` has reached its limit.
     pub(super) fn check(self, catalog: &Catalog, name: &Name) -> Result<(), Refusal> {
         let account = name.account().unwrap_or_default();
         let Some(config) = catalog.account(account) else {
             return Ok(());
         };
-        let (what, count, most) = self.most(catalog.sizes.of(account), &config.limits);
-        match most {
-            Some(most) if count as u64 >= most => {
+        let (size, limits) = (catalog.sizes.of(account), &config.limits);
+        let (what, count, max) = match self {
+            Self::Topics => ("topics", size.topics, limits.topics),
+            Self::Queues => ("queues", size.queues, limits.queues),
+            Self::Subscriptions => ("subscriptions", size.subscriptions, limits.subscriptions),
+        };
+        match max {
+            Some(max) if count as u64 >= max => {
                 let what = format!("{what} of account {account}");
-                Err(Refusal::LimitReached(what, most))
+                Err(Refusal::LimitReached(what, max))
             }
             _ => Ok(()),
         }
     }
 }
 
-impl Changing<'_> {
-    /// Refuses to put something into an account that is not there.
+impl CatalogEdit<'_> {
+    /// Refuses a command that names a missing account.
     pub(super) fn check_account(&self, command: &CatalogCommand) -> Result<(), Refusal> {
         let access = command.access_request();
         let (owner, _) = account::Account::split(access.as_ref().map_or("", |access| &access.name));
@@ -113,39 +109,39 @@ impl Changing<'_> {
         missing.map_or(Ok(()), |it| Err(Refusal::AccountNotFound(it.to_string())))
     }
 
-    /// Puts an account, which has some alarms from the start.
+    /// Creates or updates an account. A new account gets the built-in alarms.
     pub(super) fn put_account(
         &mut self,
         name: &Name,
         config: AccountConfig,
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let put = self.put_named(name.clone(), config, expect)?;
         if matches!(put, Outcome::Account { created: true, .. }) {
-            self.ship_alarms(name);
+            self.add_built_in_alarms(name);
         }
         Ok(put)
     }
 
-    /// Deletes an account with everybody in it, and with its alarms.
-    pub(super) fn delete_account(&mut self, name: &Name, expect: Expect) -> Changed {
+    /// Deletes an account with its users, keys, alarms and other named resources.
+    pub(super) fn delete_account(&mut self, name: &Name, expect: Expect) -> ChangeResult {
         let present = self.catalog.accounts.get(name);
         let version = present.map(|account| account.settings.version);
         let missing = || Refusal::AccountNotFound(name.to_string());
-        check(expect, Some(version.ok_or_else(missing)?))?;
+        check_precondition(expect, Some(version.ok_or_else(missing)?))?;
         AccountConfig::check_unused(name, self.catalog)?;
         let keys = self.catalog.keys.values();
-        let theirs = keys.filter(|key| account_of(&key.user).as_deref() == Some(name.as_str()));
-        let theirs: Vec<_> = theirs.map(|key| key.id).collect();
-        theirs.into_iter().for_each(|key| self.remove_key(key));
+        let user_keys = keys.filter(|key| account_of(&key.user).as_deref() == Some(name.as_str()));
+        let user_keys: Vec<_> = user_keys.map(|key| key.id).collect();
+        user_keys.into_iter().for_each(|key| self.remove_key(key));
         for_each_named!(C => self.remove_all::<C>(name));
-        self.forget_alarms(name);
+        self.remove_alarm_state(name);
         self.delete_named::<AccountConfig>(name, Expect::Any)
     }
 
-    fn remove_all<C: Plain>(&mut self, account: &Name) {
+    fn remove_all<C: NamedRules>(&mut self, account: &Name) {
         let all = C::all(self.catalog);
-        let own: Vec<_> = of_account(all, account)
+        let own: Vec<_> = resources_of(all, account)
             .map(|(name, _)| name.clone())
             .collect();
         for name in own {
@@ -154,7 +150,7 @@ impl Changing<'_> {
     }
 }
 
-/// Everything is of an account that is there.
+/// Checks that the account of each resource exists.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     let names = catalog.topics.keys().chain(catalog.queues.keys());
     let named = for_each_named!(C => Vec::from_iter(C::all(catalog).keys()));

@@ -1,5 +1,4 @@
-//! Alarms, notifiers and silences of the catalog, how each alarm stands, and the log of what they
-//! have said.
+//! Stores alarms, notifiers and silences, the status of each alarm, and the alarm log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,24 +18,24 @@ use millrace_model::{
 use serde::{Deserialize, Serialize};
 
 use super::account::account_of;
-use super::named::{self, Plain};
-use super::{Changed, Changing, check};
+use super::named::{self, NamedRules};
+use super::{CatalogEdit, ChangeResult, check_precondition};
 use crate::storage::keys;
 use crate::storage::scan::each_tagged;
 
-impl Plain for AlarmConfig {
+impl NamedRules for AlarmConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
-        let is_there = |name: &&Name| catalog.notifiers.contains_key(*name);
-        match self.notify.iter().find(|name| !is_there(name)) {
+        let exists = |name: &&Name| catalog.notifiers.contains_key(*name);
+        match self.notify.iter().find(|name| !exists(name)) {
             Some(missing) => Err(Refusal::NotifierNotFound(missing.to_string())),
             None => Ok(()),
         }
     }
 }
 
-impl Plain for NotifierConfig {
+impl NamedRules for NotifierConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn following(self, before: Option<&Self>) -> Self {
@@ -67,43 +66,44 @@ impl Plain for NotifierConfig {
     }
 }
 
-impl Plain for SilenceConfig {
+impl NamedRules for SilenceConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 }
 
-/// The row of how an alarm stands.
+/// The row of an alarm's status.
 #[derive(Serialize, Deserialize)]
-struct Row {
+struct StatusRow {
     alarm: Name,
-    standing: AlarmStatus,
+    #[serde(rename = "standing")]
+    status: AlarmStatus,
 }
 
-impl Changing<'_> {
-    /// Notes what an alarm says, unless it was changed, or has said something else, since it was
-    /// looked at.
-    pub(super) fn note_alarm(&mut self, note: AlarmEvaluation) -> Changed {
+impl CatalogEdit<'_> {
+    /// Records an evaluation. Refuses it if the alarm's configuration or status has changed since
+    /// it was evaluated.
+    pub(super) fn note_alarm(&mut self, note: AlarmEvaluation) -> ChangeResult {
         let alarm = self.catalog.alarms.get(&note.alarm).cloned();
         let alarm = alarm.ok_or_else(|| Refusal::AlarmNotFound(note.alarm.to_string()))?;
-        check(Expect::Version(note.version), Some(alarm.settings.version))?;
-        let standing = self.catalog.standing.get(&note.alarm);
-        if standing.map_or(0, |it| it.last) != note.last {
+        check_precondition(Expect::Version(note.version), Some(alarm.settings.version))?;
+        let status = self.catalog.standing.get(&note.alarm);
+        if status.map_or(0, |it| it.last) != note.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
         let mut last = note.last;
-        for news in note.news {
+        for changes in note.news {
             let rule = &alarm.settings.config;
-            last = self.log(&note.alarm, rule, (note.at, news), &rule.notify);
+            last = self.log(&note.alarm, rule, note.at, changes, &rule.notify);
         }
         let firing = note.firing;
-        self.stand(&note.alarm, Some(AlarmStatus { firing, last }));
+        self.set_status(&note.alarm, Some(AlarmStatus { firing, last }));
         Ok(Outcome::AlarmNoted(last))
     }
 
     /// Deletes an alarm, and clears it if it fires. A built-in alarm returns to its default.
-    pub(super) fn delete_alarm(&mut self, name: &Name, expect: Expect) -> Changed {
+    pub(super) fn delete_alarm(&mut self, name: &Name, expect: Expect) -> ChangeResult {
         let before = self.catalog.alarms.get(name).cloned();
-        let is_own = |alarm: &Arc<Alarm>| alarm.settings.version == Revision(0);
-        if before.as_ref().is_some_and(is_own) {
+        let is_built_in = |alarm: &Arc<Alarm>| alarm.settings.version == Revision(0);
+        if before.as_ref().is_some_and(is_built_in) {
             let detail =
                 format!("alarm {name:?} is built in and cannot be deleted: set `enabled` to false");
             return Err(Refusal::AlreadyExists(detail));
@@ -120,8 +120,8 @@ impl Changing<'_> {
         Ok(deleted)
     }
 
-    /// Gives a new account the alarms that every account has.
-    pub(super) fn ship_alarms(&mut self, account: &Name) {
+    /// Adds the built-in alarms to a new account.
+    pub(super) fn add_built_in_alarms(&mut self, account: &Name) {
         let Ok(account) = account.as_str().parse() else {
             return;
         };
@@ -130,56 +130,53 @@ impl Changing<'_> {
         Arc::make_mut(self.catalog).alarms.extend(shipped);
     }
 
-    /// Forgets the alarms of an account, whom they tell, and all that they have said.
-    pub(super) fn forget_alarms(&mut self, account: &Name) {
+    /// Removes the statuses and log records of an account's alarms.
+    pub(super) fn remove_alarm_state(&mut self, account: &Name) {
         let is_own = |name: &Name| account_of(name).as_deref() == Some(account.as_str());
-        let standing = self.catalog.standing.keys();
-        let standing: Vec<_> = standing.filter(|name| is_own(name)).cloned().collect();
-        standing.iter().for_each(|alarm| self.stand(alarm, None));
+        let status = self.catalog.standing.keys();
+        let status: Vec<_> = status.filter(|name| is_own(name)).cloned().collect();
+        status.iter().for_each(|alarm| self.set_status(alarm, None));
         let log = self.catalog.alarm_log.values();
         let log: Vec<_> = log
             .filter(|record| is_own(&record.alarm))
             .map(|record| record.number)
             .collect();
         log.into_iter()
-            .for_each(|record| self.forget_record(record));
+            .for_each(|record| self.remove_alarm_record(record));
     }
 
-    /// Forgets the state of an alarm, and logs that it has cleared if notifiers were told that it
-    /// fires.
+    /// Removes an alarm's status. If notifiers were notified that it fires, logs that it has
+    /// cleared.
     fn clear(&mut self, alarm: &Alarm) {
-        let Some(standing) = self.catalog.standing.get(&alarm.name).cloned() else {
+        let Some(status) = self.catalog.standing.get(&alarm.name).cloned() else {
             return;
         };
-        let told = standing
-            .firing
-            .iter()
-            .filter(|(_, it)| it.told_at.is_some());
-        let told: Vec<_> = told
+        let notified = status.firing.iter().filter(|(_, it)| it.told_at.is_some());
+        let notified: Vec<_> = notified
             .map(|(name, fired)| ObjectValue::new(name, fired))
             .collect();
-        if !told.is_empty() {
-            let news = AlarmChanges::new(NewsKind::Cleared, false, told);
+        if !notified.is_empty() {
+            let changes = AlarmChanges::new(NewsKind::Cleared, false, notified);
             let rule = &alarm.settings.config;
-            self.log(&alarm.name, rule, (self.at(), news), &rule.notify);
+            self.log(&alarm.name, rule, self.at(), changes, &rule.notify);
         }
-        self.stand(&alarm.name, None);
+        self.set_status(&alarm.name, None);
     }
 
     /// Logs a test notification for a notifier.
-    pub(super) fn test_notifier(&mut self, name: &Name) -> Changed {
+    pub(super) fn test_notifier(&mut self, name: &Name) -> ChangeResult {
         if !self.catalog.notifiers.contains_key(name) {
             return Err(Refusal::NotifierNotFound(name.to_string()));
         }
-        let news = AlarmChanges::new(NewsKind::Test, false, Vec::new());
+        let changes = AlarmChanges::new(NewsKind::Test, false, Vec::new());
         let notify = std::slice::from_ref(name);
-        let number = self.log(name, &AlarmConfig::example(), (self.at(), news), notify);
+        let number = self.log(name, &AlarmConfig::example(), self.at(), changes, notify);
         Ok(Outcome::AlarmNoted(number))
     }
 
-    /// Notes that a notifier was told of a record, or given up. Nothing changes if that is known,
-    /// or if the record is forgotten.
-    pub(super) fn end_telling(
+    /// Records that a notification was delivered or has failed for good. Does nothing if it has
+    /// already ended, or if its record has left the log.
+    pub(super) fn end_notification(
         &mut self,
         number: u64,
         notifier: &Name,
@@ -187,29 +184,30 @@ impl Changing<'_> {
     ) -> Outcome {
         let record = self.catalog.alarm_log.get(&number);
         if let Some(mut record) = record.map(|record| Record::clone(record)) {
-            let mut telling = record.telling.iter_mut();
-            let telling = telling.find(|it| it.notifier == *notifier && it.waits());
-            if let Some(telling) = telling {
-                telling.ended_at = Some(self.at());
-                telling.failure = failure;
+            let mut deliveries = record.telling.iter_mut();
+            let pending = deliveries.find(|it| it.notifier == *notifier && it.waits());
+            if let Some(delivery) = pending {
+                delivery.ended_at = Some(self.at());
+                delivery.failure = failure;
                 self.write_record(record);
             }
         }
         Outcome::AlarmNoted(number)
     }
 
-    /// Adds a record, and gives its number.
+    /// Appends a record to the alarm log, and returns its number.
     fn log(
         &mut self,
         alarm: &Name,
         rule: &AlarmConfig,
-        (at, news): (Timestamp, AlarmChanges),
+        at: Timestamp,
+        changes: AlarmChanges,
         notify: &[Name],
     ) -> u64 {
         let newest = self.catalog.alarm_log.get_max();
         let number = newest.map_or(0, |(number, _)| *number) + 1;
-        let notify = notify.iter().filter(|_| !news.silenced);
-        let telling = notify.map(|notifier| AlarmDelivery {
+        let notify = notify.iter().filter(|_| !changes.silenced);
+        let deliveries = notify.map(|notifier| AlarmDelivery {
             notifier: notifier.clone(),
             ended_at: None,
             failure: None,
@@ -219,65 +217,66 @@ impl Changing<'_> {
             at,
             alarm: alarm.clone(),
             rule: rule.clone(),
-            telling: telling.collect(),
-            news,
+            telling: deliveries.collect(),
+            news: changes,
         });
         if self.catalog.alarm_log.len() > limit::ALARM_RECORDS_MAX {
-            let last = superfluous(&self.catalog.alarm_log).unwrap_or(number);
-            self.forget_record(last);
+            let last = record_to_drop(&self.catalog.alarm_log).unwrap_or(number);
+            self.remove_alarm_record(last);
         }
         number
     }
 
-    fn forget_record(&mut self, number: u64) {
+    fn remove_alarm_record(&mut self, number: u64) {
         self.tables.remove(&keys::alarm_record(number));
-        self.alarms_changed().alarm_log.remove(&number);
+        self.edit_alarm_state().alarm_log.remove(&number);
     }
 
     fn write_record(&mut self, record: Record) {
         let key = keys::alarm_record(record.number);
         self.tables.put(&key, row::encode_json(&record));
-        let log = &mut self.alarms_changed().alarm_log;
+        let log = &mut self.edit_alarm_state().alarm_log;
         log.insert(record.number, Arc::new(record));
     }
 
-    /// Keeps how an alarm stands, or forgets it.
-    fn stand(&mut self, alarm: &Name, standing: Option<AlarmStatus>) {
-        let key = keys::named(keys::STANDING, alarm);
-        let Some(standing) = standing else {
+    /// Stores an alarm's status, or removes it.
+    fn set_status(&mut self, alarm: &Name, status: Option<AlarmStatus>) {
+        let key = keys::named(keys::ALARM_STATUS, alarm);
+        let Some(status) = status else {
             self.tables.remove(&key);
-            self.alarms_changed().standing.remove(alarm);
+            self.edit_alarm_state().standing.remove(alarm);
             return;
         };
         let alarm = alarm.clone();
-        let row = Row { alarm, standing };
+        let row = StatusRow { alarm, status };
         self.tables.put(&key, row::encode_json(&row));
-        let all = &mut self.alarms_changed().standing;
-        all.insert(row.alarm, Arc::new(row.standing));
+        let all = &mut self.edit_alarm_state().standing;
+        all.insert(row.alarm, Arc::new(row.status));
     }
 
-    /// The catalog, for a change that is no revision: no plan follows from it.
-    fn alarms_changed(&mut self) -> &mut Catalog {
+    /// Returns the catalog for a change of alarm state. No plan depends on such a change, so it
+    /// takes no revision.
+    fn edit_alarm_state(&mut self) -> &mut Catalog {
         self.state.alarms += 1;
         Arc::make_mut(self.catalog)
     }
 
-    /// The notifier that tells a queue or topic, in words, if there is one.
+    /// Names a notifier that delivers to `to`, for an error message.
     pub(super) fn notifier_to(&self, to: DestinationRef<'_>) -> Option<String> {
         let mut notifiers = self.catalog.notifiers.values();
-        let tells = |it: &&Arc<Notifier>| {
-            let inside = it.settings.config.inside();
+        let delivers_to = |notifier: &&Arc<Notifier>| {
+            let inside = notifier.settings.config.inside();
             inside.is_some_and(|inside| inside.as_ref() == to)
         };
         notifiers
-            .find(tells)
+            .find(delivers_to)
             .map(|it| format!("notifier {:?}", it.name))
     }
 }
 
-/// The record to drop when the log is full. It is from the account with the most records: the
-/// oldest that no notifier waits for, or else the oldest.
-fn superfluous(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
+/// Selects the record to drop from a full log: in the account with the most records, the oldest one
+/// without pending notifications, or else the oldest.
+fn record_to_drop(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
     let mut counts = BTreeMap::<_, usize>::new();
     for record in log.values() {
         *counts.entry(record.alarm.account()).or_default() += 1;
@@ -288,7 +287,7 @@ fn superfluous(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
     ended.or_else(|| own().next()).map(|record| record.number)
 }
 
-/// The alarms `all` as an account has them before anybody changes them.
+/// Returns an account's instances of the built-in alarms `all`.
 fn shipped(all: &[(Name, AlarmConfig)], account: Account) -> impl Iterator<Item = Arc<Alarm>> {
     let own = all
         .iter()
@@ -306,7 +305,7 @@ fn shipped(all: &[(Name, AlarmConfig)], account: Account) -> impl Iterator<Item 
     })
 }
 
-/// Reads the alarms, with those that every account has.
+/// Loads the alarms. A stored alarm overrides the built-in one of the same name.
 pub(super) fn open(
     tables: &dyn Tables,
     accounts: &SharedMap<Name, Arc<catalog::Account>>,
@@ -324,20 +323,19 @@ pub(super) fn open(
     Ok(alarms)
 }
 
-/// Reads how alarms stand.
-pub(super) fn open_standing(
+pub(super) fn open_statuses(
     tables: &dyn Tables,
 ) -> Result<SharedMap<Name, Arc<AlarmStatus>>, Fault> {
     let mut all = SharedMap::new();
-    each_tagged(tables, keys::STANDING, |_, value| {
-        let row: Row = row::decode_json("the state of an alarm", value)?;
-        all.insert(row.alarm, Arc::new(row.standing));
+    each_tagged(tables, keys::ALARM_STATUS, |_, value| {
+        let row: StatusRow = row::decode_json("the state of an alarm", value)?;
+        all.insert(row.alarm, Arc::new(row.status));
         Ok(())
     })?;
     Ok(all)
 }
 
-/// What alarms and notifiers refer to is there, and so is each alarm that stands somehow.
+/// Checks the references of alarms, notifiers and statuses.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for alarm in catalog.alarms.values() {
         if let Err(missing) = alarm.settings.config.check(catalog) {
@@ -349,8 +347,8 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
             violations.push(format!("notifier {}: {missing}", notifier.name));
         }
     }
-    let mut standing = catalog.standing.keys();
-    if let Some(name) = standing.find(|name| !catalog.alarms.contains_key(*name)) {
+    let mut status = catalog.standing.keys();
+    if let Some(name) = status.find(|name| !catalog.alarms.contains_key(*name)) {
         violations.push(format!("alarm {name} is firing but does not exist"));
     }
 }

@@ -6,17 +6,17 @@ use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{Catalog, Fault, Tables, limit};
 
 use super::{
-    CatalogState, account, alarm, audit_log, component, cursor, deployment, subscription, user,
-    within,
+    CatalogState, account, alarm, audit_log, component, cursor, deployment, qualified_name,
+    subscription, user,
 };
-use crate::group::State;
+use crate::group::GroupState;
 
 impl CatalogState {
-    /// The catalog is what the rows say, and everything that it refers to exists.
+    /// Checks that the catalog matches its rows, and has no dangling reference.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
-        state: &State,
+        state: &GroupState,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let catalog = &self.catalog;
@@ -57,7 +57,7 @@ fn audit_dead_letters(catalog: &Catalog, violations: &mut Vec<String>) {
         let target = catalog.queues.get(&dead_letter.queue);
         if target.is_none_or(|target| target.group != queue.group || target.id == queue.id) {
             let name = &queue.name;
-            violations.push(format!("the dead-letter queue of {name} is not to be had"));
+            violations.push(format!("{name} has an invalid dead-letter queue"));
         }
     }
 }
@@ -66,7 +66,7 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
     for queue in catalog.queues.values().flat_map(|it| it.partitions()) {
         let name = &queue.name;
         if queue.delivered_to() != catalog.placement.queue(queue.id) {
-            violations.push(format!("the placement of {name} is another"));
+            violations.push(format!("the placement index is wrong for {name}"));
         }
         let is_placed = queue.moving.is_none_or(|moving| {
             let group = if moving.leaves {
@@ -82,8 +82,8 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
     }
 }
 
-/// The former subscriptions are the last ones, and no topic's subscriptions changed later than it
-/// says.
+/// Checks that exactly the latest former subscriptions are stored, and that no subscription changed
+/// after its route's `since`.
 fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
     let first = 1 + last.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
     if !catalog.former.keys().copied().eq(first..=last) {
@@ -105,14 +105,14 @@ fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
 
 fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
     for schedule in catalog.schedules.values() {
-        if !is_there(catalog, schedule.settings.config.to.as_ref()) {
+        if !exists(catalog, schedule.settings.config.to.as_ref()) {
             let name = &schedule.name;
-            violations.push(format!("schedule {name} publishes to what is not there"));
+            violations.push(format!("schedule {name} publishes to a missing resource"));
         }
     }
 }
 
-fn is_there(catalog: &Catalog, to: DestinationRef<'_>) -> bool {
+fn exists(catalog: &Catalog, to: DestinationRef<'_>) -> bool {
     match to {
         DestinationRef::Queue(name) => catalog.queues.contains_key(name),
         DestinationRef::Topic(name) => catalog.topics.contains_key(name),
@@ -124,7 +124,7 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
     for (topic, route) in &catalog.topics {
         let config = &route.topic.settings.config;
         if !config.all_plugins().all(is_bound) {
-            violations.push(format!("topic {topic} is admitted to by what is not there"));
+            violations.push(format!("topic {topic} has a missing admission plugin"));
         }
         if !deployment::is_last(&route.topic.history(), config) {
             violations.push(format!("topic {topic} differs from its last deployment"));
@@ -142,13 +142,13 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
                 DestinationRef::Topic(_) => false,
             };
             let mut to = config.all_destinations();
-            let reached = to.all(|to| is_elsewhere(to) || is_there(catalog, to));
+            let reached = to.all(|to| is_elsewhere(to) || exists(catalog, to));
             let mut plugins = config.all_plugins();
             let bound = plugins.all(is_bound);
-            let name = || within(topic, &subscription.name);
+            let name = || qualified_name(topic, &subscription.name);
             if !reached || !bound {
                 violations.push(format!(
-                    "subscription {} refers to what is not there",
+                    "subscription {} refers to a missing resource",
                     name()
                 ));
             }

@@ -1,4 +1,4 @@
-//! The catalog is changed, and tells what data groups must adopt of it (group 0).
+//! The machine's entry points into the catalog: commands, updates for data groups, and dry runs.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use millrace_model::{
 };
 
 use super::CatalogState;
-use crate::group::State;
+use crate::group::GroupState;
 use crate::storage::memory::MemoryTables;
 use crate::{Machine, catalog};
 
@@ -19,26 +19,25 @@ use crate::{Machine, catalog};
 const COPY_IDS_FROM: u32 = u32::MAX - (1 << 24);
 
 impl Machine<dyn Tables> {
-    /// A copy of `catalog` for a dry run.
+    /// Returns a copy of `catalog` for a dry run.
     #[must_use]
     pub fn copy_catalog(catalog: Arc<Catalog>) -> Box<dyn CatalogCopy> {
-        let state = State {
+        let state = GroupState {
             revision: catalog.revision,
             topic: COPY_IDS_FROM,
             queue: COPY_IDS_FROM,
             subscription: COPY_IDS_FROM,
             former: catalog.former.get_max().map_or(0, |(number, _)| *number),
-            ..State::default()
+            ..GroupState::default()
         };
         let catalog = CatalogState::copy_of(catalog);
         Box::new(DetachedCatalog { catalog, state })
     }
 
-    /// Changes the catalog.
     pub(crate) fn run_catalog(
         &mut self,
         command: CatalogCommand,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
         if self.group != GroupId::CATALOG {
@@ -50,19 +49,18 @@ impl Machine<dyn Tables> {
         let (tables, state) = (&mut self.tables, &mut self.state);
         let outcome = self
             .catalog
-            .change((tables, state), command, places, body)?;
+            .change(tables, state, command, payloads, body)?;
         self.format = self.catalog.current().version;
         Ok(outcome)
     }
 
-    /// What a data group at the revision `after` must adopt to stand where the catalog stands, or
-    /// nearer to it: once it is [`millrace_model::limit::NEWS_BYTES_MAX`], the rest is left to the
-    /// next news.
+    /// Returns the changes that `group` must adopt after the revision `after`. Stops at the end of
+    /// the revision that reaches [`millrace_model::limit::NEWS_BYTES_MAX`].
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
-    pub fn news(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
-        let mut adopt = catalog::news(&self.tables, &self.state, after, group)?;
+    pub fn updates(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
+        let mut adopt = catalog::updates(&self.tables, &self.state, after, group)?;
         let recovery = self.catalog.current().recovery.at(self.format);
         if recovery != Recovery::default() {
             adopt.changes.insert(0, Change::Recovery(recovery));
@@ -78,7 +76,7 @@ impl Machine<dyn Tables> {
 /// A catalog without rows. The rules of configuration read only the copy in memory.
 struct DetachedCatalog {
     catalog: CatalogState,
-    state: State,
+    state: GroupState,
 }
 
 /// A copy gets no payloads, so it stores a plugin version with an empty component.
@@ -94,7 +92,7 @@ impl CatalogCopy for DetachedCatalog {
     fn change(&mut self, mut command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
         self.state.at = at;
         // The rows are dropped after each command, so its audit record has no predecessor.
-        self.state.trail = 0;
+        self.state.audit_sequence = 0;
         let rows: &mut dyn Tables = &mut MemoryTables::default();
         empty_component(&mut command);
         let empty = PayloadRef {
@@ -103,7 +101,7 @@ impl CatalogCopy for DetachedCatalog {
             len: 0,
         };
         self.catalog
-            .change((rows, &mut self.state), command, &[empty], &[])
+            .change(rows, &mut self.state, command, &[empty], &[])
     }
 
     fn current(&self) -> Arc<Catalog> {

@@ -1,4 +1,5 @@
-//! The bytes of components. A large one comes in parts, so that others get their turn in the log.
+//! Stores the WebAssembly components of plugins. A large component is uploaded in parts, so that it
+//! does not block other commands in the log.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +7,21 @@ use millrace_model::base::row;
 use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, limit};
 use serde::{Deserialize, Serialize};
 
-use super::{CatalogState, Changed, Changing};
+use super::{CatalogEdit, CatalogState, ChangeResult};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_large_row};
 
-/// A component that has not come as a whole. No version has it yet.
+/// A partly uploaded component. No plugin version refers to it yet.
 #[derive(Serialize, Deserialize)]
-struct Arriving {
+struct Upload {
     digest: String,
-    /// Its first bytes, so many, are here …
+    /// The number of bytes received so far.
     bytes: u64,
-    /// … in so many rows.
+    /// The number of rows that hold them.
     rows: u32,
 }
 
-impl Arriving {
+impl Upload {
     fn new(digest: &str) -> Self {
         Self {
             digest: digest.to_owned(),
@@ -29,7 +30,7 @@ impl Arriving {
         }
     }
 
-    /// Writes what is new of a part. `false` if bytes before it have not come.
+    /// Writes the bytes of `part` that are new. Returns `false` if earlier bytes are missing.
     fn add(&mut self, tables: &mut dyn Tables, offset: u64, part: &[u8]) -> bool {
         let Some(known) = self.bytes.checked_sub(offset) else {
             return false;
@@ -45,22 +46,22 @@ impl Arriving {
     }
 }
 
-/// Components of which parts are missing, in the order in which they got their last part.
-fn arriving(tables: &dyn Tables) -> Result<Vec<Arriving>, Fault> {
-    let row = tables.get(keys::ARRIVING)?;
+/// Loads the incomplete uploads, least recently extended first.
+fn load_uploads(tables: &dyn Tables) -> Result<Vec<Upload>, Fault> {
+    let row = tables.get(keys::UPLOADS)?;
     row.map_or(Ok(Vec::new()), |row| {
         row::decode_json("partly uploaded components", &row)
     })
 }
 
-/// Takes the one with this digest out of the others; a new one if none of it has come.
-fn take(all: &mut Vec<Arriving>, digest: &str) -> Arriving {
-    let known = all.iter().position(|one| one.digest == digest);
-    known.map_or_else(|| Arriving::new(digest), |at| all.remove(at))
+/// Removes the upload with this digest from `all` and returns it, or starts a new one.
+fn take_upload(all: &mut Vec<Upload>, digest: &str) -> Upload {
+    let known = all.iter().position(|upload| upload.digest == digest);
+    known.map_or_else(|| Upload::new(digest), |at| all.remove(at))
 }
 
-/// The range of the rows of a component.
-fn rows(digest: &str) -> (Vec<u8>, Vec<u8>) {
+/// Returns the key range of a component's rows.
+fn key_range(digest: &str) -> (Vec<u8>, Vec<u8>) {
     (
         keys::component(digest, 0),
         keys::component(digest, u32::MAX),
@@ -68,7 +69,7 @@ fn rows(digest: &str) -> (Vec<u8>, Vec<u8>) {
 }
 
 impl CatalogState {
-    /// The bytes of a component, by digest.
+    /// Reads a component, if a plugin version has this digest.
     pub(crate) fn component(
         &self,
         tables: &dyn Tables,
@@ -79,7 +80,7 @@ impl CatalogState {
             return Ok(None);
         }
         let mut bytes = Vec::new();
-        let (from, until) = rows(digest);
+        let (from, until) = key_range(digest);
         each_large_row(tables, &from, &until, |_, chunk| {
             bytes.extend_from_slice(chunk);
             Ok(())
@@ -88,21 +89,21 @@ impl CatalogState {
     }
 }
 
-impl Changing<'_> {
-    /// Takes in a part of a component. A part that comes again changes nothing, and one that does
-    /// not follow others is refused: those were dropped for newer components.
+impl CatalogEdit<'_> {
+    /// Stores a part of a component. A repeated part changes nothing. A part after a gap is
+    /// refused: the earlier parts were evicted by newer uploads.
     pub(super) fn put_part(
         &mut self,
         digest: &str,
         offset: u64,
         part: &[u8],
-    ) -> Result<Changed, Fault> {
-        let taken = Ok(Ok(Outcome::Adopted(self.state.revision)));
+    ) -> Result<ChangeResult, Fault> {
+        let accepted = Ok(Ok(Outcome::Adopted(self.state.revision)));
         if self.has_component(digest) {
-            return taken;
+            return accepted;
         }
-        let mut all = arriving(self.tables)?;
-        let mut component = take(&mut all, digest);
+        let mut all = load_uploads(self.tables)?;
+        let mut component = take_upload(&mut all, digest);
         if !component.add(self.tables, offset, part) {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
@@ -111,23 +112,26 @@ impl Changing<'_> {
             self.remove_component(&dropped.digest)?;
         }
         all.push(component);
-        self.tables.put(keys::ARRIVING, row::encode_json(&all));
-        taken
+        self.tables.put(keys::UPLOADS, row::encode_json(&all));
+        accepted
     }
 
-    /// Takes in the last part of the component of a version, or all of it. `false` if bytes before
-    /// it have not come.
-    pub(super) fn complete(&mut self, version: &PluginVersion, rest: &[u8]) -> Result<bool, Fault> {
+    /// Stores the last or only part of a component. Returns `false` if earlier bytes are missing.
+    pub(super) fn complete_upload(
+        &mut self,
+        version: &PluginVersion,
+        rest: &[u8],
+    ) -> Result<bool, Fault> {
         if self.has_component(&version.digest) {
             return Ok(true);
         }
-        let mut all = arriving(self.tables)?;
+        let mut all = load_uploads(self.tables)?;
         let offset = version.bytes.saturating_sub(rest.len() as u64);
-        let mut component = take(&mut all, &version.digest);
+        let mut component = take_upload(&mut all, &version.digest);
         let came_in_parts = component.bytes > 0;
         let is_whole = component.add(self.tables, offset, rest);
         if is_whole && came_in_parts {
-            self.tables.put(keys::ARRIVING, row::encode_json(&all));
+            self.tables.put(keys::UPLOADS, row::encode_json(&all));
         }
         Ok(is_whole)
     }
@@ -139,7 +143,7 @@ impl Changing<'_> {
 
     pub(super) fn remove_component(&mut self, digest: &str) -> Result<(), Fault> {
         let mut old = Vec::new();
-        let (from, until) = rows(digest);
+        let (from, until) = key_range(digest);
         each_large_row(self.tables, &from, &until, |key, _| {
             old.push(key.to_vec());
             Ok(())
@@ -149,7 +153,7 @@ impl Changing<'_> {
     }
 }
 
-/// Each component is there, and nothing of any other.
+/// Checks that the component rows hold exactly the plugin versions and the incomplete uploads.
 pub(super) fn audit(
     catalog: &Catalog,
     tables: &dyn Tables,
@@ -157,16 +161,16 @@ pub(super) fn audit(
 ) -> Result<(), Fault> {
     let plugins = catalog.plugins.values();
     let mut wanted: BTreeMap<_, _> = plugins.map(|it| (it.digest.clone(), it.bytes)).collect();
-    for component in arriving(tables)? {
+    for component in load_uploads(tables)? {
         let (digest, bytes) = (component.digest, component.bytes);
         if wanted.insert(digest, bytes).is_some() {
             violations.push("the component of a plugin version is incomplete".to_owned());
         }
     }
     let mut found = BTreeMap::new();
-    let (from, until) = keys::all(keys::COMPONENT);
+    let (from, until) = keys::tag_range(keys::COMPONENT);
     each_large_row(tables, &from, &until, |key, chunk| {
-        if key != keys::ARRIVING {
+        if key != keys::UPLOADS {
             let digest = keys::component_digest(key).ok_or_else(|| damaged("a component"))?;
             *found.entry(digest.to_owned()).or_insert(0) += chunk.len() as u64;
         }

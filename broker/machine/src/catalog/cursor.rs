@@ -1,4 +1,4 @@
-//! Subscriptions that run over the events which their topic keeps.
+//! The catalog's rules for asynchronous subscriptions, which read their topic's retained events.
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
@@ -8,10 +8,10 @@ use millrace_model::{
     Catalog, Name, Refusal, SubscriptionConfig, SubscriptionId, Versioned, limit,
 };
 
-use super::{Changing, within};
+use super::{CatalogEdit, qualified_name};
 
-impl Changing<'_> {
-    /// Whether a subscription of a topic can run as it says, and no event passes it or another one.
+impl CatalogEdit<'_> {
+    /// Checks the `run` setting, and that no event can bypass an asynchronous subscription.
     pub(super) fn check_run(
         &self,
         route: &TopicRoute,
@@ -23,16 +23,17 @@ impl Changing<'_> {
             if let DestinationRef::Topic(to) = to
                 && self.catalog.topics[to].followers().next().is_some()
             {
-                return Err(passes(topic, to));
+                return Err(not_retained(topic, to));
             }
         }
-        let is_before = before.is_some_and(Subscription::is_follower);
+        let was_asynchronous = before.is_some_and(Subscription::is_follower);
         if config.run.is_at_publish() {
             let detail = "a subscription that runs from events cannot be switched to run at \
                  publish, because it would miss the events in between: create another one";
-            return match is_before {
-                true => Err(Refusal::AlreadyExists(detail.to_owned())),
-                false => Ok(()),
+            return if was_asynchronous {
+                Err(Refusal::AlreadyExists(detail.to_owned()))
+            } else {
+                Ok(())
             };
         }
         if route.topic.settings.config.retention_bytes == 0 {
@@ -41,14 +42,14 @@ impl Changing<'_> {
             )));
         }
         if let Some(from) = self.catalog.uses.leading_to(topic).next() {
-            return Err(passes(from, topic));
+            return Err(not_retained(from, topic));
         }
-        let count = route.followers().count() - usize::from(is_before);
+        let count = route.followers().count() - usize::from(was_asynchronous);
         let what = "subscriptions of a topic that run from events";
-        super::limit(what, count, limit::TOPIC_CURSORS_MAX)
+        super::check_limit(what, count, limit::TOPIC_CURSORS_MAX)
     }
 
-    /// Whether a topic keeps events while subscriptions run over them.
+    /// Refuses to turn off retention while the topic has asynchronous subscriptions.
     pub(super) fn check_retention(&self, route: &TopicRoute, bytes: u64) -> Result<(), Refusal> {
         if bytes > 0 {
             return Ok(());
@@ -56,19 +57,20 @@ impl Changing<'_> {
         let Some(follower) = route.followers().next() else {
             return Ok(());
         };
-        let follower = within(&route.topic.name, &follower.name);
+        let follower = qualified_name(&route.topic.name, &follower.name);
         Err(Refusal::EventsNotStored(format!(
             "subscription {follower:?} runs from the events of the topic: delete it first"
         )))
     }
 
-    /// Tells the group of a topic that a subscription begins to run over its events, if it does, or
-    /// what becomes of what its plugin remembers.
-    pub(super) fn tell_run(
+    /// Queues the updates that create a subscription's cursor, and reset or migrate its state.
+    pub(super) fn push_cursor_updates(
         &mut self,
         route: &TopicRoute,
-        (id, before): (SubscriptionId, Option<&Subscription>),
-        (settings, old_state): (&Versioned<SubscriptionConfig>, OldState),
+        id: SubscriptionId,
+        before: Option<&Subscription>,
+        settings: &Versioned<SubscriptionConfig>,
+        old_state: OldState,
     ) {
         let config = &settings.config;
         if config.run.is_at_publish() {
@@ -81,9 +83,9 @@ impl Changing<'_> {
                 topic: route.topic.id,
                 start: config.start,
             };
-            self.tell_topic(topic, change);
+            self.push_topic_update(topic, change);
         } else if old_state == OldState::Reset {
-            self.tell_topic(topic, Change::SubscriptionForgets { id });
+            self.push_topic_update(topic, Change::SubscriptionForgets { id });
         }
         let before = before.map(|before| &before.settings.config);
         let is_same = |before: &SubscriptionConfig| {
@@ -94,22 +96,22 @@ impl Changing<'_> {
         }
         if before.is_some_and(|before| before.migration().is_some()) {
             let takes_over = old_state == OldState::Migrate && config.canary.is_none();
-            self.tell_topic(topic, Change::SubscriptionMigrated { id, takes_over });
+            self.push_topic_update(topic, Change::SubscriptionMigrated { id, takes_over });
         }
         if config.migration().is_some() {
             let revision = settings.version;
-            self.tell_topic(topic, Change::SubscriptionMigrates { id, revision });
+            self.push_topic_update(topic, Change::SubscriptionMigrates { id, revision });
         }
     }
 }
 
-/// Topics with subscriptions that run over events which are not kept.
+/// Reports topics whose asynchronous subscriptions would miss events.
 pub(super) fn audit(catalog: &Catalog) -> Vec<String> {
     let topics = catalog.topics.iter();
     let followed = topics.filter(|(_, route)| route.followers().next().is_some());
     let wrong = followed.filter(|(name, route)| {
-        let keeps = route.topic.settings.config.retention_bytes > 0;
-        !keeps || catalog.uses.leading_to(name).next().is_some()
+        let retains = route.topic.settings.config.retention_bytes > 0;
+        !retains || catalog.uses.leading_to(name).next().is_some()
     });
     wrong
         .map(|(name, _)| {
@@ -118,8 +120,9 @@ pub(super) fn audit(catalog: &Catalog) -> Vec<String> {
         .collect()
 }
 
-/// Events that one topic leads on to another are not kept there.
-fn passes(from: &Name, to: &Name) -> Refusal {
+/// Builds the refusal for a chain of topics. A topic does not retain the events that another topic
+/// forwards to it.
+fn not_retained(from: &Name, to: &Name) -> Refusal {
     Refusal::EventsNotStored(format!(
         "topic {to:?} does not retain events from topic {from:?}, and one of its subscriptions \
          runs from retained events: deliver to a queue, or run that subscription at publish"

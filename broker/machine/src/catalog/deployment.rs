@@ -6,40 +6,43 @@ use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
 /// A configuration with a current version of plugins, and perhaps a canary.
-pub(super) trait Deployed {
+pub(super) trait HasPlugins {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>);
 }
 
-impl Deployed for SubscriptionConfig {
+impl HasPlugins for SubscriptionConfig {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
         (self.stages(), self.canary.as_ref())
     }
 }
 
-impl Deployed for TopicConfig {
+impl HasPlugins for TopicConfig {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
         (self.stages(), self.admission_canary.as_ref())
     }
 }
 
-/// The destinations before and after a change of them.
-type Moved<'a> = (&'a Destinations, &'a Destinations);
+#[derive(Clone, Copy)]
+pub(super) struct DestinationChange<'a> {
+    pub(super) from: &'a Destinations,
+    pub(super) to: &'a Destinations,
+}
 
-/// The history of a subscription or topic that gets these settings. Another plugin or canary than
-/// the last one is added to `before`, and so is any change that `cause` calls a deployment.
+/// Returns the deployment history after a write of `settings`. Appends a deployment if the plugins
+/// or the canary have changed, or if `cause` asks for one.
 ///
-/// The oldest deployments go when there are more than [`limit::DEPLOYMENTS_KEPT_MAX`], or when the
-/// plugin configurations and destinations take more than [`limit::CONFIG_BYTES_MAX`]; the last two
-/// stay.
+/// Drops the oldest deployments beyond [`limit::DEPLOYMENTS_KEPT_MAX`], or while their plugin
+/// configurations and destinations exceed [`limit::CONFIG_BYTES_MAX`]. The last two always stay.
 pub(super) fn record(
     before: &[Deployment],
-    (settings, moved): (&Versioned<impl Deployed>, Option<Moved<'_>>),
+    settings: &Versioned<impl HasPlugins>,
+    moved: Option<DestinationChange<'_>>,
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
     let (mut all, config) = (before.to_vec(), &settings.config);
     if is_last(before, config) && !cause.deploys_routing {
-        if let Some((last, (from, to))) = all.last_mut().zip(moved)
+        if let Some((last, DestinationChange { from, to })) = all.last_mut().zip(moved)
             && from.names() != to.names()
         {
             last.previous_to.get_or_insert_with(|| from.clone());
@@ -61,8 +64,8 @@ pub(super) fn record(
         score: None,
         old_state: cause.old_state,
         follows_no_plugin: false,
-        to: moved.map(|it| it.1.clone()),
-        previous_to: moved.map(|it| it.0.clone()),
+        to: moved.map(|it| it.to.clone()),
+        previous_to: moved.map(|it| it.from.clone()),
         version: None,
         previous_version: None,
     });
@@ -77,7 +80,7 @@ pub(super) fn record(
 }
 
 /// Whether a configuration has the plugin and the canary of its last deployment.
-pub(super) fn is_last(all: &[Deployment], config: &impl Deployed) -> bool {
+pub(super) fn is_last(all: &[Deployment], config: &impl HasPlugins) -> bool {
     let last = all.last();
     let last = last.map(|last| (&last.pipeline[..], last.canary.as_ref()));
     last.unwrap_or_default() == config.versions()
@@ -123,24 +126,24 @@ mod tests {
                 project: None,
                 config: serde_json::from_value(to).expect("a configuration"),
             };
-            record(&all, (&settings, None), None, Cause::default())
+            record(&all, &settings, None, None, Cause::default())
         };
         plugins.iter().fold(Vec::new(), add)
     }
 
     #[test]
-    fn only_another_plugin_is_a_deployment() {
-        let one = Some(plugin(1, json!({})));
-        let same = history(&[None, one.clone(), one.clone()]);
+    fn only_a_change_of_plugin_is_a_deployment() {
+        let it = Some(plugin(1, json!({})));
+        let same = history(&[None, it.clone(), it.clone()]);
         assert_eq!(same.len(), 1);
         let other = Some(plugin(1, json!({"a": 1})));
-        let all = history(&[one.clone(), other, None, one]);
-        let numbers: Vec<_> = all.iter().map(|one| one.number).collect();
+        let all = history(&[it.clone(), other, None, it]);
+        let numbers: Vec<_> = all.iter().map(|it| it.number).collect();
         assert_eq!(numbers, [1, 2, 3, 4]);
     }
 
     #[test]
-    fn the_oldest_go_and_the_last_two_stay() {
+    fn the_oldest_deployments_are_dropped_except_the_last_two() {
         let small: Vec<_> = (0..130)
             .map(|version| Some(plugin(version, json!({}))))
             .collect();
@@ -153,7 +156,7 @@ mod tests {
         let large: Vec<_> = (0..4)
             .map(|version| Some(plugin(version, config.clone())))
             .collect();
-        let numbers: Vec<_> = history(&large).iter().map(|one| one.number).collect();
+        let numbers: Vec<_> = history(&large).iter().map(|it| it.number).collect();
         assert_eq!(numbers, [3, 4]);
     }
 }

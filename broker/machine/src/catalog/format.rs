@@ -5,11 +5,11 @@ use std::sync::Arc;
 use millrace_model::base::{row, version};
 use millrace_model::{Fault, FormatVersion, Outcome, Revision, Tables};
 
-use super::Changing;
+use super::CatalogEdit;
 use crate::storage::keys;
 
-impl Changing<'_> {
-    /// Raises the version; what is not higher than the present one changes nothing.
+impl CatalogEdit<'_> {
+    /// Raises the format version. Does nothing unless `to` is higher.
     pub(super) fn raise_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
         if to > self.catalog.version {
             self.revise();
@@ -46,7 +46,7 @@ pub(crate) fn write(tables: &mut dyn Tables, version: FormatVersion) -> Result<(
     Ok(())
 }
 
-/// The version that the rows hold.
+/// Loads the version of a group.
 pub(crate) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
     let version = match tables.get(keys::VERSION)? {
         Some(value) => row::decode("the format version", &value)?,
@@ -56,7 +56,7 @@ pub(crate) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
     Ok(version)
 }
 
-/// Fails on an unknown version: a machine that went on would diverge from those that know it.
+/// Fails on an unknown version, with which this replica would diverge from newer ones.
 fn check(version: FormatVersion) -> Result<(), Fault> {
     if version <= FormatVersion::REHEARSAL {
         return Ok(());

@@ -1,14 +1,14 @@
-//! Puts the cluster on hold, and ends that.
+//! Turns the cluster's hold on and off. Nothing expires during a hold.
 
 use std::sync::Arc;
 
 use millrace_model::Outcome;
 
-use super::Changing;
+use super::CatalogEdit;
 use crate::group::recovery;
 
-impl Changing<'_> {
-    /// The data groups adopt the new state with the revision.
+impl CatalogEdit<'_> {
+    /// Sets the hold. The data groups adopt it with the new revision.
     pub(super) fn hold(&mut self, is_on: bool) -> Outcome {
         if self.catalog.recovery.is_held() != is_on {
             self.revise();

@@ -1,4 +1,4 @@
-//! The row of the cluster's layout.
+//! Stores the cluster's layout: its nodes, and the replicas of each group.
 
 use std::sync::Arc;
 
@@ -6,13 +6,13 @@ use millrace_model::admin::layout::{Layout, NodeEntry};
 use millrace_model::base::row;
 use millrace_model::{Fault, Outcome, Refusal, Revision, Tables};
 
-use super::{Changed, Changing};
+use super::{CatalogEdit, ChangeResult};
 use crate::storage::keys;
 
-impl Changing<'_> {
-    /// Takes no revision: no plan depends on the layout, and it must be able to change while a
-    /// data group cannot adopt anything.
-    pub(super) fn set_layout(&mut self, layout: Layout) -> Changed {
+impl CatalogEdit<'_> {
+    /// Replaces the layout. This takes no revision, because no plan depends on the layout, and it
+    /// must be able to change while a data group is unavailable.
+    pub(super) fn set_layout(&mut self, layout: Layout) -> ChangeResult {
         let stored = self.catalog.layout.version;
         if layout.version != stored + 1 {
             return Err(Refusal::PreconditionFailed(Some(Revision(stored))));

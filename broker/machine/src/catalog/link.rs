@@ -10,11 +10,11 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{Catalog, Name, Refusal, Revision};
 
-use super::named::Plain;
-use super::{Changed, Changing};
+use super::named::NamedRules;
+use super::{CatalogEdit, ChangeResult};
 use crate::storage::memory::MemoryTables;
 
-impl Plain for LinkConfig {
+impl NamedRules for LinkConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn following(mut self, before: Option<&Self>) -> Self {
@@ -32,11 +32,16 @@ impl Plain for LinkConfig {
     }
 }
 
-impl Changing<'_> {
-    pub(super) fn put_link(&mut self, name: &Name, config: &LinkConfig, expect: Expect) -> Changed {
+impl CatalogEdit<'_> {
+    pub(super) fn put_link(
+        &mut self,
+        name: &Name,
+        config: &LinkConfig,
+        expect: Expect,
+    ) -> ChangeResult {
         let before = self.catalog.links.get(name).cloned();
-        self.atomically(|change| {
-            let outcome = change.put_named(name.clone(), config.clone(), expect)?;
+        self.atomically(|edit| {
+            let outcome = edit.put_named(name.clone(), config.clone(), expect)?;
             if before
                 .as_ref()
                 .is_some_and(|it| !it.settings.config.has_ends_of(config))
@@ -49,8 +54,8 @@ impl Changing<'_> {
                 return Ok(outcome);
             };
             if before.is_none() {
-                let route = Arc::clone(&change.catalog.topics[&parts.topic]);
-                if change.catalog.queues.contains_key(&parts.buffer)
+                let route = Arc::clone(&edit.catalog.topics[&parts.topic]);
+                if edit.catalog.queues.contains_key(&parts.buffer)
                     || route.subscriptions.contains_key(&parts.subscription)
                 {
                     return Err(Refusal::AlreadyExists(format!(
@@ -62,49 +67,54 @@ impl Changing<'_> {
                     return Err(Refusal::TopicMoving);
                 }
                 let group = route.topic.group;
-                change.put_queue(
+                edit.put_queue(
                     parts.buffer.clone(),
                     LinkConfig::buffer(),
-                    (group, &[]),
+                    group,
+                    &[],
                     Expect::Any,
                 )?;
             }
             let mut subscription = config.subscription(&parts);
             subscription.normalize();
-            change.put_subscription(
+            edit.put_subscription(
                 &parts.topic,
                 &parts.subscription,
-                (subscription, Cause::default()),
+                subscription,
+                Cause::default(),
                 Expect::Any,
             )?;
             if before.is_none() {
-                let link = Arc::clone(&change.catalog.links[name]);
-                Arc::make_mut(change.catalog).assign_owner(&link);
+                let link = Arc::clone(&edit.catalog.links[name]);
+                Arc::make_mut(edit.catalog).assign_owner(&link);
             }
             Ok(outcome)
         })
     }
 
-    pub(super) fn delete_link(&mut self, name: &Name, expect: Expect) -> Changed {
+    pub(super) fn delete_link(&mut self, name: &Name, expect: Expect) -> ChangeResult {
         let parts = self.catalog.links.get(name).and_then(|it| it.parts());
-        self.atomically(|change| {
-            let outcome = change.delete_named::<LinkConfig>(name, expect)?;
+        self.atomically(|edit| {
+            let outcome = edit.delete_named::<LinkConfig>(name, expect)?;
             if let Some(parts) = &parts {
-                change.delete_subscription(&parts.topic, &parts.subscription, Expect::Any)?;
-                change.delete_queue(&parts.buffer, Expect::Any)?;
+                edit.delete_subscription(&parts.topic, &parts.subscription, Expect::Any)?;
+                edit.delete_queue(&parts.buffer, Expect::Any)?;
             }
             Ok(outcome)
         })
     }
 
-    /// Runs several changes on a copy first, so that a refusal of a later one leaves nothing.
-    fn atomically(&mut self, changes: impl Fn(&mut Changing<'_>) -> Changed) -> Changed {
-        changes(&mut Changing {
+    /// Runs `changes` on a copy first, so that nothing is written if any of them is refused.
+    fn atomically(
+        &mut self,
+        changes: impl Fn(&mut CatalogEdit<'_>) -> ChangeResult,
+    ) -> ChangeResult {
+        changes(&mut CatalogEdit {
             tables: &mut MemoryTables::default(),
             state: &mut self.state.clone(),
             catalog: &mut Arc::clone(self.catalog),
-            news_from: &mut Revision(0),
-            news: 0,
+            updates_from: &mut Revision(0),
+            update_count: 0,
             actor: None,
             project: self.project.clone(),
         })?;
@@ -135,7 +145,7 @@ impl Changing<'_> {
     }
 }
 
-/// Everything that a link names or owns exists.
+/// Checks that the resources which each link names or owns exist.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for link in catalog.links.values() {
         if link.settings.config.check(catalog).is_err()

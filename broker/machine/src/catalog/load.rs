@@ -1,4 +1,4 @@
-//! The catalog from its rows.
+//! Loads the catalog from its rows, and builds its indexes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged, json_rows};
 
 impl CatalogState {
-    /// A catalog that starts from `catalog` and has no rows yet.
+    /// Wraps `catalog` without any rows, for a dry run.
     pub(crate) fn copy_of(catalog: Arc<Catalog>) -> Self {
         Self {
             catalog,
-            news_from: Revision(0),
+            updates_from: Revision(0),
         }
     }
 
-    /// Reads the whole catalog: it is held in memory.
+    /// Loads the whole catalog into memory.
     pub(crate) fn open(tables: &dyn Tables, revision: Revision) -> Result<Self, Fault> {
         let topics = topics(tables)?;
         let name = |plugin: &PluginVersion| (plugin.name.clone(), plugin.version.clone());
@@ -44,7 +44,7 @@ impl CatalogState {
             schedules: named::open(tables)?,
             alarms: alarm::open(tables, &accounts, format::open(tables)?)?,
             links: named::open(tables)?,
-            standing: alarm::open_standing(tables)?,
+            standing: alarm::open_statuses(tables)?,
             alarm_log: json_rows(tables, keys::ALARM_RECORD, "a record of an alarm", number)?,
             notifiers: named::open(tables)?,
             silences: named::open(tables)?,
@@ -71,7 +71,7 @@ impl CatalogState {
         }
         Ok(Self {
             catalog: Arc::new(catalog),
-            news_from: Revision(0),
+            updates_from: Revision(0),
         })
     }
 }
@@ -166,7 +166,7 @@ fn subscriptions(tables: &dyn Tables) -> Result<BTreeMap<TopicId, ByName<Subscri
     Ok(topics)
 }
 
-/// The last revision that changed the subscriptions of each topic.
+/// Loads the last revision that changed the subscriptions of each topic.
 fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
     let mut topics = BTreeMap::new();
     each_tagged(tables, keys::ROUTED, |key, value| {

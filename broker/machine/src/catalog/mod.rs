@@ -1,4 +1,7 @@
-//! The catalog (group 0): topics, subscriptions, queues and plugin versions.
+//! The catalog of group 0: topics, subscriptions, queues, plugin versions and named resources.
+//!
+//! A command validates its change, writes the rows, and queues [`updates`] for the data groups.
+//! [`CatalogState`] lists the invariants. Uses `storage`, `group`, and the `Settings` of `queue`.
 
 mod account;
 mod alarm;
@@ -45,45 +48,42 @@ use millrace_model::{
     Versioned,
 };
 
-use crate::group::State;
+use crate::group::GroupState;
 use crate::storage::keys;
 
-pub(crate) use audit_log::page as trail;
+pub(crate) use audit_log::page as audit_log_page;
 pub(crate) use partitions::settings_of;
-pub(crate) use updates::news;
+pub(crate) use updates::updates;
 
-/// The catalog in memory: one catalog that everybody shares until it changes.
+/// The catalog in memory. Readers share it, and a change copies it on write.
 ///
 /// Invariants:
-/// - The catalog is what the rows say, at the revision of the state.
-/// - Everything that configuration refers to exists: destinations, dead-letter queues and plugin
-///   versions.
-/// - Topics form no cycle, and no chain of them is longer than
-///   [`millrace_model::limit::TOPIC_HOPS_MAX`].
-/// - Every effective change is one revision; a confirmation is none.
+/// - The catalog matches the rows, at the group's revision.
+/// - Every destination, dead-letter queue and plugin version that a configuration names exists.
+/// - Topics form no cycle, and no chain longer than [`millrace_model::limit::TOPIC_HOPS_MAX`].
+/// - Each effective change takes one revision. A put that changes nothing takes none.
 #[derive(Debug)]
 pub(crate) struct CatalogState {
     catalog: Arc<Catalog>,
-    /// No news is older. Only a hint, which keeps scans off the tombstones of forgotten news.
-    news_from: Revision,
+    /// No stored update is older. Only a hint, which keeps scans off tombstones.
+    updates_from: Revision,
 }
 
-/// What a change of the catalog works on.
-struct Changing<'a> {
+/// The context of one catalog command.
+struct CatalogEdit<'a> {
     tables: &'a mut dyn Tables,
-    state: &'a mut State,
+    state: &'a mut GroupState,
     catalog: &'a mut Arc<Catalog>,
-    news_from: &'a mut Revision,
-    /// News of this revision so far.
-    news: u32,
-    /// Who asked for the change; `None` when the broker makes it by itself.
+    updates_from: &'a mut Revision,
+    /// The number of updates that this command has queued.
+    update_count: u32,
+    /// `None` when the broker makes the change on its own.
     actor: Option<Actor>,
-    /// The project record that the put stores, until it has.
+    /// The project record that the put has yet to store.
     project: Option<Arc<ProjectRecord>>,
 }
 
-/// The result of a change: refused, or done.
-type Changed = Result<Outcome, Refusal>;
+type ChangeResult = Result<Outcome, Refusal>;
 
 impl CatalogState {
     pub(crate) fn current(&self) -> Arc<Catalog> {
@@ -94,24 +94,24 @@ impl CatalogState {
         self.catalog.layout.version
     }
 
-    /// Applies one change.
     pub(crate) fn change(
         &mut self,
-        (tables, state): (&mut dyn Tables, &mut State),
+        tables: &mut dyn Tables,
+        state: &mut GroupState,
         command: CatalogCommand,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
-        let mut change = Changing {
+        let mut edit = CatalogEdit {
             tables,
             state,
             catalog: &mut self.catalog,
-            news_from: &mut self.news_from,
-            news: 0,
+            updates_from: &mut self.updates_from,
+            update_count: 0,
             actor: None,
             project: None,
         };
-        let changed = change.run(command, places, body)?;
+        let changed = edit.run(command, payloads, body)?;
         assert_eq!(
             self.catalog.revision, state.revision,
             "the catalog stands at the revision of the group"
@@ -120,7 +120,7 @@ impl CatalogState {
     }
 }
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     #[expect(
         clippy::too_many_lines,
         reason = "a table: one arm for each command, and nothing else"
@@ -128,9 +128,9 @@ impl Changing<'_> {
     fn run(
         &mut self,
         command: CatalogCommand,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
-    ) -> Result<Changed, Fault> {
+    ) -> Result<ChangeResult, Fault> {
         use CatalogCommand as C;
         if let Err(refusal) = self
             .check_account(&command)
@@ -145,7 +145,7 @@ impl Changing<'_> {
                 cause,
                 among,
                 expect,
-            } => self.put_topic(&name, (config, cause), &among, expect),
+            } => self.put_topic(&name, config, cause, &among, expect),
             C::DeleteTopic {
                 name,
                 cascade,
@@ -157,7 +157,7 @@ impl Changing<'_> {
                 config,
                 cause,
                 expect,
-            } => self.put_subscription(&topic, &name, (config, cause), expect),
+            } => self.put_subscription(&topic, &name, config, cause, expect),
             C::DeleteSubscription {
                 topic,
                 name,
@@ -168,21 +168,23 @@ impl Changing<'_> {
                 name,
                 numbers,
                 expect,
-            } => self.release_versions((&topic, &name), &numbers, expect),
+            } => self.release_versions(&topic, &name, &numbers, expect),
             C::PutQueue {
                 name,
                 config,
                 group,
                 among,
                 expect,
-            } => self.put_queue(name, config, (group, &among), expect),
+            } => self.put_queue(name, config, group, &among, expect),
             C::DeleteQueue { name, expect } => self.delete_queue(&name, expect),
             C::PutPart { digest, offset } => {
-                return self.put_part(&digest, offset, payload(places, body)?);
+                return self.put_part(&digest, offset, component_bytes(payloads, body)?);
             }
-            C::PutPlugin { version } => return self.put_plugin(version, payload(places, body)?),
+            C::PutPlugin { version } => {
+                return self.put_plugin(version, component_bytes(payloads, body)?);
+            }
             C::DeletePlugin { name, version } => return self.delete_plugin(&name, version),
-            C::Forget { upto } => return self.forget(upto).map(Ok),
+            C::Forget { upto } => return self.delete_updates(upto).map(Ok),
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::SetLayout(layout) => self.set_layout(layout),
@@ -220,7 +222,7 @@ impl Changing<'_> {
                 record,
                 notifier,
                 failure,
-            } => Ok(self.end_telling(record, &notifier, failure)),
+            } => Ok(self.end_notification(record, &notifier, failure)),
             C::PutNotifier {
                 name,
                 config,
@@ -278,22 +280,24 @@ impl Changing<'_> {
                 config,
             } => self.add_key(user, digest, config),
             C::DeleteKey { user, key } => self.delete_key(&user, key),
-            C::Before { deadline, command } if self.at() > deadline => Err(self.too_late(&command)),
-            C::Before { command, .. } => return self.run(*command, places, body),
+            C::Before { deadline, command } if self.at() > deadline => {
+                Err(self.missed_deadline(&command))
+            }
+            C::Before { command, .. } => return self.run(*command, payloads, body),
             C::ForProject { record, command } => {
                 self.project = Some(Arc::new(record));
-                return self.run(*command, places, body);
+                return self.run(*command, payloads, body);
             }
-            C::By { actor, command } => return self.run_by(actor, *command, places, body),
+            C::By { actor, command } => return self.run_by(actor, *command, payloads, body),
             C::Note {
                 actor,
                 action,
                 resource,
-            } => return self.note(actor, (action, resource)).map(Ok),
+            } => return self.note(actor, action, resource).map(Ok),
         })
     }
 
-    /// Begins an effective change: the next revision.
+    /// Starts the next revision.
     fn revise(&mut self) -> Revision {
         self.state.revision.0 += 1;
         let revision = self.state.revision;
@@ -301,19 +305,19 @@ impl Changing<'_> {
         revision
     }
 
-    /// Adds a change to the news for a data group, under the present revision.
-    fn tell(&mut self, group: GroupId, change: Change) {
-        let key = keys::news(self.state.revision, self.news);
-        self.news += 1;
-        let news = updates::News { group, change };
-        self.tables.insert(&key, row::encode_json(&news));
+    /// Queues an update for a data group, at the current revision.
+    fn push_update(&mut self, group: GroupId, change: Change) {
+        let key = keys::update(self.state.revision, self.update_count);
+        self.update_count += 1;
+        let update = updates::Update { group, change };
+        self.tables.insert(&key, row::encode_json(&update));
     }
 
     fn at(&self) -> Timestamp {
         self.state.at
     }
 
-    /// Whether a put of `config` leaves a resource as it is.
+    /// Returns whether a put of `config` would change nothing.
     fn is_unchanged<C: Eq>(&mut self, before: &Versioned<C>, config: &C) -> bool {
         // A link's parts are put after the link, and must not get its record.
         self.project
@@ -321,10 +325,10 @@ impl Changing<'_> {
         self.project.is_none() && before.config == *config
     }
 
-    /// Configuration at the revision that begins now, in place of `before`.
+    /// Starts a revision, and returns `config` as the successor of `before`.
     fn versioned<C>(&mut self, before: Option<&Versioned<C>>, config: C) -> Versioned<C> {
         let at = self.at();
-        // A built-in thing has version 0, and no time of creation to keep.
+        // A built-in resource has version 0, and no creation time to keep.
         let before = before.filter(|before| before.version > Revision(0));
         Versioned {
             version: self.revise(),
@@ -336,41 +340,41 @@ impl Changing<'_> {
     }
 }
 
-/// Whether `present`, the version of the thing if it exists, is as expected.
-fn check(expect: Expect, present: Option<Revision>) -> Result<(), Refusal> {
-    let holds = match expect {
+/// Checks a precondition against `present`, the version of the resource if it exists.
+fn check_precondition(expect: Expect, present: Option<Revision>) -> Result<(), Refusal> {
+    let is_met = match expect {
         Expect::Any => true,
         Expect::Absent | Expect::Unlike => present.is_none(),
         Expect::Present => present.is_some(),
         Expect::Version(version) => present == Some(version),
     };
-    if holds {
+    if is_met {
         Ok(())
     } else {
         Err(Refusal::PreconditionFailed(present))
     }
 }
 
-/// Whether there may be one more of `what`.
-fn limit(what: &str, count: usize, most: usize) -> Result<(), Refusal> {
-    if count < most {
+/// Refuses another resource if `count` has reached `max`.
+fn check_limit(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
+    if count < max {
         Ok(())
     } else {
-        Err(Refusal::LimitReached(what.to_owned(), most as u64))
+        Err(Refusal::LimitReached(what.to_owned(), max as u64))
     }
 }
 
-/// The bytes of a component that came with a command.
-fn payload<'a>(places: &[PayloadRef], body: &'a [u8]) -> Result<&'a [u8], Fault> {
-    let bytes = places.first().and_then(|place| {
+/// Returns the component bytes that came with a command.
+fn component_bytes<'a>(payloads: &[PayloadRef], body: &'a [u8]) -> Result<&'a [u8], Fault> {
+    let bytes = payloads.first().and_then(|place| {
         let from = place.offset as usize;
         body.get(from..from + place.len as usize)
     });
     bytes.ok_or_else(|| Fault::new("add a plugin version", "its component did not come with it"))
 }
 
-/// How a subscription is called in a message: its name needs its topic.
-fn within(topic: &Name, name: &Name) -> String {
+/// Formats a subscription's name with its topic, for error messages.
+fn qualified_name(topic: &Name, name: &Name) -> String {
     format!("{topic}/{name}")
 }
 

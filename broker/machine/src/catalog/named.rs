@@ -9,17 +9,17 @@ use millrace_model::{
     Catalog, Fault, Name, NamedConfig, Outcome, Refusal, Revision, Tables, limit,
 };
 
-use super::{Changed, Changing, check};
+use super::{CatalogEdit, ChangeResult, check_precondition};
 use crate::storage::keys;
 use crate::storage::scan::json_rows;
 
 /// The rules of a kind of resource. All have defaults.
-pub(super) trait Plain: NamedConfig {
+pub(super) trait NamedRules: NamedConfig {
     /// Whether each account has its own share of [`NamedConfig::MAX`], so that none crowds out
     /// another.
     const IS_LIMITED_BY_ACCOUNT: bool = false;
 
-    /// The configuration that replaces `before`, from which it may inherit values.
+    /// Fills in the values that this configuration inherits from the one it replaces.
     #[must_use]
     fn following(self, _before: Option<&Self>) -> Self {
         self
@@ -36,68 +36,77 @@ pub(super) trait Plain: NamedConfig {
     }
 }
 
-impl Changing<'_> {
-    pub(super) fn put_named<C: Plain>(&mut self, name: Name, config: C, expect: Expect) -> Changed {
+impl CatalogEdit<'_> {
+    pub(super) fn put_named<C: NamedRules>(
+        &mut self,
+        name: Name,
+        config: C,
+        expect: Expect,
+    ) -> ChangeResult {
         let all = C::all_mut(Arc::make_mut(self.catalog));
         let before = all.get(&name).cloned();
         let settings = before.as_ref().map(|before| &before.settings);
-        check(expect, settings.map(|settings| settings.version))?;
+        check_precondition(expect, settings.map(|settings| settings.version))?;
         let config = config.following(settings.map(|settings| &settings.config));
-        if let Some(thing) = before
+        if let Some(resource) = before
             .as_ref()
             .filter(|it| self.is_unchanged(&it.settings, &config))
         {
-            return Ok(C::outcome(Arc::clone(thing), false));
+            return Ok(C::outcome(Arc::clone(resource), false));
         }
         config.check(self.catalog)?;
         if before.is_none() {
-            check_limit(&name, C::all_mut(Arc::make_mut(self.catalog)))?;
+            check_kind_limit(&name, C::all_mut(Arc::make_mut(self.catalog)))?;
         }
-        let thing = Arc::new(Named {
+        let resource = Arc::new(Named {
             name,
             settings: self.versioned(settings, config),
         });
-        self.store_named(Arc::clone(&thing));
-        Ok(C::outcome(thing, before.is_none()))
+        self.store_named(Arc::clone(&resource));
+        Ok(C::outcome(resource, before.is_none()))
     }
 
-    pub(super) fn store_named<C: Plain>(&mut self, resource: Arc<Named<C>>) {
+    pub(super) fn store_named<C: NamedRules>(&mut self, resource: Arc<Named<C>>) {
         let key = keys::named(C::TAG, &resource.name);
         self.tables.put(&key, row::encode_json(&*resource));
         C::all_mut(Arc::make_mut(self.catalog)).insert(resource.name.clone(), resource);
     }
 
-    pub(super) fn delete_named<C: Plain>(&mut self, name: &Name, expect: Expect) -> Changed {
+    pub(super) fn delete_named<C: NamedRules>(
+        &mut self,
+        name: &Name,
+        expect: Expect,
+    ) -> ChangeResult {
         let present = C::all_mut(Arc::make_mut(self.catalog)).get(name);
-        let version = present.map(|thing| thing.settings.version);
+        let version = present.map(|resource| resource.settings.version);
         let version = version.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
-        check(expect, Some(version))?;
+        check_precondition(expect, Some(version))?;
         C::check_unused(name, self.catalog)?;
         self.revise();
         self.remove_named::<C>(name);
         Ok(Outcome::Deleted)
     }
 
-    pub(super) fn remove_named<C: Plain>(&mut self, name: &Name) {
+    pub(super) fn remove_named<C: NamedRules>(&mut self, name: &Name) {
         self.tables.remove(&keys::named(C::TAG, name));
         C::all_mut(Arc::make_mut(self.catalog)).remove(name);
     }
 }
 
 /// Refuses to add `name` to `all` if that would exceed the limit of the kind.
-fn check_limit<C: Plain>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
+fn check_kind_limit<C: NamedRules>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
     if !C::IS_LIMITED_BY_ACCOUNT {
-        return super::limit(C::PLURAL, all.len(), C::MAX);
+        return super::check_limit(C::PLURAL, all.len(), C::MAX);
     }
     let account = name.account();
     let own = all.values().filter(|it| it.name.account() == account);
     // The built-in alarms, which have version 0, do not count.
     let own = own.filter(|it| it.settings.version > Revision(0)).count();
     let Some(account) = account else {
-        return super::limit(C::PLURAL, own, C::MAX);
+        return super::check_limit(C::PLURAL, own, C::MAX);
     };
     let what = format!("{} of account {account}", C::PLURAL);
-    super::limit(&what, own, C::MAX / limit::ACCOUNT_PART)
+    super::check_limit(&what, own, C::MAX / limit::ACCOUNT_PART)
 }
 
 /// Reads the rows of a kind.

@@ -1,4 +1,4 @@
-//! The partitions of queues in the catalog.
+//! Validates and creates the partitions of queues.
 
 use std::sync::Arc;
 
@@ -6,11 +6,11 @@ use millrace_model::catalog::{Partitioning, Queue};
 use millrace_model::messaging::partition::Partition;
 use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
 
-use super::queue_move::settled;
-use super::{Changed, Changing};
+use super::queue_move::check_not_moving;
+use super::{CatalogEdit, ChangeResult};
 use crate::queue::Settings;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     /// Checks that a queue may have this configuration with at least `count` partitions.
     pub(super) fn check_partitions(
         &self,
@@ -45,13 +45,13 @@ impl Changing<'_> {
             ));
         }
         if count > present {
-            before.partitions().try_for_each(settled)?;
+            before.partitions().try_for_each(check_not_moving)?;
         }
         Ok(())
     }
 
-    /// The queue with at least `count` partitions, which all have its settings.
-    pub(super) fn partitioned(
+    /// Adds partitions until the queue has `count`, and copies its settings to all of them.
+    pub(super) fn with_partitions(
         &mut self,
         mut queue: Queue,
         count: u32,
@@ -113,7 +113,7 @@ impl Changing<'_> {
         name: &Name,
         count: u32,
         among: &[GroupId],
-    ) -> Changed {
+    ) -> ChangeResult {
         let queue = self.queue(name)?;
         let count = count.min(queue.settings.config.partitions_max());
         self.check_partitions(name, &queue.settings.config, Some(&queue), count)?;
@@ -138,13 +138,13 @@ impl Changing<'_> {
 
     fn repartition(&mut self, queue: Queue, count: u32, among: &[GroupId]) {
         self.revise();
-        let queue = self.partitioned(queue, count, among, false);
-        self.tell_queue(&queue);
+        let queue = self.with_partitions(queue, count, among, false);
+        self.push_queue_updates(&queue);
         self.replace(queue);
     }
 }
 
-/// What the group of one partition must know of a queue.
+/// Returns the settings that the group of partition `index` stores.
 pub(crate) fn settings_of(catalog: &Catalog, queue: &Queue, index: u32) -> Settings {
     let config = queue.settings.config.clone();
     let dead_letter = config

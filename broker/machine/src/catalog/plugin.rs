@@ -1,4 +1,4 @@
-//! Plugin versions of the catalog.
+//! Adds and deletes plugin versions.
 
 use std::sync::Arc;
 
@@ -6,23 +6,23 @@ use millrace_model::base::row;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, limit};
 
-use super::{Changed, Changing};
+use super::{CatalogEdit, ChangeResult};
 use crate::storage::keys;
 
-impl Changing<'_> {
-    /// Versions are immutable: the same bytes confirm, others are refused. `rest` is the component,
-    /// or what has not come of it before.
+impl CatalogEdit<'_> {
+    /// Adds a plugin version. Versions are immutable, so a repeated put must have the same digest.
+    /// `rest` is the part of the component that was not uploaded before.
     pub(super) fn put_plugin(
         &mut self,
         mut version: PluginVersion,
         rest: &[u8],
-    ) -> Result<Changed, Fault> {
+    ) -> Result<ChangeResult, Fault> {
         let key = (version.name.clone(), version.version.clone());
-        let called = format!("{}@{}", version.name, version.version);
+        let label = format!("{}@{}", version.name, version.version);
         if let Some(present) = self.catalog.plugins.get(&key) {
             if present.digest != version.digest {
                 let reason = format!(
-                    "plugin {called:?} already exists with different content: use a new \
+                    "plugin {label:?} already exists with different content: use a new \
                          version"
                 );
                 return Ok(Err(Refusal::AlreadyExists(reason)));
@@ -34,10 +34,10 @@ impl Changing<'_> {
             }));
         }
         let count = self.catalog.plugins.len();
-        if let Err(full) = super::limit("plugin versions", count, limit::CATALOG_ITEMS_MAX) {
+        if let Err(full) = super::check_limit("plugin versions", count, limit::CATALOG_ITEMS_MAX) {
             return Ok(Err(full));
         }
-        if !self.complete(&version, rest)? {
+        if !self.complete_upload(&version, rest)? {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
         self.revise();
@@ -56,16 +56,20 @@ impl Changing<'_> {
         }))
     }
 
-    pub(super) fn delete_plugin(&mut self, name: &Name, version: String) -> Result<Changed, Fault> {
-        let called = format!("{name}@{version}");
+    pub(super) fn delete_plugin(
+        &mut self,
+        name: &Name,
+        version: String,
+    ) -> Result<ChangeResult, Fault> {
+        let label = format!("{name}@{version}");
         let key = (name.clone(), version);
         let Some(plugin) = self.catalog.plugins.get(&key).cloned() else {
-            return Ok(Err(Refusal::PluginNotFound(called)));
+            return Ok(Err(Refusal::PluginNotFound(label)));
         };
         if self.catalog.uses.has_plugin(&key)
             && let Some(user) = self.plugin_user(&plugin)
         {
-            let reason = format!("plugin {called:?} is used by {user}");
+            let reason = format!("plugin {label:?} is used by {user}");
             return Ok(Err(Refusal::InUse(reason)));
         }
         self.revise();
@@ -81,17 +85,18 @@ impl Changing<'_> {
     }
 
     fn plugin_user(&self, plugin: &PluginVersion) -> Option<String> {
-        let is_it = |binding: &PluginBinding| {
+        let is_this_plugin = |binding: &PluginBinding| {
             binding.name == plugin.name && binding.version == plugin.version
         };
         let mut topics = self.catalog.topics.values().map(|route| &route.topic);
-        let admits = topics.find(|topic| topic.settings.config.all_plugins().any(is_it));
-        if let Some(topic) = admits {
+        let admitting_topic =
+            topics.find(|topic| topic.settings.config.all_plugins().any(is_this_plugin));
+        if let Some(topic) = admitting_topic {
             return Some(format!("topic {:?}", topic.name));
         }
         let mut all = self.subscriptions();
-        let (topic, user) = all.find(|(_, it)| it.plugins_in_use().any(is_it))?;
-        let is_current = user.settings.config.all_plugins().any(is_it);
+        let (topic, user) = all.find(|(_, it)| it.plugins_in_use().any(is_this_plugin))?;
+        let is_current = user.settings.config.all_plugins().any(is_this_plugin);
         Some(super::topic::user_name(topic, user, is_current))
     }
 }

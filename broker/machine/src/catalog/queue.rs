@@ -1,4 +1,4 @@
-//! Queues of the catalog.
+//! Validates, creates, updates and deletes queues.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,27 +9,28 @@ use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
 use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limit};
 
-use super::account::Limited;
-use super::placement::place;
-use super::{Changed, Changing, check, settings_of};
+use super::account::LimitedKind;
+use super::placement::choose_group;
+use super::{CatalogEdit, ChangeResult, check_precondition, settings_of};
 use crate::queue::Settings;
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     pub(super) fn put_queue(
         &mut self,
         name: Name,
         config: QueueConfig,
-        (group, among): (GroupId, &[GroupId]),
+        group: GroupId,
+        among: &[GroupId],
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let before = self.catalog.queues.get(&name).cloned();
         let config = with_secrets(config, before.as_deref());
         let present = match expect {
             Expect::Unlike => before.as_ref().or_else(|| self.queue_like(&name)),
             _ => before.as_ref(),
         };
-        check(expect, present.map(|queue| queue.settings.version))?;
+        check_precondition(expect, present.map(|queue| queue.settings.version))?;
         if let Some(queue) = &before
             && self.is_unchanged(&queue.settings, &config)
         {
@@ -59,7 +60,7 @@ impl Changing<'_> {
             .dead_letter_queue(&config)
             .filter(|it| it.group != group)
         {
-            return Err(apart(
+            return Err(in_other_group(
                 &format!("dead-letter queue {:?}", target.name),
                 target.group,
             ));
@@ -80,8 +81,8 @@ impl Changing<'_> {
                 .map(|it| it.partitioning.clone())
                 .unwrap_or_default(),
         };
-        let queue = Arc::new(self.partitioned(queue, count, among, before.is_none()));
-        self.tell_queue(&queue);
+        let queue = Arc::new(self.with_partitions(queue, count, among, before.is_none()));
+        self.push_queue_updates(&queue);
         self.write_queue(&queue);
         self.insert_queue(&queue, before.as_deref());
         Ok(Outcome::Queue {
@@ -104,23 +105,25 @@ impl Changing<'_> {
         }
         catalog.queues.insert(name, queue.clone());
         if before.is_none() {
-            self.tell_visitors(&queue.name);
+            self.invalidate_loose_sources(&queue.name);
         }
     }
 
-    /// A queue of this name, whatever the case of its letters.
+    /// Finds a queue by name, ignoring case.
     fn queue_like(&self, name: &Name) -> Option<&Arc<Queue>> {
-        let (queues, small) = (&self.catalog.queues, name.in_small_letters());
-        let with_capitals = || self.catalog.uses.with_capitals(&small).next();
-        queues.get(&small).or_else(|| queues.get(with_capitals()?))
+        let (queues, lowercase) = (&self.catalog.queues, name.in_small_letters());
+        let with_capitals = || self.catalog.uses.with_capitals(&lowercase).next();
+        queues
+            .get(&lowercase)
+            .or_else(|| queues.get(with_capitals()?))
     }
 
-    /// Where a new queue goes, if there is a choice: with its dead-letter queue, if it names one.
+    /// Chooses the group of a new queue. A queue with a dead-letter queue joins that queue's group.
     fn place_queue(&self, name: &Name, config: &QueueConfig, among: &[GroupId]) -> Option<GroupId> {
         let dead_letter = config.dead_letter.as_ref().filter(|_| !among.is_empty());
         let dead_letter = dead_letter.and_then(|it| self.catalog.queues.get(&it.queue));
         let group = dead_letter.map(|queue| queue.group);
-        group.or_else(|| place(self.catalog, name, among))
+        group.or_else(|| choose_group(self.catalog, name, among))
     }
 
     /// Checks the dead-letter queue that a configuration names.
@@ -129,7 +132,7 @@ impl Changing<'_> {
             return Ok(());
         };
         let target = &dead_letter.queue;
-        self.check_circle(name, target)?;
+        self.check_cycle(name, target)?;
         let queue = self.catalog.queues.get(target);
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(target.into()))?;
         let sources = &queue.settings.config.dead_letter_sources;
@@ -148,7 +151,7 @@ impl Changing<'_> {
         Ok(())
     }
 
-    /// Refuses to leave out a queue whose dead letters come here.
+    /// Refuses a `dead_letter_sources` that omits a queue which already dead-letters here.
     fn check_sources(&self, name: &Name, config: &QueueConfig) -> Result<(), Refusal> {
         let Some(sources) = &config.dead_letter_sources else {
             return Ok(());
@@ -163,8 +166,8 @@ impl Changing<'_> {
         }
     }
 
-    /// Refuses a dead-letter queue whose own dead letters come back, over whatever queues.
-    fn check_circle(&self, name: &Name, target: &Name) -> Result<(), Refusal> {
+    /// Refuses a cycle of dead-letter queues.
+    fn check_cycle(&self, name: &Name, target: &Name) -> Result<(), Refusal> {
         let mut path = vec![name, target];
         while path.last() != Some(&name) {
             let queue = path.last().and_then(|last| self.catalog.queues.get(*last));
@@ -178,13 +181,13 @@ impl Changing<'_> {
         Err(Refusal::DeadLetterCycle(path.join(" → ")))
     }
 
-    /// The id of a queue: a new one unless the queue exists.
+    /// Returns the id of an existing queue, or checks the limits and assigns a new id.
     fn queue_id(&mut self, name: &Name, before: Option<&Queue>) -> Result<QueueId, Refusal> {
         if let Some(before) = before {
             return Ok(before.id);
         }
-        Limited::Queues.check(self.catalog, name)?;
-        super::limit(
+        LimitedKind::Queues.check(self.catalog, name)?;
+        super::check_limit(
             "queues",
             self.catalog.queues.len(),
             limit::CATALOG_ITEMS_MAX,
@@ -193,14 +196,13 @@ impl Changing<'_> {
         Ok(QueueId(self.state.queue))
     }
 
-    /// Writes the row of a queue.
     pub(super) fn write_queue(&mut self, queue: &Queue) {
         let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
         self.tables.put(&key, row::encode_json(queue));
     }
 
-    /// Adds the configuration of each partition to the news for its groups.
-    pub(super) fn tell_queue(&mut self, queue: &Queue) {
+    /// Queues the configuration of each partition for its group, and for the target of its move.
+    pub(super) fn push_queue_updates(&mut self, queue: &Queue) {
         for partition in queue.partitions() {
             let Settings {
                 name,
@@ -217,7 +219,7 @@ impl Changing<'_> {
             };
             let target = Some(partition.target()).filter(|target| *target != partition.group);
             for group in target.into_iter().chain([partition.group]) {
-                self.tell(group, change.clone());
+                self.push_update(group, change.clone());
             }
         }
     }
@@ -226,10 +228,10 @@ impl Changing<'_> {
         self.catalog.queues.get(&config.dead_letter.as_ref()?.queue)
     }
 
-    pub(super) fn delete_queue(&mut self, name: &Name, expect: Expect) -> Changed {
+    pub(super) fn delete_queue(&mut self, name: &Name, expect: Expect) -> ChangeResult {
         let queue = self.catalog.queues.get(name).cloned();
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
-        check(expect, Some(queue.settings.version))?;
+        check_precondition(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
         self.revise();
         queue.partitions().for_each(|it| self.delete_partition(it));
@@ -240,7 +242,7 @@ impl Changing<'_> {
         catalog.placement.partitions.remove(&queue.id);
         catalog.uses.remove_queue(name, &queue.settings.config);
         catalog.sizes.change(name, |size| size.queues -= 1);
-        self.tell_visitors(name);
+        self.invalidate_loose_sources(name);
         Ok(Outcome::Deleted)
     }
 
@@ -248,7 +250,7 @@ impl Changing<'_> {
         let mut groups = BTreeSet::from([queue.group, queue.delivered_to(), queue.target()]);
         groups.extend(&queue.left);
         for group in groups {
-            self.tell(group, Change::QueueDeleted { id: queue.id });
+            self.push_update(group, Change::QueueDeleted { id: queue.id });
         }
         let catalog = Arc::make_mut(self.catalog);
         catalog.queue_names.remove(&queue.id);
@@ -259,9 +261,9 @@ impl Changing<'_> {
         placement.remove_queue(queue.id, group);
     }
 
-    /// The refusal of a deletion that missed its deadline. A retry cannot help if the queue is in
-    /// use, so that reason comes first.
-    pub(super) fn too_late(&self, deletion: &CatalogCommand) -> Refusal {
+    /// Returns the refusal of a deletion that missed its deadline. A retry cannot help if the queue
+    /// is in use, so that reason comes first.
+    pub(super) fn missed_deadline(&self, deletion: &CatalogCommand) -> Refusal {
         let in_use = match deletion {
             CatalogCommand::DeleteQueue { name, .. } => self.check_unused(name).err(),
             _ => None,
@@ -277,7 +279,7 @@ impl Changing<'_> {
         Err(Refusal::InUse(reason))
     }
 
-    /// Who refers to a queue, in words.
+    /// Names a resource that refers to the queue, for an error message.
     fn queue_user(&self, name: &Name) -> Option<String> {
         let uses = &self.catalog.uses;
         if let Some(source) = uses.sources_of(name).next() {
@@ -294,8 +296,8 @@ impl Changing<'_> {
     }
 }
 
-/// The configuration with the keys that the queue signs its requests with: whoever reads a
-/// configuration and puts it back does not know them.
+/// Keeps the stored signing secrets of a push queue. Reads omit them, so a client that puts back a
+/// configuration does not have them.
 fn with_secrets(mut config: QueueConfig, before: Option<&Queue>) -> QueueConfig {
     let before = before.and_then(|before| before.settings.config.push.as_deref());
     config.push = config
@@ -304,7 +306,7 @@ fn with_secrets(mut config: QueueConfig, before: Option<&Queue>) -> QueueConfig 
     config
 }
 
-/// A queue stays what it is: its entries were accepted in order, or were not.
+/// Refuses to change a queue's kind, on which the layout of its entries depends.
 fn check_kind(name: &Name, config: &QueueConfig, before: Option<&Queue>) -> Result<(), Refusal> {
     if before.is_none_or(|before| before.settings.config.kind == config.kind) {
         return Ok(());
@@ -313,10 +315,11 @@ fn check_kind(name: &Name, config: &QueueConfig, before: Option<&Queue>) -> Resu
     Err(Refusal::AlreadyExists(reason))
 }
 
-/// The refusal to make a queue the dead-letter queue of one in another group: an entry moves
-/// between them within one entry of the log.
-fn apart(what: &str, group: GroupId) -> Refusal {
+/// Builds the refusal for a dead-letter queue in another group. An entry must reach its dead-letter
+/// queue within one log entry.
+fn in_other_group(what: &str, group: GroupId) -> Refusal {
     Refusal::AlreadyExists(format!(
-        "{what} is placed in group {group}: use one in the same group; a new queue that names it is placed there"
+        "{what} is placed in group {group}: use one in the same group; a new queue that names it \
+         is placed there"
     ))
 }

@@ -1,9 +1,11 @@
-//! Queues of the catalog that move to another group.
+//! The catalog's side of a queue move. `moves/queue` has the side of the data groups.
 //!
-//! Queues that dead letters tie together move together, by one revision: an entry that dies goes
-//! from one to the other within an entry of the log. Three revisions make a move. One tells the new
-//! group what to await; when that is ready, one lets the queues leave; when all has arrived, one
-//! ends it. How they get there is told in `machine/src/moves`.
+//! A move takes three revisions. The first announces the queue to the target group. When the target
+//! is ready, the second freezes the queue in the source. When all rows have arrived, the third ends
+//! the move.
+//!
+//! Queues that are linked by dead-lettering form a *family* and move together, because an entry
+//! goes to its dead-letter queue within one log entry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,12 +17,12 @@ use millrace_model::{
 };
 
 use super::settings_of;
-use super::{Changed, Changing};
+use super::{CatalogEdit, ChangeResult};
 use crate::queue::Settings;
 
-impl Changing<'_> {
-    /// Begins to move a queue and its family; confirms when it is there, or on the way there.
-    pub(super) fn move_queue(&mut self, name: &Name, to: GroupId) -> Changed {
+impl CatalogEdit<'_> {
+    /// Starts to move a queue and its family. Does nothing if it is in `to`, or moving there.
+    pub(super) fn move_queue(&mut self, name: &Name, to: GroupId) -> ChangeResult {
         self.check_open(to)?;
         self.move_partition(name, 0, to)?;
         let queue = self.queue(name)?;
@@ -44,21 +46,25 @@ impl Changing<'_> {
         let queue = queue.partition(index);
         match queue.moving {
             _ if queue.target() == to => {}
-            Some(moving) if !moving.leaves && moving.from == to => self.stay(moving.revision),
-            _ => self.begin(name, index, to)?,
+            Some(moving) if !moving.leaves && moving.from == to => {
+                self.cancel_move(moving.revision);
+            }
+            _ => self.begin_move_of(name, index, to)?,
         }
         Ok(())
     }
 
-    /// Begins all of these moves, or none.
-    pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> Changed {
+    /// Starts all of these moves, or none.
+    pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> ChangeResult {
         self.check_open(to)?;
         for resource in resources {
             match (resource.place(self.catalog)?, resource) {
-                ((_, Some(it)), _) if it.to != to && (it.leaves || it.from != to) => {
+                ((_, Some(moving)), _)
+                    if moving.to != to && (moving.leaves || moving.from != to) =>
+                {
                     return Err(Refusal::MoveInProgress(format!(
                         "{resource} is moving to group {}: wait for the move to finish",
-                        it.to
+                        moving.to
                     )));
                 }
                 ((group, None), Movable::Queue(name)) if group != to => {
@@ -80,25 +86,26 @@ impl Changing<'_> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
-    /// What moves together with a partition. Only the first one stays with the dead-letter queue.
+    /// Returns the queues that move with a partition. Only partition 0 is tied to the dead-letter
+    /// queue.
     fn movable_family(&self, name: &Name, index: u32) -> Result<Vec<Arc<Queue>>, Refusal> {
         if index > 0 {
             let partition = Arc::new(self.queue(name)?.partition(index).clone());
-            return may_move(&partition).map(|()| vec![partition]);
+            return check_movable(&partition).map(|()| vec![partition]);
         }
         let family = family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
             let what = "queues linked by dead letters that move together";
-            let most = limit::MOVE_QUEUES_MAX as u64;
-            return Err(Refusal::LimitReached(what.to_owned(), most));
+            let max = limit::MOVE_QUEUES_MAX as u64;
+            return Err(Refusal::LimitReached(what.to_owned(), max));
         }
         let queues = family.iter().map(|name| self.queue(name));
         let queues = queues.collect::<Result<Vec<_>, _>>()?;
-        queues.iter().try_for_each(|queue| may_move(queue))?;
+        queues.iter().try_for_each(|queue| check_movable(queue))?;
         Ok(queues)
     }
 
-    fn begin(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+    fn begin_move_of(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
         let queues = self.movable_family(name, index)?;
         let revision = self.revise();
         for queue in &queues {
@@ -108,7 +115,7 @@ impl Changing<'_> {
                 revision,
                 leaves: false,
             };
-            self.begin_one(queue, moving);
+            self.announce_move(queue, moving);
         }
         Ok(())
     }
@@ -118,7 +125,7 @@ impl Changing<'_> {
         queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))
     }
 
-    fn begin_one(&mut self, queue: &Queue, moving: Moving) {
+    fn announce_move(&mut self, queue: &Queue, moving: Moving) {
         let Settings {
             name,
             config,
@@ -138,7 +145,7 @@ impl Changing<'_> {
             revision: moving.revision,
             partition,
         };
-        self.tell(moving.to, awaited);
+        self.push_update(moving.to, awaited);
         self.replace(Queue {
             moving: Some(moving),
             ..queue.clone()
@@ -146,20 +153,20 @@ impl Changing<'_> {
         self.placement().begin_move(queue.id, moving);
     }
 
-    /// The queues of a move, with what is known of it.
-    fn moving(&self, of: Revision) -> Vec<(Arc<Queue>, Moving)> {
-        let queues = self.catalog.placement.moving(of);
+    /// Returns the queues of the move that `revision` began.
+    fn moving(&self, revision: Revision) -> Vec<(Arc<Queue>, Moving)> {
+        let queues = self.catalog.placement.moving(revision);
         let queues = queues.filter_map(|id| self.catalog.queue(id));
         let moving = queues.filter_map(|queue| Some((Arc::clone(queue), queue.moving?)));
         moving.collect()
     }
 
-    /// Queues that do not leave yet stay.
-    fn stay(&mut self, of: Revision) {
+    /// Cancels a move whose queues are not frozen yet.
+    fn cancel_move(&mut self, revision: Revision) {
         self.revise();
-        for (queue, moving) in self.moving(of) {
+        for (queue, moving) in self.moving(revision) {
             let id = queue.id;
-            self.tell(moving.to, Change::QueueStays { id });
+            self.push_update(moving.to, Change::QueueStays { id });
             self.placement().end_move(id, moving, moving.from);
             self.replace(Queue {
                 moving: None,
@@ -168,18 +175,18 @@ impl Changing<'_> {
         }
     }
 
-    /// Queues leave: from here on their new group takes all requests.
-    pub(super) fn leave(&mut self, of: Revision) -> Outcome {
-        self.topic_leaves(of);
-        let mut queues = self.moving(of);
+    /// Freezes the resources of a move. From now on, the target group serves their requests.
+    pub(super) fn leave(&mut self, revision: Revision) -> Outcome {
+        self.freeze_topic(revision);
+        let mut queues = self.moving(revision);
         queues.retain(|(_, moving)| !moving.leaves);
         if !queues.is_empty() {
             self.revise();
         }
         for (queue, moving) in queues {
-            let (id, to, revision) = (queue.id, moving.to, of);
-            self.tell(moving.from, Change::QueueLeaves { id, to, revision });
-            self.placement().leave(id, of);
+            let (id, to) = (queue.id, moving.to);
+            self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
+            self.placement().leave(id, revision);
             let left = queue.left.iter().copied().filter(|it| *it != to);
             self.replace(Queue {
                 group: to,
@@ -194,18 +201,18 @@ impl Changing<'_> {
         Outcome::Adopted(self.state.revision)
     }
 
-    /// All queues of a move are there: deliveries go to their new group from here on.
-    pub(super) fn end_move(&mut self, of: Revision) -> Outcome {
-        self.end_topic_move(of);
-        let mut queues = self.moving(of);
+    /// Ends a move whose rows have all arrived. From now on, deliveries go to the target group.
+    pub(super) fn end_move(&mut self, revision: Revision) -> Outcome {
+        self.end_topic_move(revision);
+        let mut queues = self.moving(revision);
         queues.retain(|(_, moving)| moving.leaves);
         if !queues.is_empty() {
             self.revise();
         }
         let names: Vec<_> = queues.iter().map(|(it, _)| it.name.clone()).collect();
         for (queue, moving) in queues {
-            let (id, revision) = (queue.id, of);
-            self.tell(moving.from, Change::QueueLeft { id, revision });
+            let id = queue.id;
+            self.push_update(moving.from, Change::QueueLeft { id, revision });
             self.placement().end_move(id, moving, moving.to);
             let mut left = queue.left.clone();
             left.push(moving.from);
@@ -220,7 +227,7 @@ impl Changing<'_> {
         for name in names {
             let queue = Arc::clone(&self.catalog.queues[&name]);
             if queue.is_partitioned() {
-                self.tell_queue(&queue);
+                self.push_queue_updates(&queue);
             }
         }
         Outcome::Adopted(self.state.revision)
@@ -242,37 +249,38 @@ impl Changing<'_> {
         queues.insert(queue.name.clone(), Arc::new(queue));
     }
 
-    /// Refuses to tie a queue to another by dead letters while one of them moves, or to part them.
+    /// Refuses to change a dead-letter link while the queue or its new dead-letter queue is moving.
     pub(super) fn check_moves(
         &self,
         config: &QueueConfig,
         before: Option<&Queue>,
     ) -> Result<(), Refusal> {
-        let was = before.and_then(|before| before.settings.config.dead_letter.as_ref());
-        let was = was.map(|dead_letter| &dead_letter.queue);
-        let is = config.dead_letter.as_ref().map(|it| &it.queue);
-        if was == is {
+        let old = before.and_then(|before| before.settings.config.dead_letter.as_ref());
+        let old = old.map(|dead_letter| &dead_letter.queue);
+        let new = config.dead_letter.as_ref().map(|it| &it.queue);
+        if old == new {
             return Ok(());
         }
-        before.map_or(Ok(()), settled)?;
-        let target = is.and_then(|name| self.catalog.queues.get(name));
-        target.map_or(Ok(()), |queue| settled(queue))
+        before.map_or(Ok(()), check_not_moving)?;
+        let target = new.and_then(|name| self.catalog.queues.get(name));
+        target.map_or(Ok(()), |queue| check_not_moving(queue))
     }
 }
 
-/// A partition that is still arriving could not tell which FIFO keys it has.
-fn may_move(queue: &Queue) -> Result<(), Refusal> {
+/// Refuses a second move, and a move while FIFO keys are redistributed: a partition that is still
+/// arriving does not know which keys it has.
+fn check_movable(queue: &Queue) -> Result<(), Refusal> {
     if queue.partitioning.raised_from.is_some() && queue.settings.config.kind == QueueKind::Fifo {
         return Err(Refusal::MoveInProgress(format!(
             "the keys of queue {:?} are moving to new partitions: wait until that has ended",
             queue.name
         )));
     }
-    settled(queue)
+    check_not_moving(queue)
 }
 
-/// Refuses what a queue that moves cannot have done to it.
-pub(super) fn settled(queue: &Queue) -> Result<(), Refusal> {
+/// Refuses if the queue is moving.
+pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
     let Some(moving) = queue.moving else {
         return Ok(());
     };
@@ -282,8 +290,8 @@ pub(super) fn settled(queue: &Queue) -> Result<(), Refusal> {
     )))
 }
 
-/// The queue and all queues that dead letters tie to it; only some of them, if they are more than
-/// may move at once.
+/// Returns the queue and all queues linked to it by dead-lettering. Stops early once there are more
+/// than may move together.
 fn family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
     const ENOUGH: usize = limit::MOVE_QUEUES_MAX + 1;
     let mut family = BTreeSet::from([name.clone()]);

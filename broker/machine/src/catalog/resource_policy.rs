@@ -1,4 +1,4 @@
-//! Policies of queues and topics. They live in the rows of these, and go with them.
+//! The access policies of queues and topics. Each is stored in the row of its resource.
 
 use std::sync::Arc;
 
@@ -8,19 +8,19 @@ use millrace_model::catalog::{Queue, ResourcePolicy, Topic, TopicRoute};
 use millrace_model::log::command::Expect;
 use millrace_model::{Outcome, Refusal};
 
-use super::{Changed, Changing, check};
+use super::{CatalogEdit, ChangeResult, check_precondition};
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     pub(super) fn put_resource_policy(
         &mut self,
-        of: &PolicyOwner,
+        owner: &PolicyOwner,
         config: ResourcePolicyConfig,
         expect: Expect,
-    ) -> Changed {
-        let before = self.resource_policy(of)?;
+    ) -> ChangeResult {
+        let before = self.resource_policy(owner)?;
         let settings = before.as_ref().map(|before| &before.settings);
-        check(expect, settings.map(|settings| settings.version))?;
+        check_precondition(expect, settings.map(|settings| settings.version))?;
         if let Some(policy) = before
             .as_ref()
             .filter(|it| self.is_unchanged(&it.settings, &config))
@@ -31,28 +31,32 @@ impl Changing<'_> {
             });
         }
         let policy = Arc::new(ResourcePolicy {
-            name: of.name().clone(),
+            name: owner.name().clone(),
             settings: self.versioned(settings, config),
         });
-        self.set_resource_policy(of, Some(Arc::clone(&policy)));
+        self.set_resource_policy(owner, Some(Arc::clone(&policy)));
         Ok(Outcome::ResourcePolicy {
             policy,
             created: before.is_none(),
         })
     }
 
-    pub(super) fn delete_resource_policy(&mut self, of: &PolicyOwner, expect: Expect) -> Changed {
-        let present = self.resource_policy(of)?;
-        let missing = || Refusal::PolicyNotFound(of.name().to_string());
+    pub(super) fn delete_resource_policy(
+        &mut self,
+        owner: &PolicyOwner,
+        expect: Expect,
+    ) -> ChangeResult {
+        let present = self.resource_policy(owner)?;
+        let missing = || Refusal::PolicyNotFound(owner.name().to_string());
         let version = present.ok_or_else(missing)?.settings.version;
-        check(expect, Some(version))?;
+        check_precondition(expect, Some(version))?;
         self.revise();
-        self.set_resource_policy(of, None);
+        self.set_resource_policy(owner, None);
         Ok(Outcome::Deleted)
     }
 
-    fn resource_policy(&self, of: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Refusal> {
-        match of {
+    fn resource_policy(&self, owner: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Refusal> {
+        match owner {
             PolicyOwner::Queue(name) => {
                 let queue = self.catalog.queues.get(name);
                 let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
@@ -66,11 +70,11 @@ impl Changing<'_> {
         }
     }
 
-    /// Invalidates the plans of the topics that lead to a resource and keep it. Only a policy that
-    /// denies topics affects them, and no policy of format 1 does.
-    fn invalidate_sources(&mut self, of: &PolicyOwner) {
+    /// Invalidates the plans of the topics that deliver to a resource. Only policies that deny
+    /// topics affect plans, and format 1 has none.
+    fn invalidate_sources(&mut self, owner: &PolicyOwner) {
         let uses = &self.catalog.uses;
-        let topics: Vec<_> = match of {
+        let topics: Vec<_> = match owner {
             PolicyOwner::Queue(name) => uses.keepers_of(name).cloned().collect(),
             PolicyOwner::Topic(name) => uses.leading_to(name).cloned().collect(),
         };
@@ -79,20 +83,20 @@ impl Changing<'_> {
         }
     }
 
-    fn set_resource_policy(&mut self, of: &PolicyOwner, policy: Option<Arc<ResourcePolicy>>) {
-        let before = self.resource_policy(of).ok().flatten();
+    fn set_resource_policy(&mut self, owner: &PolicyOwner, policy: Option<Arc<ResourcePolicy>>) {
+        let before = self.resource_policy(owner).ok().flatten();
         if before
             .iter()
             .chain(&policy)
             .any(|it| it.settings.config.denies_topics())
         {
-            self.invalidate_sources(of);
+            self.invalidate_sources(owner);
         }
-        match of {
+        match owner {
             PolicyOwner::Queue(name) => {
                 let queue = Queue::clone(&self.catalog.queues[name]);
                 self.replace(Queue { policy, ..queue });
-                self.tell_visitors(name);
+                self.invalidate_loose_sources(name);
             }
             PolicyOwner::Topic(name) => {
                 let route = TopicRoute::clone(&self.catalog.topics[name]);

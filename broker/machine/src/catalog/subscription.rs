@@ -1,4 +1,4 @@
-//! Subscriptions of the catalog.
+//! Validates, creates, updates and deletes subscriptions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,18 +14,20 @@ use millrace_model::{
     Versioned, limit,
 };
 
-use super::account::Limited;
-use super::{Changed, Changing, check, deployment, within};
+use super::account::LimitedKind;
+use super::deployment::{self, DestinationChange};
+use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     pub(super) fn put_subscription(
         &mut self,
         topic: &Name,
         name: &Name,
-        (mut config, cause): (SubscriptionConfig, Cause),
+        mut config: SubscriptionConfig,
+        cause: Cause,
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let route = self.route(topic)?;
         let before = route.subscriptions.get(name).cloned();
         if let (Some(notification), Some(before)) = (&mut config.notification, &before)
@@ -37,7 +39,7 @@ impl Changing<'_> {
             .as_ref()
             .and_then(|it| it.settings.config.filter.as_ref());
         config.filter = FilterConfig::following(config.filter.as_ref(), stored);
-        check(
+        check_precondition(
             expect,
             before.as_ref().map(|before| before.settings.version),
         )?;
@@ -61,25 +63,25 @@ impl Changing<'_> {
         };
         let settings = before.as_ref().map(|before| &before.settings);
         let settings = self.versioned(settings, config);
-        let run = (&settings, cause.old_state);
-        self.tell_run(&route, (id, before.as_deref()), run);
+        self.push_cursor_updates(&route, id, before.as_deref(), &settings, cause.old_state);
         let mut deployments = self.record_deployment(before.as_deref(), &settings, cause);
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),
             owner: before.as_ref().and_then(|before| before.owner.clone()),
-            has_filter_of_format_3: before.as_ref().is_some_and(|it| {
-                it.has_filter_of_format_3 && it.settings.config.filter == settings.config.filter
+            has_filter_of_format_3: before.as_ref().is_some_and(|before| {
+                before.has_filter_of_format_3
+                    && before.settings.config.filter == settings.config.filter
             }),
             settings,
             versions: selected.finish(&mut deployments),
             deployments,
         });
         if let Some(before) = &before {
-            self.remember(route.topic.id, before);
+            self.archive_subscription(route.topic.id, before);
         }
         let group = route.topic.group;
-        // A route that nobody else holds is changed in place.
+        // Without this reference, the route can be changed in place instead of copied.
         drop(route);
         self.store_subscription(topic, before.as_deref(), Arc::clone(&subscription));
         let (catalog, created) = (Arc::make_mut(self.catalog), before.is_none());
@@ -93,7 +95,7 @@ impl Changing<'_> {
         })
     }
 
-    /// The history of a subscription that gets these settings.
+    /// Returns the deployment history after a write of `settings`.
     fn record_deployment(
         &mut self,
         before: Option<&Subscription>,
@@ -101,21 +103,22 @@ impl Changing<'_> {
         mut cause: Cause,
     ) -> Vec<Deployment> {
         let history = before.map(|it| &it.deployments[..]).unwrap_or_default();
-        let both = before.map(|it| (&it.settings.config, &settings.config));
+        let configs = before.map(|it| (&it.settings.config, &settings.config));
         let is_versioned = self.catalog.has(Feature::VersionedDestinations);
-        let moved = both.map(|(from, to)| (&from.to, &to.to));
+        let moved = configs.map(|(from, to)| (&from.to, &to.to));
         let moved = moved.filter(|(from, to)| is_versioned && from != to);
+        let moved = moved.map(|(from, to)| DestinationChange { from, to });
         let has_other_filter = self.catalog.has(Feature::Versions)
-            && both.is_some_and(|(from, to)| from.filter != to.filter);
+            && configs.is_some_and(|(from, to)| from.filter != to.filter);
         cause.deploys_routing &= moved.is_some() || has_other_filter;
-        let mut all = deployment::record(history, (settings, moved), self.actor.take(), cause);
+        let mut all = deployment::record(history, settings, moved, self.actor.take(), cause);
         if let ([], [first]) = (history, &mut all[..]) {
             first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
         }
         all
     }
 
-    /// Puts a subscription into its row and into the catalog in memory, in place of `before`.
+    /// Replaces `before` in the rows and in memory.
     pub(super) fn store_subscription(
         &mut self,
         topic: &Name,
@@ -139,18 +142,18 @@ impl Changing<'_> {
         topic: &Name,
         name: &Name,
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let route = self.route(topic)?;
         let subscription = route.subscriptions.get(name);
-        let subscription =
-            subscription.ok_or_else(|| Refusal::SubscriptionNotFound(within(topic, name)))?;
-        check(expect, Some(subscription.settings.version))?;
+        let subscription = subscription
+            .ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
+        check_precondition(expect, Some(subscription.settings.version))?;
         let id = subscription.id;
         self.revise();
         let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, subscription);
-        self.tell_topic(&route.topic, Change::SubscriptionDeleted { id });
-        self.remember(route.topic.id, subscription);
+        self.push_topic_update(&route.topic, Change::SubscriptionDeleted { id });
+        self.archive_subscription(route.topic.id, subscription);
         self.tables.remove(&keys::subscription(route.topic.id, id));
         drop(route);
         self.change_route(topic, |subscriptions| {
@@ -168,9 +171,9 @@ impl Changing<'_> {
     }
 
     fn new_subscription(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
-        Limited::Subscriptions.check(self.catalog, &route.topic.name)?;
+        LimitedKind::Subscriptions.check(self.catalog, &route.topic.name)?;
         let count = route.subscriptions.len();
-        super::limit(
+        super::check_limit(
             "subscriptions of a topic",
             count,
             limit::TOPIC_SUBSCRIPTIONS_MAX,
@@ -179,8 +182,8 @@ impl Changing<'_> {
         Ok(SubscriptionId(self.state.subscription))
     }
 
-    /// Changes the subscriptions of a topic. Plans that follow them as they were are refused from
-    /// now on, and plans that follow the change until the group of the topic has adopted it.
+    /// Changes the subscriptions of a topic, which invalidates its earlier plans. Its group refuses
+    /// new plans until it has adopted this revision.
     pub(super) fn change_route(
         &mut self,
         topic: &Name,
@@ -196,18 +199,17 @@ impl Changing<'_> {
         self.tables.put(&key, row::encode(&since));
     }
 
-    /// Invalidates the plans of the topics that lead to a queue without keeping it from being
-    /// deleted. Called when the queue is created or deleted, or its policy changes.
-    pub(super) fn tell_visitors(&mut self, queue: &Name) {
+    /// Invalidates the plans of the topics that deliver to a queue but do not block its deletion.
+    /// Called when the queue is created or deleted, or its policy changes.
+    pub(super) fn invalidate_loose_sources(&mut self, queue: &Name) {
         let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
         for topic in topics {
             self.change_route(&topic, |_| {});
         }
     }
 
-    /// Remembers a subscription as it was until the present revision, in place of the oldest one
-    /// that is remembered.
-    pub(super) fn remember(&mut self, topic: TopicId, before: &Subscription) {
+    /// Archives a subscription as it was before this revision, and drops the oldest archived one.
+    pub(super) fn archive_subscription(&mut self, topic: TopicId, before: &Subscription) {
         let former = FormerSubscription::new(topic, self.state.revision, before);
         self.state.former += 1;
         let number = self.state.former;
@@ -221,18 +223,17 @@ impl Changing<'_> {
         }
     }
 
-    /// Whether all destinations exist that must, in whatever groups, and close no cycle and no long
-    /// chain.
+    /// Checks that the required destinations exist, and form no cycle or overlong chain of topics.
     fn check_destinations(
         &self,
         route: &TopicRoute,
         config: &SubscriptionConfig,
     ) -> Result<(), Refusal> {
-        let most = limit::DESTINATIONS_MAX;
-        super::limit(
+        let max = limit::DESTINATIONS_MAX;
+        super::check_limit(
             "destinations",
             config.to.iter().count().saturating_sub(1),
-            most,
+            max,
         )?;
         let mut topics = Vec::new();
         for to in config.all_destinations() {
@@ -251,16 +252,15 @@ impl Changing<'_> {
         check_chain(self.catalog, &route.topic.name, &topics)
     }
 
-    /// Whether all of these plugin versions exist.
     pub(super) fn check_plugins<'p>(
         &self,
         mut plugins: impl Iterator<Item = &'p PluginBinding>,
     ) -> Result<(), Refusal> {
-        let is_there = |plugin: &PluginBinding| {
+        let exists = |plugin: &PluginBinding| {
             let found = self.catalog.plugin(&plugin.name, &plugin.version);
             found.is_some()
         };
-        match plugins.find(|plugin| !is_there(plugin)) {
+        match plugins.find(|plugin| !exists(plugin)) {
             None => Ok(()),
             Some(plugin) => {
                 let name = format!("{}@{}", plugin.name, plugin.version);
@@ -270,32 +270,32 @@ impl Changing<'_> {
     }
 }
 
-/// Whether events may go from `topic` on to `targets`. Where `topic` leads already does not matter:
-/// a chain that comes back to it is a cycle.
+/// Checks that `topic` may forward to `targets`. Its current destinations do not matter, because
+/// any chain that reaches `topic` again is a cycle.
 fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(), Refusal> {
     if targets.is_empty() {
         return Ok(());
     }
     let mut onward = 0;
     for target in targets {
-        let lengths = lengths(target, |from| next(catalog, from));
+        let lengths = chain_lengths(target, |from| forwards_to(catalog, from));
         if lengths.contains_key(topic) {
             return Err(Refusal::TopicCycle(target.to_string()));
         }
         onward = onward.max(lengths[*target]);
     }
-    let before = lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
+    let before = chain_lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
     if before + 1 + onward > limit::TOPIC_HOPS_MAX {
         return Err(Refusal::TooManyHops(limit::TOPIC_HOPS_MAX as u64));
     }
     Ok(())
 }
 
-/// Topics that begin a chain that is too long. A cycle would be one without an end; it is cut off.
+/// Reports topics at the end of an overlong chain. A cycle counts as one.
 pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
     let mut reached: Vec<&Name> = catalog.topics.keys().collect();
     for _ in 0..=limit::TOPIC_HOPS_MAX {
-        let onward = reached.iter().flat_map(|topic| next(catalog, topic));
+        let onward = reached.iter().flat_map(|topic| forwards_to(catalog, topic));
         let mut onward: Vec<_> = onward.collect();
         onward.sort_unstable();
         onward.dedup();
@@ -305,11 +305,11 @@ pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
     reached.into_iter().map(text).collect()
 }
 
-/// The topics that the subscriptions of a topic lead to.
-fn next<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
+/// Returns the topics to which the subscriptions of `topic` deliver.
+fn forwards_to<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     let route = catalog.topics.get(topic).into_iter();
     let subscriptions = route.flat_map(|route| route.subscriptions.values());
-    let destinations = subscriptions.flat_map(|one| one.destinations_in_use());
+    let destinations = subscriptions.flat_map(|it| it.destinations_in_use());
     let topics = destinations.filter_map(|to| match to {
         DestinationRef::Topic(to) => Some(to),
         DestinationRef::Queue(_) => None,
@@ -317,18 +317,18 @@ fn next<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     topics.collect()
 }
 
-/// For every topic that `edges` lead to from `from`, itself included, how long the longest chain
-/// onward is. Topics form no cycle and their chains are short: so the catalog is kept.
-fn lengths<'t>(
+/// Returns the length of the longest chain from each topic that is reachable from `from`,
+/// inclusive. The recursion ends because the catalog has no cycles and only short chains.
+fn chain_lengths<'t>(
     from: &'t Name,
     edges: impl Fn(&Name) -> Vec<&'t Name>,
 ) -> BTreeMap<&'t Name, usize> {
     let mut lengths = BTreeMap::new();
-    longest(from, &edges, &mut lengths);
+    longest_chain(from, &edges, &mut lengths);
     lengths
 }
 
-fn longest<'t>(
+fn longest_chain<'t>(
     from: &'t Name,
     edges: &impl Fn(&Name) -> Vec<&'t Name>,
     lengths: &mut BTreeMap<&'t Name, usize>,
@@ -337,7 +337,7 @@ fn longest<'t>(
         return *length;
     }
     let onward = edges(from).into_iter();
-    let onward = onward.map(|to| 1 + longest(to, edges, lengths));
+    let onward = onward.map(|to| 1 + longest_chain(to, edges, lengths));
     let length = onward.max().unwrap_or(0);
     lengths.insert(from, length);
     length

@@ -1,4 +1,4 @@
-//! Topics of the catalog.
+//! Creates, updates and deletes topics.
 
 use std::sync::Arc;
 
@@ -12,23 +12,24 @@ use millrace_model::{
     Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, limit,
 };
 
-use super::account::Limited;
-use super::deployment::{self, Deployed as _};
-use super::placement::place;
-use super::{Changed, Changing, check, within};
+use super::account::LimitedKind;
+use super::deployment::{self, HasPlugins as _};
+use super::placement::choose_group;
+use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     pub(super) fn put_topic(
         &mut self,
         name: &Name,
-        (mut config, cause): (TopicConfig, Cause),
+        mut config: TopicConfig,
+        cause: Cause,
         among: &[GroupId],
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let before = self.catalog.topics.get(name).cloned();
         let present = before.as_ref().map(|route| &route.topic);
-        check(expect, present.map(|topic| topic.settings.version))?;
+        check_precondition(expect, present.map(|topic| topic.settings.version))?;
         if let Some(webhook) = &mut config.webhook {
             webhook.inherit_secrets(present.and_then(|it| it.settings.config.webhook.as_deref()));
         }
@@ -45,16 +46,17 @@ impl Changing<'_> {
         if let Some(route) = &before {
             self.check_retention(route, config.retention_bytes)?;
         }
-        let admits_otherwise =
+        let has_new_admission =
             present.is_some_and(|topic| topic.settings.config.versions() != config.versions());
         let (id, group) = match present {
             Some(topic) => (topic.id, topic.group),
             None => {
-                let group = place(self.catalog, name, among).unwrap_or(GroupId::DATA);
+                let group = choose_group(self.catalog, name, among).unwrap_or(GroupId::DATA);
                 (self.new_topic(name)?, group)
             }
         };
-        let kept = present.map_or_else(Retention::default, |it| it.settings.config.retention());
+        let old_retention =
+            present.map_or_else(Retention::default, |it| it.settings.config.retention());
         let retention = config.retention();
         let selected = self.select_admission(present.map(|it| &**it), &config);
         let settings = self.versioned(present.map(|topic| &topic.settings), config);
@@ -70,19 +72,19 @@ impl Changing<'_> {
             moving: present.and_then(|topic| topic.moving),
             left: present.map_or_else(Vec::new, |topic| topic.left.clone()),
         });
-        if retention != kept {
-            self.tell_topic(&topic, Change::TopicKeeps { id, retention });
+        if retention != old_retention {
+            self.push_topic_update(&topic, Change::TopicKeeps { id, retention });
         }
         let created = before.is_none();
         self.store_topic(&topic, before.as_deref());
-        if admits_otherwise {
-            // So that each event is admitted by one version, whichever node it came to.
+        if has_new_admission {
+            // Invalidate older plans, so that all nodes switch admission at the same event.
             self.change_route(&topic.name, |_| {});
         }
         Ok(Outcome::Topic { topic, created })
     }
 
-    /// Puts a topic into its row and into the catalog in memory, in place of `before`.
+    /// Replaces `before` in the rows and in memory.
     pub(super) fn store_topic(&mut self, topic: &Arc<Topic>, before: Option<&TopicRoute>) {
         let key = keys::numbered(keys::TOPIC, topic.id.0);
         self.tables.put(&key, row::encode_json(&**topic));
@@ -108,7 +110,7 @@ impl Changing<'_> {
         catalog.topics.insert(topic.name.clone(), route);
     }
 
-    /// The admission history of a topic that gets these settings.
+    /// Returns the admission history after a write of `settings`.
     fn record_admission(
         &mut self,
         before: Option<&Arc<Topic>>,
@@ -118,10 +120,10 @@ impl Changing<'_> {
         if !self.catalog.has(Feature::AdmissionDeployments) {
             return Vec::new();
         }
-        // An admission has nothing but its plugins.
+        // An admission has no filter or destinations.
         cause.deploys_routing = false;
         let history = before.map(|topic| topic.history()).unwrap_or_default();
-        let mut all = deployment::record(&history, (settings, None), self.actor.take(), cause);
+        let mut all = deployment::record(&history, settings, None, self.actor.take(), cause);
         if let ([], [first]) = (&history[..], &mut all[..]) {
             first.follows_no_plugin = before.is_some();
         }
@@ -129,8 +131,8 @@ impl Changing<'_> {
     }
 
     fn new_topic(&mut self, name: &Name) -> Result<TopicId, Refusal> {
-        Limited::Topics.check(self.catalog, name)?;
-        super::limit(
+        LimitedKind::Topics.check(self.catalog, name)?;
+        super::check_limit(
             "topics",
             self.catalog.topics.len(),
             limit::CATALOG_ITEMS_MAX,
@@ -139,11 +141,16 @@ impl Changing<'_> {
         Ok(TopicId(self.state.topic))
     }
 
-    pub(super) fn delete_topic(&mut self, name: &Name, cascade: bool, expect: Expect) -> Changed {
+    pub(super) fn delete_topic(
+        &mut self,
+        name: &Name,
+        cascade: bool,
+        expect: Expect,
+    ) -> ChangeResult {
         let route = self.catalog.topics.get(name).cloned();
         let route = route.ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
         let topic = &route.topic;
-        check(expect, Some(topic.settings.version))?;
+        check_precondition(expect, Some(topic.settings.version))?;
         if let Some(reason) = self.topic_use(name, &route, cascade) {
             return Err(Refusal::InUse(reason));
         }
@@ -151,14 +158,14 @@ impl Changing<'_> {
         for subscription in route.subscriptions.values() {
             let id = subscription.id;
             self.tables.remove(&keys::subscription(topic.id, id));
-            self.tell_topic(topic, Change::SubscriptionDeleted { id });
-            self.remember(topic.id, subscription);
+            self.push_topic_update(topic, Change::SubscriptionDeleted { id });
+            self.archive_subscription(topic.id, subscription);
         }
         self.tables
             .remove(&keys::numbered(keys::ROUTED, topic.id.0));
         self.tables.remove(&keys::numbered(keys::TOPIC, topic.id.0));
         for group in topic.left.iter().chain([&topic.group]) {
-            self.tell(*group, Change::TopicDeleted { id: topic.id });
+            self.push_update(*group, Change::TopicDeleted { id: topic.id });
         }
         let catalog = Arc::make_mut(self.catalog);
         catalog.topics.remove(name);
@@ -175,7 +182,7 @@ impl Changing<'_> {
         Ok(Outcome::Deleted)
     }
 
-    /// Why a topic cannot be deleted.
+    /// Returns the reason why a topic cannot be deleted, if any.
     fn topic_use(&self, name: &Name, route: &TopicRoute, cascade: bool) -> Option<String> {
         if let Some(topic) = self.catalog.uses.leading_to(name).next() {
             let user = self.subscription_to(topic, DestinationRef::Topic(name));
@@ -199,15 +206,15 @@ impl Changing<'_> {
         })
     }
 
-    /// The first subscription of a topic that keeps what it leads to. There must be one.
+    /// Names a subscription of `topic` that blocks the deletion of `to`. There must be one.
     pub(super) fn subscription_to(&self, topic: &Name, to: DestinationRef<'_>) -> String {
         let mut subscriptions = self.catalog.topics[topic].subscriptions.values();
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
-            let keeps = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
-            keeps && subscription.destinations_in_use().any(|it| it == to)
+            let blocks_deletion = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
+            blocks_deletion && subscription.destinations_in_use().any(|it| it == to)
         });
-        let user = user.expect("the index of uses says what the topics say");
+        let user = user.expect("the index of uses is up to date");
         let is_current = user.settings.config.all_destinations().any(|it| it == to);
         user_name(topic, user, is_current)
     }
@@ -224,12 +231,13 @@ impl Changing<'_> {
 
 /// Names a subscription that uses a resource, in its current versions or only in an earlier one.
 pub(super) fn user_name(topic: &Name, user: &Subscription, is_current: bool) -> String {
-    let name = within(topic, &user.name);
-    match is_current {
-        true => format!("subscription {name:?}"),
-        false => format!(
+    let name = qualified_name(topic, &user.name);
+    if is_current {
+        format!("subscription {name:?}")
+    } else {
+        format!(
             "subscription {name:?}, until the timers of its earlier versions have fired \
              (`millrace plugin versions` counts them)"
-        ),
+        )
     }
 }

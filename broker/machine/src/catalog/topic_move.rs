@@ -1,4 +1,4 @@
-//! Topics of the catalog that move to another group, by the same three revisions as queues.
+//! The catalog's side of a topic move, which takes the same three revisions as a queue move.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use millrace_model::catalog::{Moving, Topic};
 use millrace_model::log::command::Change;
 use millrace_model::{GroupId, Name, Revision};
 
-use super::Changing;
+use super::CatalogEdit;
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     /// Begins, confirms or cancels a move that the caller has checked.
     pub(super) fn move_topic(&mut self, name: &Name, to: GroupId) {
         let mut topic = Topic::clone(&self.catalog.topics[name].topic);
@@ -27,7 +27,7 @@ impl Changing<'_> {
         }
     }
 
-    pub(super) fn topic_leaves(&mut self, revision: Revision) {
+    pub(super) fn freeze_topic(&mut self, revision: Revision) {
         let Some((mut topic, moving)) = self.moving_topic(revision).filter(|(_, it)| !it.leaves)
         else {
             return;
@@ -51,8 +51,8 @@ impl Changing<'_> {
             to: moving.to,
             revision,
         };
-        self.tell(moving.from, change.clone());
-        self.tell(moving.to, change);
+        self.push_update(moving.from, change.clone());
+        self.push_update(moving.to, change);
         topic.group = moving.to;
         topic.moving = Some(Moving {
             leaves: true,
@@ -66,7 +66,7 @@ impl Changing<'_> {
     pub(super) fn end_topic_move(&mut self, revision: Revision) {
         if let Some((topic, moving)) = self.moving_topic(revision).filter(|(_, it)| it.leaves) {
             self.revise();
-            self.tell(moving.from, Change::TopicLeft { id: topic.id });
+            self.push_update(moving.from, Change::TopicLeft { id: topic.id });
             self.replace_topic(Topic {
                 moving: None,
                 ..topic
@@ -74,15 +74,15 @@ impl Changing<'_> {
         }
     }
 
-    /// Adds a change of a topic, or of one of its subscriptions, to the news for its group.
-    pub(super) fn tell_topic(&mut self, topic: &Topic, mut change: Change) {
+    /// Queues an update of a topic, or of one of its subscriptions, for the topic's group.
+    pub(super) fn push_topic_update(&mut self, topic: &Topic, mut change: Change) {
         if topic.arriving_from().is_some() {
             change = Change::OfMovingTopic {
                 id: topic.id,
                 change: Box::new(change),
             };
         }
-        self.tell(topic.group, change);
+        self.push_update(topic.group, change);
     }
 
     fn moving_topic(&self, revision: Revision) -> Option<(Topic, Moving)> {
@@ -97,7 +97,10 @@ impl Changing<'_> {
             row::encode_json(&topic),
         );
         let catalog = Arc::make_mut(self.catalog);
-        let route = catalog.topics.get_mut(&topic.name).expect("it was found");
+        let route = catalog
+            .topics
+            .get_mut(&topic.name)
+            .expect("the caller checked it");
         catalog
             .placement
             .replace_topic(Some(&route.topic), Some(&topic));

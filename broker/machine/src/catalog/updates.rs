@@ -1,49 +1,54 @@
-//! News: what each data group has to adopt, kept until all of them did.
+//! Catalog updates: the changes that data groups must adopt, stored until all of them have.
 
 use millrace_model::base::row;
 use millrace_model::log::command::{Adopt, Change};
 use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit};
 use serde::{Deserialize, Serialize};
 
-use super::Changing;
-use crate::group::State;
+use super::CatalogEdit;
+use crate::group::GroupState;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
-/// The row of one change that a group must know.
+/// The row of one change for one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct News {
+pub(super) struct Update {
     pub(super) group: GroupId,
     pub(super) change: Change,
 }
 
-/// What a data group at the revision `after` must adopt to stand where the catalog stands, or
-/// nearer to it: once it is [`limit::NEWS_BYTES_MAX`], the rest is left to the next news.
-pub(crate) fn news(
+/// Returns the changes for `group` after the revision `after`. Stops at the end of the revision
+/// that reaches [`limit::NEWS_BYTES_MAX`].
+pub(crate) fn updates(
     tables: &dyn Tables,
-    state: &State,
+    state: &GroupState,
     after: Revision,
     group: GroupId,
 ) -> Result<Adopt, Fault> {
     let (mut changes, mut bytes) = (Vec::new(), 0);
     let mut revision = state.revision;
-    let from = keys::news(Revision(after.0.saturating_add(1)), 0);
-    each_row(tables, &from, &keys::all(keys::NEWS).1, |key, value| {
-        let of = keys::news_revision(key).ok_or_else(|| damaged("news"))?;
-        if of > revision {
-            return Ok(());
-        }
-        let news: News = row::decode_json("news", value)?;
-        if news.group == group {
-            changes.push(news.change);
-            bytes += value.len();
-        }
-        if bytes >= limit::NEWS_BYTES_MAX {
-            // All changes of one revision go together.
-            revision = of;
-        }
-        Ok(())
-    })?;
+    let from = keys::update(Revision(after.0.saturating_add(1)), 0);
+    each_row(
+        tables,
+        &from,
+        &keys::after_tag(keys::UPDATE),
+        |key, value| {
+            let update_revision = keys::update_revision(key).ok_or_else(|| damaged("news"))?;
+            if update_revision > revision {
+                return Ok(());
+            }
+            let update: Update = row::decode_json("news", value)?;
+            if update.group == group {
+                changes.push(update.change);
+                bytes += value.len();
+            }
+            if bytes >= limit::NEWS_BYTES_MAX {
+                // All changes of one revision go together.
+                revision = update_revision;
+            }
+            Ok(())
+        },
+    )?;
     Ok(Adopt {
         revision,
         after,
@@ -51,13 +56,13 @@ pub(crate) fn news(
     })
 }
 
-impl Changing<'_> {
-    /// Drops the news up to a revision.
-    pub(super) fn forget(&mut self, upto: Revision) -> Result<Outcome, Fault> {
+impl CatalogEdit<'_> {
+    /// Deletes the updates up to and including a revision.
+    pub(super) fn delete_updates(&mut self, upto: Revision) -> Result<Outcome, Fault> {
         let mut old = Vec::new();
-        let until = keys::news(Revision(upto.0.saturating_add(1)), 0);
-        let from = keys::news(*self.news_from, 0);
-        *self.news_from = upto.min(self.state.revision).max(*self.news_from);
+        let until = keys::update(Revision(upto.0.saturating_add(1)), 0);
+        let from = keys::update(*self.updates_from, 0);
+        *self.updates_from = upto.min(self.state.revision).max(*self.updates_from);
         each_row(self.tables, &from, &until, |key, _| {
             old.push(key.to_vec());
             Ok(())

@@ -12,10 +12,10 @@ use millrace_model::config::subscription::Destination;
 use millrace_model::filter::{Absence, FilterConfig};
 use millrace_model::{Feature, FormatVersion};
 
-use super::Changing;
+use super::CatalogEdit;
 use crate::storage::keys;
 
-impl Changing<'_> {
+impl CatalogEdit<'_> {
     /// Adapts the resources that were stored at format `from` to the catalog's new format.
     pub(super) fn upgrade_from(&mut self, from: FormatVersion) {
         if self.catalog.has(Feature::AbsenceSetting) && !from.has(Feature::AbsenceSetting) {
@@ -32,15 +32,15 @@ impl Changing<'_> {
     fn upgrade_subscriptions(&mut self, from: FormatVersion) {
         let before = Arc::clone(self.catalog);
         for (topic, route) in &before.topics {
-            for own in route
+            for subscription in route
                 .subscriptions
                 .values()
                 .filter_map(|it| upgraded(it, from))
             {
-                let key = keys::subscription(route.topic.id, own.id);
-                self.tables.put(&key, row::encode_json(&own));
+                let key = keys::subscription(route.topic.id, subscription.id);
+                self.tables.put(&key, row::encode_json(&subscription));
                 self.change_route(topic, |subscriptions| {
-                    subscriptions.insert(own.name.clone(), Arc::new(own));
+                    subscriptions.insert(subscription.name.clone(), Arc::new(subscription));
                 });
             }
         }
@@ -78,7 +78,8 @@ impl Changing<'_> {
     }
 }
 
-/// The subscription with what format `from` implied for its filter, if that matters.
+/// Returns the subscription with the filter behaviour of format `from` made explicit, or `None` if
+/// its filter is not affected.
 fn upgraded(subscription: &Subscription, from: FormatVersion) -> Option<Subscription> {
     let filter = subscription.settings.config.filter.as_ref();
     let filter = filter.filter(|it| it.depends_on_absence())?;

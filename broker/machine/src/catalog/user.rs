@@ -1,4 +1,4 @@
-//! Users of the catalog with their keys and teams, and the policies that say what they may do.
+//! The rules for users, their keys, teams and policies.
 
 use std::sync::Arc;
 
@@ -10,27 +10,27 @@ use millrace_model::base::row;
 use millrace_model::log::command::Expect;
 use millrace_model::{Catalog, Name, Outcome, Refusal, limit};
 
-use super::named::Plain;
-use super::{Changed, Changing};
+use super::named::NamedRules;
+use super::{CatalogEdit, ChangeResult};
 use crate::storage::keys;
 
-impl Plain for UserConfig {
+impl NamedRules for UserConfig {
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
-        let is_there = |name: &&Name| catalog.teams.contains_key(*name);
-        match self.teams.iter().find(|name| !is_there(name)) {
+        let exists = |name: &&Name| catalog.teams.contains_key(*name);
+        match self.teams.iter().find(|name| !exists(name)) {
             Some(missing) => Err(Refusal::TeamNotFound(missing.to_string())),
             None => check_policies(&self.policies, catalog),
         }
     }
 }
 
-impl Plain for TeamConfig {
+impl NamedRules for TeamConfig {
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         check_policies(&self.policies, catalog)
     }
 
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
-        let mut users = everybody(catalog);
+        let mut users = all_users(catalog);
         match users.find(|(_, config)| config.teams.contains(name)) {
             Some((user, _)) => Err(Refusal::InUse(format!(
                 "user {user:?} belongs to team {name:?}: remove the user from it first"
@@ -40,27 +40,27 @@ impl Plain for TeamConfig {
     }
 }
 
-/// Users, and those who come from other accounts.
-fn everybody(catalog: &Catalog) -> impl Iterator<Item = (&Name, &UserConfig)> {
+/// Returns all users and collaborators.
+fn all_users(catalog: &Catalog) -> impl Iterator<Item = (&Name, &UserConfig)> {
     let users = catalog.users.values();
     let users = users.map(|user| (&user.name, &user.settings.config));
     let others = catalog.collaborators.values();
-    users.chain(others.map(|one| (&one.name, &one.settings.config.0)))
+    users.chain(others.map(|it| (&it.name, &it.settings.config.0)))
 }
 
 fn check_policies(policies: &[Name], catalog: &Catalog) -> Result<(), Refusal> {
-    let is_there = |name: &&Name| {
+    let exists = |name: &&Name| {
         shipped().contains_key(name.as_str()) || catalog.policies.contains_key(*name)
     };
-    match policies.iter().find(|name| !is_there(name)) {
+    match policies.iter().find(|name| !exists(name)) {
         Some(missing) => Err(Refusal::PolicyNotFound(missing.to_string())),
         None => Ok(()),
     }
 }
 
-impl Plain for PolicyConfig {
+impl NamedRules for PolicyConfig {
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
-        let user = everybody(catalog).find(|(_, config)| config.policies.contains(name));
+        let user = all_users(catalog).find(|(_, config)| config.policies.contains(name));
         let mut teams = catalog.teams.values();
         let team = teams.find(|team| team.settings.config.policies.contains(name));
         let owner = match (user, team) {
@@ -73,8 +73,8 @@ impl Plain for PolicyConfig {
     }
 }
 
-impl Changing<'_> {
-    pub(super) fn delete_user(&mut self, name: &Name, expect: Expect) -> Changed {
+impl CatalogEdit<'_> {
+    pub(super) fn delete_user(&mut self, name: &Name, expect: Expect) -> ChangeResult {
         let deleted = self.delete_named::<UserConfig>(name, expect)?;
         let keys: Vec<_> = self
             .catalog
@@ -85,12 +85,17 @@ impl Changing<'_> {
         Ok(deleted)
     }
 
-    pub(super) fn add_key(&mut self, user: Name, digest: Digest, config: KeyConfig) -> Changed {
+    pub(super) fn add_key(
+        &mut self,
+        user: Name,
+        digest: Digest,
+        config: KeyConfig,
+    ) -> ChangeResult {
         if !self.catalog.users.contains_key(&user) {
             return Err(Refusal::UserNotFound(user.to_string()));
         }
         let count = self.catalog.keys_of(user.as_str()).count();
-        super::limit("keys of one user", count, limit::USER_KEYS_MAX)?;
+        super::check_limit("keys of one user", count, limit::USER_KEYS_MAX)?;
         let key = Arc::new(Key {
             id: KeyId(self.revise().0),
             user,
@@ -105,7 +110,7 @@ impl Changing<'_> {
         Ok(Outcome::Key { key })
     }
 
-    pub(super) fn delete_key(&mut self, user: &Name, id: KeyId) -> Changed {
+    pub(super) fn delete_key(&mut self, user: &Name, id: KeyId) -> ChangeResult {
         let key = self.catalog.keys.get(&id);
         if key.is_none_or(|key| key.user != *user) {
             return Err(Refusal::KeyNotFound(id));
@@ -121,9 +126,9 @@ impl Changing<'_> {
     }
 }
 
-/// What users refer to is there, and each key has its user.
+/// Checks the references of users, teams and keys.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
-    for (user, config) in everybody(catalog) {
+    for (user, config) in all_users(catalog) {
         if let Err(missing) = config.check(catalog) {
             violations.push(format!("user {user}: {missing}"));
         }

@@ -8,17 +8,17 @@ use millrace_model::rollout::deployment::{Cause, Deployment, OldState};
 use millrace_model::rollout::version::Versions;
 use millrace_model::{Feature, Name, Outcome, Refusal, SubscriptionConfig, TopicConfig, limit};
 
-use super::{Changed, Changing, check, within};
+use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 
 /// The versions that a write has selected, before its deployment is recorded.
 #[derive(Default)]
-pub(super) struct Selected {
+pub(super) struct SelectedVersions {
     versions: Versions,
-    /// The version that was in force until now.
+    /// The version that was in force before the write.
     before: Option<u64>,
 }
 
-impl Selected {
+impl SelectedVersions {
     fn after(before: Option<Versions>) -> Self {
         Self {
             before: before.as_ref().map(|it| it.in_force),
@@ -26,7 +26,7 @@ impl Selected {
         }
     }
 
-    /// The versions to store with a history, whose last deployment may be new.
+    /// Returns the versions to store, and notes them in the last deployment if it is new.
     pub(super) fn finish(mut self, history: &mut Vec<Deployment>) -> Versions {
         if self.versions.is_empty() {
             return self.versions;
@@ -35,27 +35,29 @@ impl Selected {
             self.versions.describe(new, self.before);
         }
         self.versions.trim(history);
-        match self.versions.are_implied() {
-            true => Versions::default(),
-            false => self.versions,
+        if self.versions.are_implied() {
+            Versions::default()
+        } else {
+            self.versions
         }
     }
 }
 
-impl Changing<'_> {
-    /// Refuses a new version if too many others may have timers. A kept one is always accepted, so
-    /// that nothing blocks a rollback.
+impl CatalogEdit<'_> {
+    /// Selects the versions after a write. Refuses a new version if too many others may have
+    /// timers. A stored version is always accepted, so that nothing blocks a rollback.
     pub(super) fn select_versions(
         &self,
         before: Option<&Subscription>,
         config: &SubscriptionConfig,
         cause: &Cause,
-    ) -> Result<Selected, Refusal> {
+    ) -> Result<SelectedVersions, Refusal> {
         let catalog = &**self.catalog;
         if !catalog.has(Feature::Versions) {
-            return Ok(Selected::default());
+            return Ok(SelectedVersions::default());
         }
-        let mut selected = Selected::after(before.map(|it| catalog.versions_of(it).into_owned()));
+        let mut selected =
+            SelectedVersions::after(before.map(|it| catalog.versions_of(it).into_owned()));
         let (last, versions) = (selected.versions.last, &mut selected.versions);
         let has_timers = |it: &_| catalog.has_timers(it);
         versions.select(config.routing(), config.canary.as_ref(), &has_timers);
@@ -63,10 +65,10 @@ impl Changing<'_> {
         if cause.adopts_timers || replaces_state {
             versions.adopt_timers();
         }
-        let most = limit::TIMED_VERSIONS_MAX;
-        if versions.timed.len() > most && versions.timed.iter().any(|it| *it > last) {
+        let max = limit::TIMED_VERSIONS_MAX;
+        if versions.timed.len() > max && versions.timed.iter().any(|it| *it > last) {
             let what = "versions with pending timers";
-            return Err(Refusal::LimitReached(what.to_owned(), most as u64));
+            return Err(Refusal::LimitReached(what.to_owned(), max as u64));
         }
         Ok(selected)
     }
@@ -75,12 +77,12 @@ impl Changing<'_> {
         &self,
         before: Option<&Topic>,
         config: &TopicConfig,
-    ) -> Selected {
+    ) -> SelectedVersions {
         if !self.catalog.has(Feature::Versions) {
-            return Selected::default();
+            return SelectedVersions::default();
         }
         let before = before.map(|it| self.catalog.versions_of_topic(it).into_owned());
-        let mut selected = Selected::after(before);
+        let mut selected = SelectedVersions::after(before);
         let canary = config.admission_canary.as_ref();
         selected
             .versions
@@ -90,14 +92,16 @@ impl Changing<'_> {
 
     pub(super) fn release_versions(
         &mut self,
-        (topic, name): (&Name, &Name),
+        topic: &Name,
+        name: &Name,
         numbers: &[u64],
         expect: Expect,
-    ) -> Changed {
+    ) -> ChangeResult {
         let route = self.catalog.topics.get(topic);
         let before = route.and_then(|it| it.subscriptions.get(name)).cloned();
-        let before = before.ok_or_else(|| Refusal::SubscriptionNotFound(within(topic, name)))?;
-        check(expect, Some(before.settings.version))?;
+        let before =
+            before.ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
+        check_precondition(expect, Some(before.settings.version))?;
         let mut next = Subscription::clone(&before);
         next.versions.release(numbers);
         if next.versions != before.versions {

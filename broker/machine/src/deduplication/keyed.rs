@@ -8,11 +8,11 @@ use super::{Deduplications, EventResult};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// Runs the command, or returns the record of its first run. A refusal is not remembered.
+    /// Runs the command, or returns the record of its first run. A refusal is not recorded.
     pub(crate) fn keyed(
         &mut self,
         keyed: Keyed,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
         let (scope, once, mut record) = (keyed.scope, keyed.once, keyed.context);
@@ -21,18 +21,18 @@ impl Machine<dyn Tables> {
         {
             return Ok(self.refuse_queue(id));
         }
-        if let Some(first) = Deduplications::recall(&self.tables, self.state.at, scope, &once.key)?
+        if let Some(first) = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?
         {
             return Ok(first.map_or_else(Outcome::Refused, Outcome::Accepted));
         }
         let outcome = match keyed.command {
-            None => Outcome::Accepted(results(&record)),
+            None => Outcome::Accepted(to_results(&record)),
             Some(command) => {
                 let rewinds_from = match &*command {
                     Command::Rewind(rewind) => Some(rewind.from),
                     _ => None,
                 };
-                let outcome = self.run(*command, places, body)?;
+                let outcome = self.run(*command, payloads, body)?;
                 // A rewind that a full queue has stopped must go on when it is repeated.
                 let is_stopped = matches!(&outcome, Outcome::Rewound(step)
                     if step.next.map(|(from, _)| from) == rewinds_from);
@@ -43,14 +43,14 @@ impl Machine<dyn Tables> {
                 outcome
             }
         };
-        let record = results(&record);
+        let record = to_results(&record);
         self.deduplications
-            .remember(&mut self.tables, &self.state, scope, &once, &record)?;
+            .record(&mut self.tables, &self.state, scope, &once, &record)?;
         Ok(outcome)
     }
 }
 
-pub(crate) fn results(record: &[u64]) -> Vec<EventResult> {
+pub(crate) fn to_results(record: &[u64]) -> Vec<EventResult> {
     let result = |&sequence: &u64| Accepted {
         sequence,
         deliveries: 0,

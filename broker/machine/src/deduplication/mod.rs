@@ -1,4 +1,7 @@
-//! Deduplication windows: a request with a key that was seen gets the outcome of the first one.
+//! Idempotency records: a request with a known key gets the outcome of the first one.
+//!
+//! The same rows hold the deduplication ids of single events, and the machine's own [`Marker`]s.
+//! [`Deduplications`] lists the invariants. Uses only `storage` and `group`.
 
 pub(crate) mod keyed;
 mod purged_ids;
@@ -12,39 +15,45 @@ use millrace_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::group::State;
+use crate::group::GroupState;
 use crate::storage::keys;
 use crate::storage::scan::{after, damaged, each_tagged};
 
 /// The start of the year 10000.
 pub(crate) const NEVER: Timestamp = Timestamp(253_402_300_800_000);
 
-/// A remembered request.
+/// The row of an idempotency record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Remembered {
-    /// Digest of the request: another one under the same key is refused.
+struct RecordRow {
+    /// The request's digest. A different request with the same key is refused.
     request: u64,
-    /// When the window ends.
     expires: Timestamp,
-    /// What was answered, for each event of the request.
+    /// The result of each event of the request.
     #[serde(with = "millrace_model::base::row::list")]
     outcome: Vec<EventResult>,
+}
+
+/// Consecutive records of one scope.
+pub(crate) struct RecordPage {
+    pub(crate) records: Vec<StoredResult>,
+    pub(crate) is_last: bool,
 }
 
 /// The result of one event of a request.
 pub(crate) type EventResult = Result<Accepted, Refusal>;
 
-/// Remembered requests. They are rows; what is here tells a tick when to look at them.
+/// The idempotency records of a group. Only the next expiry is held in memory.
 ///
 /// Invariants:
-/// - Every remembered request has exactly one row of its expiry, and no other such rows exist.
-/// - No request is forgotten before its window ends; `next` is no later than the first end.
+/// - Each record has exactly one row in the expiry index, which has no other rows.
+/// - No record expires early, and none expires before `next`.
 #[derive(Debug, Default)]
 pub(crate) struct Deduplications {
     next: Option<Timestamp>,
 }
 
-/// Records of the machine that are stored among the keys of a queue, to expire and move with them.
+/// Internal records that are stored as idempotency records, so that they expire and move with their
+/// queue or topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
     /// The mark of a link's stream, the progress in its buffer, or its count of stored events.
@@ -58,188 +67,195 @@ pub(crate) enum Marker {
 }
 
 impl Marker {
-    /// The key of a record. It sorts before the digests of clients, so a move hands it over first.
+    /// Builds a marker's key. It sorts before the digests of clients, so a move copies it first.
     pub(crate) fn key(self, number: u64) -> [u8; 16] {
         ((u128::from(self as u8) << 64) | u128::from(number)).to_be_bytes()
     }
 }
 
-/// Bytes of a scope with a key: kind, number, key.
-const SCOPED: usize = 1 + 4 + 16;
+/// The length of a scoped key: the scope's kind and id, and the key.
+const SCOPED_KEY_BYTES: usize = 1 + 4 + 16;
 
-/// The key of what is remembered.
-fn remembered_at(scope: KeyScope, key: &[u8; 16]) -> [u8; 1 + SCOPED] {
+fn record_key(scope: KeyScope, key: &[u8; 16]) -> [u8; 1 + SCOPED_KEY_BYTES] {
     let (kind, id) = match scope {
         KeyScope::Topic(id) => (0, id.0),
         KeyScope::Queue(id) => (1, id.0),
     };
-    let mut bytes = [keys::REMEMBERED; 1 + SCOPED];
+    let mut bytes = [keys::IDEMPOTENCY; 1 + SCOPED_KEY_BYTES];
     bytes[1] = kind;
     bytes[2..6].copy_from_slice(&id.to_be_bytes());
     bytes[6..].copy_from_slice(key);
     bytes
 }
 
-/// One result for each event of a request: merges the results of the command's events with the
-/// events that were declined before it was proposed.
-pub(crate) fn whole(accepted: Vec<EventResult>, declined: &[(u32, Declined)]) -> Vec<EventResult> {
+/// Merges the results of a command's events with the events that the service declined before
+/// proposing it, in the order of the request.
+pub(crate) fn merge_declined(
+    accepted: Vec<EventResult>,
+    declined: &[(u32, Declined)],
+) -> Vec<EventResult> {
     if declined.is_empty() {
         return accepted;
     }
     let all = accepted.len() + declined.len();
     let (mut accepted, mut declined) = (accepted.into_iter(), declined.iter().peekable());
-    let result = |at| match declined.next_if(|(place, _)| *place as usize == at) {
-        Some((_, why)) => Some(Err(Refusal::Declined(Box::new(why.clone())))),
+    let result = |at| match declined.next_if(|(index, _)| *index as usize == at) {
+        Some((_, reason)) => Some(Err(Refusal::Declined(Box::new(reason.clone())))),
         None => accepted.next(),
     };
     (0..all).filter_map(result).collect()
 }
 
-/// The key of the expiry of what is remembered under `key`.
-fn expiry(expires: Timestamp, key: &[u8; 1 + SCOPED]) -> [u8; 9 + SCOPED] {
-    let mut bytes = [keys::EXPIRY; 9 + SCOPED];
+/// Builds the expiry index key of a record.
+fn expiry_key(expires: Timestamp, key: &[u8; 1 + SCOPED_KEY_BYTES]) -> [u8; 9 + SCOPED_KEY_BYTES] {
+    let mut bytes = [keys::EXPIRY; 9 + SCOPED_KEY_BYTES];
     bytes[1..9].copy_from_slice(&expires.0.to_be_bytes());
     bytes[9..].copy_from_slice(&key[1..]);
     bytes
 }
 
-/// The time of an expiry, and the key of what is remembered.
-fn split_expiry(key: &[u8]) -> Option<(Timestamp, [u8; 1 + SCOPED])> {
+/// Splits an expiry index key into its time and the record's key.
+fn split_expiry(key: &[u8]) -> Option<(Timestamp, [u8; 1 + SCOPED_KEY_BYTES])> {
     let expires = Timestamp(u64::from_be_bytes(*key.get(1..9)?.first_chunk()?));
-    let mut remembered = [keys::REMEMBERED; 1 + SCOPED];
-    let scoped: &[u8; SCOPED] = key.get(9..)?.try_into().ok()?;
-    remembered[1..].copy_from_slice(scoped);
-    Some((expires, remembered))
+    let mut record = [keys::IDEMPOTENCY; 1 + SCOPED_KEY_BYTES];
+    let scoped: &[u8; SCOPED_KEY_BYTES] = key.get(9..)?.try_into().ok()?;
+    record[1..].copy_from_slice(scoped);
+    Some((expires, record))
 }
 
 impl Deduplications {
-    pub(crate) fn open(tables: &dyn Tables, state: &State) -> Result<Self, Fault> {
-        let mut windows = Self::default();
-        windows.find_next(tables, state)?;
-        Ok(windows)
+    pub(crate) fn open(tables: &dyn Tables, state: &GroupState) -> Result<Self, Fault> {
+        let mut deduplications = Self::default();
+        deduplications.find_next(tables, state)?;
+        Ok(deduplications)
     }
 
-    /// When a window may end.
+    /// Returns the earliest time at which a record may expire.
     pub(crate) fn due(&self) -> Option<Timestamp> {
         self.next
     }
 
-    /// The result of an earlier request with this key, if its window has not ended.
-    pub(crate) fn recall(
+    /// Returns the result of an earlier request with this key, unless it has expired.
+    pub(crate) fn lookup(
         tables: &dyn Tables,
         at: Timestamp,
         scope: KeyScope,
-        asked: &DeduplicationKey,
+        request_key: &DeduplicationKey,
     ) -> Result<Option<Result<Vec<EventResult>, Refusal>>, Fault> {
-        let remembered = read(tables, &remembered_at(scope, &asked.key))?;
-        let remembered = remembered.filter(|remembered| at < remembered.expires);
-        Ok(remembered.map(|remembered| {
-            let is_same = remembered.request == asked.request;
-            is_same
-                .then_some(remembered.outcome)
-                .ok_or(Refusal::KeyReused)
+        let record = read(tables, &record_key(scope, &request_key.key))?;
+        let record = record.filter(|record| at < record.expires);
+        Ok(record.map(|record| {
+            let is_same = record.request == request_key.request;
+            is_same.then_some(record.outcome).ok_or(Refusal::KeyReused)
         }))
     }
 
-    /// The row under a key, even if its window has ended.
+    /// Reads the record under a key, even if it has expired.
     pub(crate) fn stored(
         tables: &dyn Tables,
         scope: KeyScope,
         key: [u8; 16],
     ) -> Result<Option<StoredResult>, Fault> {
-        let remembered = read(tables, &remembered_at(scope, &key))?;
-        Ok(remembered.map(|remembered| StoredResult {
+        let record = read(tables, &record_key(scope, &key))?;
+        Ok(record.map(|record| StoredResult {
             key,
-            request: remembered.request,
-            expires: remembered.expires,
-            outcome: remembered.outcome,
+            request: record.request,
+            expires: record.expires,
+            outcome: record.outcome,
         }))
     }
 
     /// Whether a scope has no rows.
     pub(crate) fn is_empty(tables: &dyn Tables, scope: KeyScope) -> Result<bool, Fault> {
-        let from = remembered_at(scope, &[0; 16]);
-        let until = after(&remembered_at(scope, &[u8::MAX; 16]));
+        let from = record_key(scope, &[0; 16]);
+        let until = after(&record_key(scope, &[u8::MAX; 16]));
         Ok(tables.scan(&from, &until, 1)?.is_empty())
     }
 
-    /// Removes a row that [`Deduplications::stored`] returned.
-    pub(crate) fn forget(
+    /// Removes a record that [`Deduplications::stored`] returned.
+    pub(crate) fn remove(
         &mut self,
         tables: &mut dyn Tables,
-        state: &State,
+        state: &GroupState,
         scope: KeyScope,
-        kept: &StoredResult,
+        stored: &StoredResult,
     ) -> Result<(), Fault> {
-        let key = remembered_at(scope, &kept.key);
+        let key = record_key(scope, &stored.key);
         tables.remove(&key);
-        tables.remove(&expiry(kept.expires, &key));
+        tables.remove(&expiry_key(stored.expires, &key));
         self.find_next(tables, state)
     }
 
-    /// Remembers a request, unless nothing of it was accepted: then a retry must be tried anew.
-    pub(crate) fn remember(
+    /// Records a request. A request whose events were all refused is not recorded, so that a retry
+    /// runs again.
+    pub(crate) fn record(
         &mut self,
         tables: &mut dyn Tables,
-        state: &State,
+        state: &GroupState,
         scope: KeyScope,
-        asked: &EventDeduplication,
+        request_key: &EventDeduplication,
         outcome: &[EventResult],
     ) -> Result<(), Fault> {
-        if asked.window_ms == 0 || outcome.iter().all(Result::is_err) {
+        if request_key.window_ms == 0 || outcome.iter().all(Result::is_err) {
             return Ok(());
         }
-        let key = remembered_at(scope, &asked.key.key);
+        let key = record_key(scope, &request_key.key.key);
         if let Some(before) = read(tables, &key)? {
             assert!(
                 before.expires <= state.at,
-                "a window that holds is recalled, not replaced"
+                "only an expired record is replaced"
             );
-            tables.remove(&expiry(before.expires, &key));
+            tables.remove(&expiry_key(before.expires, &key));
             self.find_next(tables, state)?;
         }
-        let expires = state.at.plus_ms(asked.window_ms);
-        let remembered = Remembered {
-            request: asked.key.request,
+        let expires = state.at.plus_ms(request_key.window_ms);
+        let record = RecordRow {
+            request: request_key.key.request,
             expires,
             outcome: outcome.to_vec(),
         };
-        tables.put(&key, row::encode(&remembered));
-        tables.insert(&expiry(expires, &key), Vec::new());
+        tables.put(&key, row::encode(&record));
+        tables.insert(&expiry_key(expires, &key), Vec::new());
         self.next = Some(self.next.map_or(expires, |next| next.min(expires)));
         Ok(())
     }
 
-    /// Remembered requests of a scope behind a key, and whether they are the last; bounded.
-    pub(crate) fn portion(
+    /// Reads a bounded page of a scope's records after a key.
+    pub(crate) fn page(
         tables: &dyn Tables,
         scope: KeyScope,
         after: Option<[u8; 16]>,
-    ) -> Result<(Vec<StoredResult>, bool), Fault> {
-        let bound = |key: [u8; 16]| [&remembered_at(scope, &key)[..], &[0]].concat();
-        let from = after.map_or_else(|| bound([0; 16])[..1 + SCOPED].to_vec(), bound);
+    ) -> Result<RecordPage, Fault> {
+        let bound = |key: [u8; 16]| [&record_key(scope, &key)[..], &[0]].concat();
+        let from = after.map_or_else(|| bound([0; 16])[..1 + SCOPED_KEY_BYTES].to_vec(), bound);
         let rows = tables.scan(&from, &bound([u8::MAX; 16]), limit::CARRY_ROWS_MAX)?;
         let mut bytes = 0;
-        let mut kept = Vec::with_capacity(rows.len());
+        let mut stored = Vec::with_capacity(rows.len());
         for (key, value) in &rows {
             bytes += value.len();
-            if bytes > limit::CARRY_BYTES_MAX && !kept.is_empty() {
-                return Ok((kept, false));
+            if bytes > limit::CARRY_BYTES_MAX && !stored.is_empty() {
+                return Ok(RecordPage {
+                    records: stored,
+                    is_last: false,
+                });
             }
-            let remembered: Remembered = row::decode("an idempotency record", value)?;
+            let record: RecordRow = row::decode("an idempotency record", value)?;
             let key = key.last_chunk();
-            kept.push(StoredResult {
+            stored.push(StoredResult {
                 key: *key.ok_or_else(|| damaged("an idempotency record"))?,
-                request: remembered.request,
-                expires: remembered.expires,
-                outcome: remembered.outcome,
+                request: record.request,
+                expires: record.expires,
+                outcome: record.outcome,
             });
         }
-        Ok((kept, rows.len() < limit::CARRY_ROWS_MAX))
+        Ok(RecordPage {
+            records: stored,
+            is_last: rows.len() < limit::CARRY_ROWS_MAX,
+        })
     }
 
-    /// About how many bytes the records of a scope take. Their keys are digests, so the first few
-    /// show how dense all of them are.
+    /// Estimates the bytes of a scope's records. Their keys are digests, so the first few show how
+    /// dense all of them are.
     pub(crate) fn estimate_bytes(tables: &dyn Tables, scope: KeyScope) -> Result<u64, Fault> {
         const SAMPLE_ROWS: usize = 256;
         let size = |rows: &[Row]| -> u128 {
@@ -247,9 +263,9 @@ impl Deduplications {
             let sizes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
             sizes.sum::<usize>() as u128
         };
-        // The middle of the range has none of the markers, whose keys are no digests.
-        let (start, end) = ([0x80; 16], remembered_at(scope, &[0xf0; 16]));
-        let rows = tables.scan(&remembered_at(scope, &start), &end, SAMPLE_ROWS)?;
+        // Sample the middle of the range, to avoid the markers, whose keys are not digests.
+        let (start, end) = ([0x80; 16], record_key(scope, &[0xf0; 16]));
+        let rows = tables.scan(&record_key(scope, &start), &end, SAMPLE_ROWS)?;
         let reached = rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key);
         let reached = reached
             .last_chunk()
@@ -258,30 +274,29 @@ impl Deduplications {
         Ok(u64::try_from((size(&rows) << 64) / covered.max(1)).unwrap_or(u64::MAX))
     }
 
-    /// Remembers a request that another group accepted, unless its window has ended or this group
-    /// knows a later one.
-    pub(crate) fn keep(
+    /// Stores a record, unless it has expired or the existing one expires no earlier.
+    pub(crate) fn upsert(
         &mut self,
         tables: &mut dyn Tables,
-        state: &State,
+        state: &GroupState,
         scope: KeyScope,
-        kept: &StoredResult,
+        stored: &StoredResult,
     ) -> Result<(), Fault> {
-        let key = remembered_at(scope, &kept.key);
+        let key = record_key(scope, &stored.key);
         let before = read(tables, &key)?.map(|before| before.expires);
-        if kept.expires <= state.at || before.is_some_and(|before| before >= kept.expires) {
+        if stored.expires <= state.at || before.is_some_and(|before| before >= stored.expires) {
             return Ok(());
         }
         if let Some(before) = before {
-            tables.remove(&expiry(before, &key));
+            tables.remove(&expiry_key(before, &key));
         }
-        let remembered = Remembered {
-            request: kept.request,
-            expires: kept.expires,
-            outcome: kept.outcome.clone(),
+        let record = RecordRow {
+            request: stored.request,
+            expires: stored.expires,
+            outcome: stored.outcome.clone(),
         };
-        tables.put(&key, row::encode(&remembered));
-        tables.insert(&expiry(kept.expires, &key), Vec::new());
+        tables.put(&key, row::encode(&record));
+        tables.insert(&expiry_key(stored.expires, &key), Vec::new());
         self.find_next(tables, state)
     }
 
@@ -290,27 +305,25 @@ impl Deduplications {
     pub(crate) fn overwrite(
         &mut self,
         tables: &mut dyn Tables,
-        state: &State,
-        (scope, key): (KeyScope, [u8; 16]),
+        state: &GroupState,
+        scope: KeyScope,
+        key: [u8; 16],
         outcome: Vec<EventResult>,
     ) -> Result<(), Fault> {
-        let (place, request, expires) = (
-            remembered_at(scope, &key),
-            0,
-            NEVER.plus_ms(state.revision.0),
-        );
-        match read(tables, &place)?.filter(|it| it.expires >= expires) {
+        let row_key = record_key(scope, &key);
+        let expires = NEVER.plus_ms(state.revision.0);
+        match read(tables, &row_key)?.filter(|it| it.expires >= expires) {
             Some(before) => {
-                tables.put(&place, row::encode(&Remembered { outcome, ..before }));
+                tables.put(&row_key, row::encode(&RecordRow { outcome, ..before }));
                 Ok(())
             }
-            None => self.keep(
+            None => self.upsert(
                 tables,
                 state,
                 scope,
                 &StoredResult {
                     key,
-                    request,
+                    request: 0,
                     expires,
                     outcome,
                 },
@@ -318,25 +331,25 @@ impl Deduplications {
         }
     }
 
-    /// Forgets requests whose windows have ended, at most `budget` of them.
+    /// Removes at most `budget` expired records, and returns how many.
     pub(crate) fn expire(
         &mut self,
         tables: &mut dyn Tables,
-        state: &mut State,
+        state: &mut GroupState,
         budget: usize,
     ) -> Result<usize, Fault> {
         if self.next.is_none_or(|next| state.at < next) || budget == 0 {
             return Ok(0);
         }
-        let (from, until) = (first_expiry(state), keys::all(keys::EXPIRY).1);
+        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
         let mut work = 0;
         for (key, _) in tables.scan(&from, &until, budget)? {
-            let (expires, remembered) = split_expiry(&key).ok_or_else(|| damaged("an expiry"))?;
+            let (expires, record) = split_expiry(&key).ok_or_else(|| damaged("an expiry"))?;
             if state.at < expires {
                 break;
             }
             tables.remove(&key);
-            tables.remove(&remembered);
+            tables.remove(&record);
             state.deduplication_from = expires;
             work += 1;
         }
@@ -344,8 +357,8 @@ impl Deduplications {
         Ok(work)
     }
 
-    fn find_next(&mut self, tables: &dyn Tables, state: &State) -> Result<(), Fault> {
-        let (from, until) = (first_expiry(state), keys::all(keys::EXPIRY).1);
+    fn find_next(&mut self, tables: &dyn Tables, state: &GroupState) -> Result<(), Fault> {
+        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
         let first = tables.scan(&from, &until, 1)?;
         self.next = match first.first() {
             Some((key, _)) => {
@@ -357,32 +370,32 @@ impl Deduplications {
         Ok(())
     }
 
-    /// What does not hold of the rows.
+    /// Checks the records against the expiry index.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
-        state: &State,
+        state: &GroupState,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
-        let mut remembered = 0_u64;
-        let mut found = |text: String| violations.push(text);
-        each_tagged(tables, keys::REMEMBERED, |key, value| {
-            remembered += 1;
-            let window: Remembered = row::decode("an idempotency record", value)?;
+        let mut records = 0_u64;
+        let mut report = |text: String| violations.push(text);
+        each_tagged(tables, keys::IDEMPOTENCY, |key, value| {
+            records += 1;
+            let record: RecordRow = row::decode("an idempotency record", value)?;
             let key = key
                 .try_into()
                 .map_err(|_| damaged("an idempotency record"))?;
-            if tables.get(&expiry(window.expires, key))?.is_none() {
-                found(format!("idempotency record {key:?} has no expiry"));
+            if tables.get(&expiry_key(record.expires, key))?.is_none() {
+                report(format!("idempotency record {key:?} has no expiry"));
             }
-            if self.next.is_none_or(|next| window.expires < next) {
-                found(format!(
+            if self.next.is_none_or(|next| record.expires < next) {
+                report(format!(
                     "a window ends before {:?}, the first end",
                     self.next
                 ));
             }
-            if window.expires < state.deduplication_from {
-                found(format!(
+            if record.expires < state.deduplication_from {
+                report(format!(
                     "a window ends before the cursor {}",
                     state.deduplication_from
                 ));
@@ -394,16 +407,16 @@ impl Deduplications {
             expiries += 1;
             Ok(())
         })?;
-        if expiries != remembered {
+        if expiries != records {
             violations.push(format!(
-                "{remembered} idempotency records, {expiries} expiries"
+                "{records} idempotency records, {expiries} expiries"
             ));
         }
         Ok(())
     }
 }
 
-fn first_expiry(state: &State) -> Vec<u8> {
+fn first_expiry(state: &GroupState) -> Vec<u8> {
     [
         &[keys::EXPIRY][..],
         &state.deduplication_from.0.to_be_bytes(),
@@ -411,7 +424,7 @@ fn first_expiry(state: &State) -> Vec<u8> {
     .concat()
 }
 
-fn read(tables: &dyn Tables, key: &[u8]) -> Result<Option<Remembered>, Fault> {
+fn read(tables: &dyn Tables, key: &[u8]) -> Result<Option<RecordRow>, Fault> {
     let value = tables.get(key)?;
     value
         .map(|value| row::decode("an idempotency record", &value))

@@ -1,9 +1,8 @@
-//! A purge forgets the deduplication ids of the entries that it drops, so that they can be sent
-//! again.
+//! Releases the deduplication ids of purged entries, so that their messages can be sent again.
 //!
-//! An id is forgotten when it is next used. Until the sweep, the dead row of an entry shows that it
-//! was purged; the sweep then leaves a bitmap for as long as an id can live. At format 1 and during
-//! a move only a watermark is kept (`Queue::purged_to`), which covers acked entries as well.
+//! An id is released when it is next used. Until the sweep, an entry's dead row shows that it was
+//! purged. The sweep then leaves a bitmap for as long as an id can live. At format 1 and during a
+//! move there is only a watermark (`Queue::purged_to`), which covers acked entries too.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +17,9 @@ use crate::storage::keys;
 const BLOCK: u64 = u64::BITS as u64;
 
 impl Machine<dyn Tables> {
-    /// Forgets the event that was accepted under `key` if a purge has dropped it, and returns
-    /// whether it did. `is_known` says that the window of the key has not ended.
-    pub(crate) fn forget_if_purged(
+    /// Removes the record under `key` if its entry was purged, and returns whether it did.
+    /// `is_known` means that the record has not expired.
+    pub(crate) fn release_if_purged(
         &mut self,
         scope: KeyScope,
         key: [u8; 16],
@@ -44,7 +43,7 @@ impl Machine<dyn Tables> {
             }
         }
         self.deduplications
-            .forget(&mut self.tables, &self.state, scope, &event)?;
+            .remove(&mut self.tables, &self.state, scope, &event)?;
         Ok(true)
     }
 
@@ -69,8 +68,8 @@ impl Machine<dyn Tables> {
             let id = swept[0].0;
             let scope = KeyScope::Queue(id);
             // The rows of a queue that was deleted or has moved away are swept too.
-            let is_here = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
-            if !is_here || Deduplications::is_empty(&self.tables, scope)? {
+            let is_local = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
+            if !is_local || Deduplications::is_empty(&self.tables, scope)? {
                 continue;
             }
             let mut blocks = BTreeMap::<u64, u64>::new();
@@ -99,10 +98,10 @@ impl Machine<dyn Tables> {
             bitmap.expires = bitmap.expires.max(before.expires.plus_ms(1));
         }
         self.deduplications
-            .keep(&mut self.tables, &self.state, scope, &bitmap)
+            .upsert(&mut self.tables, &self.state, scope, &bitmap)
     }
 
-    /// The watermark with which a queue is handed over. Dead rows do not move, so it covers those
+    /// Returns the watermark that moves with a queue. Dead rows do not move, so it must cover those
     /// that are not swept yet.
     pub(crate) fn purged_to_on_leaving(&self, id: QueueId, purged_to: u64) -> u64 {
         let dead = self.sweeps.dead(keys::ENTRY, id.0);

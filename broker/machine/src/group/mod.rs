@@ -1,4 +1,6 @@
-//! The state of a group that is no list: its time, its revision and the ids that it gave away.
+//! The state of the group as a whole: its time, revision, counters and [`recovery`] state.
+//!
+//! [`GroupState`] lists the invariants. Uses only `storage`.
 
 pub(crate) mod recovery;
 
@@ -8,16 +10,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::keys;
 
-/// One row, written once a batch.
+/// The group's own row, written once per batch.
 ///
 /// Invariants:
-/// - `at`, `revision` and the ids never go back.
-/// - No row of an expiry is earlier than `deduplication_from`.
+/// - `at`, `revision` and the ids never decrease.
+/// - No idempotency record expires before `deduplication_from`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct State {
+pub(crate) struct GroupState {
     /// The time of the last batch.
     pub(crate) at: Timestamp,
-    /// Group 0: the revision of the catalog. A data group: the revision that it adopted.
+    /// The catalog's revision in group 0, and the adopted revision in a data group.
     pub(crate) revision: Revision,
     /// The last id given to a topic.
     pub(crate) topic: u32,
@@ -25,19 +27,19 @@ pub(crate) struct State {
     pub(crate) queue: u32,
     /// The last id given to a subscription.
     pub(crate) subscription: u32,
-    /// Where scans of expiries start, to skip the rows that were removed.
+    /// Where scans of the expiry index start, to skip tombstones.
     pub(crate) deduplication_from: Timestamp,
     /// The number of the last former subscription.
     pub(crate) former: u64,
-    /// The number of the last record of a change.
-    pub(crate) trail: u64,
-    /// Number of changes to the states and the log of alarms. These changes are no revisions.
+    /// The sequence of the last audit record.
+    pub(crate) audit_sequence: u64,
+    /// The number of changes to alarm statuses and the alarm log, which take no revision.
     pub(crate) alarms: u64,
     /// The last number given to a space, which holds the state of one plugin.
     pub(crate) space: u32,
 }
 
-impl State {
+impl GroupState {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
         match tables.get(keys::STATE)? {
             Some(value) => row::decode("the group", &value),

@@ -1,4 +1,4 @@
-//! The row of a group's [`Recovery`], and what a restore changes in a group.
+//! Stores a group's [`Recovery`] state: its last restore, and the hold.
 
 use millrace_model::admin::recovery::Recovery;
 use millrace_model::base::row;
@@ -17,13 +17,14 @@ pub(crate) fn write(tables: &mut dyn Tables, recovery: Recovery) {
     tables.put(keys::RECOVERY, row::encode_json(&recovery));
 }
 
-/// Notes in the tables of a group that they were restored. A hold continues.
+/// Records in a group's tables that they were restored at `at`. A hold continues.
 ///
 /// # Errors
 /// A [`Fault`] if the row cannot be read.
 pub fn mark_restored(
     tables: &mut dyn Tables,
-    (backup_at, at): (Option<Timestamp>, Timestamp),
+    backup_at: Option<Timestamp>,
+    at: Timestamp,
     had_several_nodes: bool,
 ) -> Result<(), Fault> {
     let before = open(tables)?;

@@ -1,4 +1,5 @@
-//! The subscriptions of this group that run over the events which their topic keeps.
+//! The cursors of asynchronous subscriptions: their positions in the retained events of a topic,
+//! and the commands that move them.
 
 use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying, Start};
 use millrace_model::log::command::{Advance, Replanned, Replay};
@@ -13,12 +14,13 @@ use millrace_model::{
 };
 
 use crate::Machine;
+use crate::messaging::parked::EventRef;
 use crate::messaging::payloads::take_payloads;
+use crate::messaging::plan::Plan;
 use crate::plugin_state::values;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
-/// How far each of them is.
 pub(crate) type Cursors = Records<Cursor>;
 
 impl Record for Cursor {
@@ -47,7 +49,7 @@ struct Progress {
 
 /// Why the rest of a step was not applied.
 enum Stop {
-    /// The next plan has no room.
+    /// The next plan does not fit.
     Refused(Refusal),
     /// The next timer must wait, for the group's time or for an event that has just arrived.
     NotDue,
@@ -86,40 +88,40 @@ impl Machine<dyn Tables> {
     /// Drops the cursor and the state of a deleted subscription.
     pub(crate) fn drop_cursor(&mut self, id: SubscriptionId) {
         if let Some(cursor) = self.cursors.remove(&mut self.tables, id) {
-            self.topics.need(cursor.topic, id, None);
-            self.forget_all(cursor.state);
+            self.topics.pin(cursor.topic, id, None);
+            self.drop_space(cursor.state);
             self.drop_timers(id);
             self.drop_state_import(id);
-            self.forget_all(cursor.migration.unwrap_or_default().size);
+            self.drop_space(cursor.migration.unwrap_or_default().size);
         }
     }
 
-    /// Puts a cursor to its place, and has the topic keep what the subscription needs.
+    /// Stores a cursor, and pins the retained events that it still needs.
     pub(crate) fn set_cursor(
         &mut self,
         id: SubscriptionId,
         mut cursor: Cursor,
     ) -> Result<(), Fault> {
-        self.topics.write_fresh(&mut self.tables);
+        self.topics.write_pending(&mut self.tables);
         let Cursor { topic, next, .. } = cursor;
         cursor.step += 1;
         cursor.needs = self.topics.row_start(&self.tables, topic, next)?;
-        self.topics.need(topic, id, Some(cursor.needs));
+        self.topics.pin(topic, id, Some(cursor.needs));
         *self.cursors.touch(id) = cursor;
         Ok(())
     }
 
-    /// Follows the plans of the next events and moves the cursor behind them, up to the first event
-    /// that has no room. What was planned for another place of the cursor is refused: so nothing
-    /// comes twice, whoever leads.
+    /// Executes the plans of the next events and moves the cursor past them, up to the first event
+    /// that does not fit. A step that was planned for another position is refused, so a change of
+    /// leader delivers nothing twice.
     pub(crate) fn advance(
         &mut self,
         advance: &Advance,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let deliveries = advance.events.iter().flat_map(|event| &event.deliveries);
         let revisions = advance.since..=advance.revision;
-        if let Some(refusal) = self.stale(revisions, deliveries, &advance.elsewhere) {
+        if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &advance.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
         let id = advance.subscription;
@@ -129,14 +131,14 @@ impl Machine<dyn Tables> {
         let Some(cursor) = cursor.cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        self.topics.write_fresh(&mut self.tables);
+        self.topics.write_pending(&mut self.tables);
         let mut now = cursor.clone();
         let Progress { done, fired, stop } =
-            self.run_events(advance, (&cursor, &mut now.state), places)?;
+            self.run_events(advance, &cursor, &mut now.state, payloads)?;
         let is_stuck = stop.is_none() && advance.obstacle.is_some();
         let reached = done + u64::from(is_stuck);
         if reached >= cursor.next {
-            self.expire_values(&mut now.state, (cursor.topic, id), reached)?;
+            self.expire_values(&mut now.state, cursor.topic, id, reached)?;
         }
         now.go_to(cursor.next.max(done + 1));
         now.obstacle = match stop {
@@ -151,19 +153,21 @@ impl Machine<dyn Tables> {
         if now != cursor || fired > 0 {
             self.set_cursor(id, now)?;
         }
-        let cursor = self.cursors.get(id).expect("it was just looked at").clone();
-        Ok(match advance.events.iter().any(|it| it.fired().is_some()) {
-            true => Outcome::Fired(cursor, fired),
-            false => Outcome::Cursor(cursor),
+        let cursor = self.cursors.get(id).expect("the cursor exists").clone();
+        Ok(if advance.events.iter().any(|it| it.fired().is_some()) {
+            Outcome::Fired(cursor, fired)
+        } else {
+            Outcome::Cursor(cursor)
         })
     }
 
-    /// Removes some of the values that have expired for this event. Writes remove such values too,
-    /// but a full state takes no writes, and would stay full.
+    /// Removes some of the values that had expired when this event was accepted. Writes remove such
+    /// values too, but a full state takes no writes, and would stay full.
     fn expire_values(
         &mut self,
         state: &mut Size,
-        (topic, id): (TopicId, SubscriptionId),
+        topic: TopicId,
+        id: SubscriptionId,
         sequence: u64,
     ) -> Result<(), Fault> {
         if state.keys == 0 {
@@ -177,54 +181,55 @@ impl Machine<dyn Tables> {
         // A timer that has yet to fire before the event needs the values of its own time.
         let timer = self.timer_page(id, &TimerSelection::Due { until, limit: 1 })?;
         let at = timer.first_due().unwrap_or(until);
-        values::expire(&mut self.tables, &mut self.state_gaps, state, (at, 0))
+        values::expire(&mut self.tables, &mut self.state_gaps, state, at, 0)
     }
 
     /// Delivers events and fires timers, in order.
     fn run_events(
         &mut self,
         advance: &Advance,
-        (cursor, state): (&Cursor, &mut Size),
-        places: &[PayloadRef],
+        cursor: &Cursor,
+        state: &mut Size,
+        payloads: &[PayloadRef],
     ) -> Result<Progress, Fault> {
         let (topic, next) = (cursor.topic, cursor.next);
         let last = advance.events.last().map_or(0, |event| event.sequence);
         let count = (last + 1).saturating_sub(next);
         let count = count.min(limit::PAGE_ITEMS_MAX.into()) as u32;
         let wanted = EventsWanted::From(next);
-        let kept = self
+        let retained = self
             .topics
             .page(&self.tables, topic, wanted, count as usize)?;
-        let records = self.records(&MadeWanted {
+        let records = self.delivery_records(&MadeWanted {
             topic,
             subscription: advance.subscription,
             from: next,
             limit: count,
         })?;
-        let (mut rest, mut decided) = (places, Vec::new());
+        let (mut rest, mut decided) = (payloads, Vec::new());
         let end = self.topics.last(topic);
         let (mut done, mut fired, mut stop) = (advance.upto.min(end), 0, None);
         for event in &advance.events {
-            let own = take_payloads(&mut rest, event.payloads)?;
-            let place = event.sequence.checked_sub(next);
-            let stored = place.and_then(|place| kept.events.get(usize::try_from(place).ok()?));
+            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let offset = event.sequence.checked_sub(next);
+            let stored = offset.and_then(|it| retained.events.get(usize::try_from(it).ok()?));
             // The group's time never goes back, so no later event can be accepted before it.
             let now = (event.sequence == end + 1).then_some(self.state.at);
             let at = stored.map(|it| it.accepted_at).or(now);
             stop = match (event.fired(), stored) {
                 (Some(timer), _) if at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
                 (Some(timer), _) => {
-                    let step = (advance, self.step_intake(advance.subscription, own));
-                    let result = self.fire(step, (event, timer), state, own)?;
+                    let intake = self.step_intake(advance.subscription, own_payloads);
+                    let result = self.fire(advance, intake, event, timer, state, own_payloads)?;
                     fired += u64::from(result.is_ok());
                     result.err().map(Stop::Refused)
                 }
                 (None, Some(stored)) => {
-                    let places = [&[stored.payload], own].concat();
+                    let payloads = [&[stored.payload], own_payloads].concat();
                     let earlier = records.get(&event.sequence);
-                    let result = self.run_event((advance, topic), event, &places, earlier)?;
+                    let result = self.run_event(advance, topic, event, &payloads, earlier)?;
                     if result.is_ok() {
-                        self.remember(state, &event.writes, stored.accepted_at)?;
+                        self.write_state(state, &event.writes, stored.accepted_at)?;
                         self.write_timers(advance.subscription, event.timer_writes())?;
                     }
                     let record =
@@ -232,8 +237,8 @@ impl Machine<dyn Tables> {
                     record.map(|it| decided.extend(it)).err().map(Stop::Refused)
                 }
                 (None, None) => {
-                    let why = "it names an event that is not the next one";
-                    return Err(Fault::new("apply a plan", why));
+                    let reason = "it names an event that is not the next one";
+                    return Err(Fault::new("apply a plan", reason));
                 }
             };
             if stop.is_some() {
@@ -244,39 +249,46 @@ impl Machine<dyn Tables> {
         if records.values().any(|made| made.parked.is_some()) {
             self.parked.advance(&self.tables, advance.subscription)?;
         }
-        let place = (topic, self.state.at);
-        self.topics.redrive(&mut self.tables, place, decided)?;
+        self.topics
+            .add_decisions(&mut self.tables, topic, self.state.at, decided)?;
         Ok(Progress { done, fired, stop })
     }
 
-    fn step_intake(&self, id: SubscriptionId, places: &[PayloadRef]) -> Intake {
-        match self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
-            true => self.repair(places),
-            false => Intake::New,
+    fn step_intake(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
+        if self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
+            self.repair_intake(payloads)
+        } else {
+            Intake::New
         }
     }
 
-    /// Follows the plan of one event, if it fits. `earlier` is what the subscription made of the
-    /// event before it was replayed.
+    /// Executes the plan of one event, if it fits. `earlier` is the subscription's output for the
+    /// event before a replay.
     fn run_event(
         &mut self,
-        (advance, topic): (&Advance, TopicId),
+        advance: &Advance,
+        topic: TopicId,
         event: &Replanned,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         earlier: Option<&EventOutputs>,
     ) -> Result<Result<Decisions, Refusal>, Fault> {
         let id = advance.subscription;
-        let both = (&event.deliveries[..], &event.parked[..]);
-        let force = (advance.revision, &advance.elsewhere);
-        let place = earlier.and_then(|made| made.parked);
-        let parked = place.map(|at| self.parked.event(&self.tables, id, at));
-        let intake = self.step_intake(id, places);
-        let placed = match place.zip(parked.transpose()?.flatten()) {
-            Some((at, parked)) => self.replan_parked((id, at, &parked), event, force, places)?,
-            None => self.replan(both, force, places, (Some((topic, event.sequence)), intake))?,
+        let plan = Plan::new(event, advance.revision, &advance.elsewhere);
+        let parked_sequence = earlier.and_then(|made| made.parked);
+        let parked = parked_sequence.map(|it| self.parked.event(&self.tables, id, it));
+        let intake = self.step_intake(id, payloads);
+        let retained = EventRef {
+            topic,
+            sequence: event.sequence,
         };
-        let is_recorded = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
-        let park = event.parked.first().filter(|_| is_recorded);
+        let placed = match parked_sequence.zip(parked.transpose()?.flatten()) {
+            Some((sequence, parked)) => {
+                self.replan_parked(id, sequence, &parked, plan, payloads)?
+            }
+            None => self.execute_if_fits(plan, payloads, Some(retained), intake)?,
+        };
+        let needs_decision = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
+        let park = event.parked.first().filter(|_| needs_decision);
         // An event that no plugin parked comes without a decision, and a replay must find it too.
         let park = park.map(|park| Decision {
             subscription: park.subscription,
@@ -291,7 +303,7 @@ impl Machine<dyn Tables> {
             .as_ref()
             .map_or(&event.decisions[..], std::slice::from_ref);
         Ok(placed.map(|placed| {
-            let mut decisions = placed.decisions(made, both, (self.state.revision, force.1));
+            let mut decisions = placed.into_decisions(made, plan, self.state.revision);
             if let Some(earlier) = earlier {
                 decisions.continue_record(earlier);
             }
@@ -322,16 +334,18 @@ impl Machine<dyn Tables> {
         cursor.obstacle = None;
         self.set_cursor(replay.subscription, cursor)?;
         let cursor = self.cursors.get(replay.subscription);
-        Ok(Outcome::Cursor(cursor.expect("it was just set").clone()))
+        Ok(Outcome::Cursor(
+            cursor.expect("the cursor was stored").clone(),
+        ))
     }
 
     /// Moves cursors forward past the events that these topics have dropped.
-    pub(crate) fn pass_dropped(&mut self, topics: &[TopicId]) -> Result<(), Fault> {
+    pub(crate) fn skip_dropped_events(&mut self, topics: &[TopicId]) -> Result<(), Fault> {
         for topic in topics {
             if self.topic_moves.arrival(*topic).is_some() {
                 continue;
             }
-            for id in self.topics.late(*topic) {
+            for id in self.topics.overtaken_cursors(*topic) {
                 let cursor = self.cursors.get(id);
                 let mut cursor = cursor.expect("a topic knows its cursors").clone();
                 cursor.miss(self.topics.first(*topic));
@@ -341,8 +355,7 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// The subscriptions that run over events of topics of this group, with the last event of each
-    /// topic.
+    /// Returns the cursors in this group, each with the last sequence of its topic.
     pub fn cursors(&self) -> impl Iterator<Item = (SubscriptionId, &Cursor, u64)> {
         let cursors = self
             .cursors

@@ -1,6 +1,6 @@
 //! Stores copies of another broker's messages and parked events, each at most once.
 //!
-//! The position in each origin is a deduplication row that never expires. It is written together
+//! The position in each origin is an idempotency record that never expires. It is written together
 //! with the copies, outlives them, and follows a queue to another group.
 
 use millrace_model::log::command::{
@@ -16,8 +16,8 @@ use millrace_model::{
 
 use crate::Machine;
 use crate::deduplication::{Deduplications, NEVER};
-use crate::messaging::parked::Parked;
-use crate::messaging::payloads::place;
+use crate::messaging::parked::ParkedRow;
+use crate::messaging::payloads::payload_at;
 use crate::queue::Arrival;
 use crate::storage::keys;
 
@@ -34,11 +34,11 @@ impl Machine<dyn Tables> {
     pub(crate) fn import(
         &mut self,
         import: &Import,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         match &import.target {
             ImportTarget::Queue(id, items) => {
-                match self.queues.get(*id).map(|queue| queue.coming().is_some()) {
+                match self.queues.get(*id).map(|queue| queue.incoming().is_some()) {
                     None => return Ok(self.refuse_queue(*id)),
                     // The position arrives at the end of a move.
                     Some(true) => return Ok(Outcome::Refused(Refusal::QueueMoving((*id).into()))),
@@ -46,17 +46,17 @@ impl Machine<dyn Tables> {
                 }
                 let scope = KeyScope::Queue(*id);
                 self.import_items(scope, import.origin, items, |machine, message| {
-                    machine.import_message(*id, message, place(places, message.payload)?)
+                    machine.import_message(*id, message, payload_at(payloads, message.payload)?)
                 })
             }
             ImportTarget::Parked(topic, id, items) => {
-                let gone = keys::numbered(keys::GONE, id.0);
-                if self.tables.get(&gone)?.is_some() {
+                let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
+                if self.tables.get(&deleted_key)?.is_some() {
                     return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
                 }
                 let scope = KeyScope::Topic(*topic);
                 self.import_items(scope, import.origin, items, |machine, copy| {
-                    Ok(machine.import_parked(*id, copy, place(places, copy.park.payload)?))
+                    Ok(machine.import_parked(*id, copy, payload_at(payloads, copy.park.payload)?))
                 })
             }
         }
@@ -71,7 +71,7 @@ impl Machine<dyn Tables> {
     ) -> Result<Outcome, Fault> {
         let (before, refused) = self.read_mark(scope, origin)?.unwrap_or_default();
         if before == 0
-            && let Some(refusal) = self.too_many_streams(scope)?
+            && let Some(refusal) = self.refusal_at_stream_limit(scope)?
         {
             return Ok(Outcome::Refused(refusal));
         }
@@ -114,7 +114,7 @@ impl Machine<dyn Tables> {
             return Ok(Step::Known);
         }
         let at = self.state.at;
-        let queue = self.queues.touch(id).expect("the queue was found");
+        let queue = self.queues.touch(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
         let vacancy = if is_repair {
             queue.vacancy()
@@ -125,19 +125,19 @@ impl Machine<dyn Tables> {
         if !vacancy.takes(Intake::Repair { bytes }, 1) {
             return Ok(Step::Full);
         }
-        let may_die = queue.rules().dead_letter.is_some();
+        let may_dead_letter = queue.rules().dead_letter.is_some();
         let arrival = Arrival {
             payload,
             delay_ms: Some(message.deliver_at.map_or(0, |due| due.since(at))),
             letter: message.letter.clone(),
             accepted_at: None,
             marks: message.marks,
-            how: Entrance::Sent { is_batch: true },
+            entrance: Entrance::Sent { is_batch: true },
             is_repair,
         };
         queue.append(&mut self.tables, at, arrival)?;
         self.tables.retain(payload, 1);
-        if may_die && let Some((digest, until)) = message.digest.zip(message.leased_until) {
+        if may_dead_letter && let Some((digest, until)) = message.digest.zip(message.leased_until) {
             self.raise_mark(KeyScope::Queue(id), digest, until.0, 0)?;
         }
         Ok(Step::Stored)
@@ -163,16 +163,16 @@ impl Machine<dyn Tables> {
             return Step::Full;
         }
         let parked_at = copy.parked_at.min(self.state.at);
-        let parked = Parked::new(&copy.park, payload, parked_at, None);
+        let parked = ParkedRow::new(&copy.park, payload, parked_at, None);
         self.parked.park(&mut self.tables, id, &parked);
         self.tables.retain(payload, 1);
         Step::Stored
     }
 
-    /// The value and the count that [`Self::raise_mark`] stored.
+    /// Reads the value and the count that [`Self::raise_mark`] stored.
     fn read_mark(&self, scope: KeyScope, key: [u8; 16]) -> Result<Option<(u64, u32)>, Fault> {
         let key = DeduplicationKey { key, request: 0 };
-        let found = Deduplications::recall(&self.tables, self.state.at, scope, &key)?;
+        let found = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
         let mut results = found.into_iter().flatten().flatten().flatten();
         Ok(results.next().map(|it| (it.sequence, it.deliveries)))
     }
@@ -199,6 +199,6 @@ impl Machine<dyn Tables> {
             })],
         };
         self.deduplications
-            .keep(&mut self.tables, &self.state, scope, &mark)
+            .upsert(&mut self.tables, &self.state, scope, &mark)
     }
 }

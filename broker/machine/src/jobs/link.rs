@@ -1,6 +1,6 @@
 //! Accepts the events of a link exactly once, and trims the buffer at its source.
 //!
-//! The records of both ends are deduplication rows, so they move with their topic or queue.
+//! Both ends store their progress as idempotency records, which move with their topic or queue.
 
 use millrace_model::config::link::{Mark, Progress};
 use millrace_model::log::command::{Confirm, Pull, PullKind, Transfer, Transferred};
@@ -11,7 +11,7 @@ use millrace_model::{
 };
 
 use crate::Machine;
-use crate::deduplication::keyed::results;
+use crate::deduplication::keyed::to_results;
 use crate::deduplication::{Deduplications, Marker};
 use crate::messaging::publish::{SendMode, is_new};
 use crate::queue::Arrival;
@@ -20,11 +20,11 @@ impl Machine<dyn Tables> {
     pub(crate) fn transfer(
         &mut self,
         transfer: &Transfer,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let (scope, mut mark) = (transfer.events.scope(), Mark::default());
         if let Some(head) = &transfer.head {
-            if let Some(refusal) = self.unsettled(scope) {
+            if let Some(refusal) = self.refusal_if_moving(scope) {
                 return Ok(Outcome::Refused(refusal));
             }
             mark = self
@@ -34,14 +34,14 @@ impl Machine<dyn Tables> {
                 return Ok(Outcome::Refused(Refusal::LinkMoved));
             }
             if mark.count == 0
-                && let Some(refusal) = self.too_many_streams(scope)?
+                && let Some(refusal) = self.refusal_at_stream_limit(scope)?
             {
                 return Ok(Outcome::Refused(refusal));
             }
         }
         let outcome = match &transfer.events {
-            Transferred::Publish(publish) => self.publish(publish, places, true)?,
-            Transferred::Send(send) => self.send(send, places, SendMode::InOrder)?,
+            Transferred::Publish(publish) => self.publish(publish, payloads, true)?,
+            Transferred::Send(send) => self.send(send, payloads, SendMode::InOrder)?,
         };
         if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
             let is_first = mark.count == 0;
@@ -62,16 +62,16 @@ impl Machine<dyn Tables> {
         Ok(outcome)
     }
 
-    pub(crate) fn pull(&mut self, pull: &Pull, places: &[PayloadRef]) -> Result<Outcome, Fault> {
+    pub(crate) fn pull(&mut self, pull: &Pull, payloads: &[PayloadRef]) -> Result<Outcome, Fault> {
         let outcome = match &pull.events {
-            Transferred::Publish(publish) => self.publish(publish, places, true)?,
-            Transferred::Send(send) => self.send(send, places, SendMode::Pulled(pull))?,
+            Transferred::Publish(publish) => self.publish(publish, payloads, true)?,
+            Transferred::Send(send) => self.send(send, payloads, SendMode::Pulled(pull))?,
         };
         let scope = pull.events.scope();
         // During a move, the count may not have arrived. Nodes count as well.
         if let (Some(link), Outcome::Accepted(results)) = (pull.link, &outcome)
             && results.iter().any(is_new)
-            && self.unsettled(scope).is_none()
+            && self.refusal_if_moving(scope).is_none()
         {
             let key = Marker::Link.key(link);
             let [count] = self.link_record(scope, key)?;
@@ -81,20 +81,23 @@ impl Machine<dyn Tables> {
         Ok(outcome)
     }
 
-    /// Gives the arrival of event `at` what it keeps from its source.
-    pub(crate) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, at: usize) {
-        let origin = pull.origins.get(at).cloned().unwrap_or_default();
+    /// Copies the source's metadata of event `index` into its arrival.
+    pub(crate) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, index: usize) {
+        let origin = pull.origins.get(index).cloned().unwrap_or_default();
         // The other clock may be ahead.
         arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.at));
         arrival.letter = origin.letter;
         arrival.is_repair = pull.kind != PullKind::Dropping;
         if pull.kind == PullKind::Rejected {
-            arrival.how = Entrance::DeadLetter;
+            arrival.entrance = Entrance::DeadLetter;
         }
     }
 
-    /// The refusal of one more stream or origin, whose row would never be deleted.
-    pub(crate) fn too_many_streams(&self, scope: KeyScope) -> Result<Option<Refusal>, Fault> {
+    /// Refuses another stream or origin at the limit, because their rows are never deleted.
+    pub(crate) fn refusal_at_stream_limit(
+        &self,
+        scope: KeyScope,
+    ) -> Result<Option<Refusal>, Fault> {
         let [count] = self.link_record(scope, Marker::Streams.key(0))?;
         let what = "link streams and import origins of one topic or queue";
         let refusal = || Refusal::LimitReached(what.to_owned(), limit::LINK_STREAMS_MAX);
@@ -112,7 +115,7 @@ impl Machine<dyn Tables> {
 
     pub(crate) fn confirm(&mut self, confirm: &Confirm, tally: &[u64]) -> Result<Outcome, Fault> {
         let scope = KeyScope::Queue(confirm.queue);
-        if let Some(refusal) = self.unsettled(scope) {
+        if let Some(refusal) = self.refusal_if_moving(scope) {
             return Ok(Outcome::Refused(refusal));
         }
         let key = Marker::Link.key(0);
@@ -127,14 +130,14 @@ impl Machine<dyn Tables> {
         let queue = self
             .queues
             .touch(confirm.queue)
-            .expect("the queue was found");
+            .expect("the queue is local");
         queue
             .delete_upto(&mut self.tables, confirm.upto)
             .map(Outcome::Purged)
     }
 
     pub(crate) fn query_link_record(&self, scope: KeyScope, stream: u64) -> Result<Answer, Fault> {
-        if let Some(refusal) = self.unsettled(scope) {
+        if let Some(refusal) = self.refusal_if_moving(scope) {
             return Ok(Answer::Refused(refusal));
         }
         let stored = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
@@ -147,7 +150,7 @@ impl Machine<dyn Tables> {
         after: u64,
         limit: u32,
     ) -> Result<Answer, Fault> {
-        match self.unsettled(KeyScope::Queue(queue)) {
+        match self.refusal_if_moving(KeyScope::Queue(queue)) {
             Some(refusal) => Ok(Answer::Refused(refusal)),
             None => self.query(&Query::Peek {
                 queue,
@@ -158,13 +161,13 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// The refusal if the group may lack rows of the topic or queue.
-    fn unsettled(&self, scope: KeyScope) -> Option<Refusal> {
+    /// Returns a refusal if some rows of the topic or queue may be in another group.
+    fn refusal_if_moving(&self, scope: KeyScope) -> Option<Refusal> {
         match scope {
             KeyScope::Topic(id) => self.topic_moves.phase(id).map(|_| Refusal::TopicMoving),
             KeyScope::Queue(id) => match self.queues.get(id) {
-                Some(queue) => queue.coming().map(|_| Refusal::QueueMoving(id.into())),
-                None => Some(self.no_queue(id)),
+                Some(queue) => queue.incoming().map(|_| Refusal::QueueMoving(id.into())),
+                None => Some(self.missing_queue(id)),
             },
         }
     }
@@ -190,8 +193,9 @@ impl Machine<dyn Tables> {
         self.deduplications.overwrite(
             &mut self.tables,
             &self.state,
-            (scope, key),
-            results(numbers),
+            scope,
+            key,
+            to_results(numbers),
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Redrives that go on by themselves: the last few of each dead-letter queue.
+//! Background redrives, which take one step per tick. Each dead-letter queue stores its last few.
 
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveTask};
@@ -10,18 +10,18 @@ use crate::Machine;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
-/// The redrives of one queue.
+/// The redrive tasks of one queue.
 ///
-/// Invariant: only the last one can be running.
+/// Invariant: only the last task can be running.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueRedrives {
-    /// The number of the last one.
+    /// The id of the last task.
     last: u64,
-    /// The last few, the oldest first.
+    /// The latest tasks, oldest first.
     tasks: Vec<RedriveTask>,
-    /// When the running one goes on.
+    /// When the running task takes its next step.
     next_at: Timestamp,
-    /// The position of the last one. Never set at format 1, and not written when unset.
+    /// The position of the last task. Never set at format 1, and omitted when unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<RedriveCursor>,
 }
@@ -36,13 +36,13 @@ impl Record for QueueRedrives {
             .tasks
             .split_last()
             .map_or(&[][..], |(_, before)| before);
-        let two_run = before.iter().any(RedriveTask::is_running);
-        two_run.then_some("one runs that is not the last")
+        let is_earlier_running = before.iter().any(RedriveTask::is_running);
+        is_earlier_running.then_some("an earlier task is still running")
     }
 }
 
 impl QueueRedrives {
-    /// The redrives that came with a queue; `None` if it never had one.
+    /// Restores the tasks of a moved queue, if it has any.
     pub(crate) fn from_history(history: &QueueHistory) -> Option<Self> {
         Some(Self {
             last: history.redrives.last()?.id,
@@ -52,7 +52,7 @@ impl QueueRedrives {
         })
     }
 
-    /// The history with which the queue is handed over.
+    /// Converts the tasks into the history that moves with the queue.
     pub(crate) fn into_history(self, acked_from: Option<u64>) -> QueueHistory {
         QueueHistory {
             acked_from,
@@ -66,14 +66,13 @@ impl QueueRedrives {
         &self.tasks
     }
 
-    /// The one that runs.
     pub(crate) fn running(&self) -> Option<&RedriveTask> {
         self.tasks.last().filter(|task| task.is_running())
     }
 
-    /// Begins one, which gets its number here.
+    /// Assigns the next id to a task, and starts it.
     pub(crate) fn begin(&mut self, mut task: RedriveTask) -> &RedriveTask {
-        assert!(self.running().is_none(), "one runs at a time");
+        assert!(self.running().is_none(), "only one task runs at a time");
         self.last += 1;
         task.id = self.last;
         self.next_at = task.started_at;
@@ -84,21 +83,19 @@ impl QueueRedrives {
         &self.tasks[self.tasks.len() - 1]
     }
 
-    /// The one of this number, to be changed.
-    pub(crate) fn task(&mut self, id: u64) -> Option<&mut RedriveTask> {
+    pub(crate) fn task_mut(&mut self, id: u64) -> Option<&mut RedriveTask> {
         self.tasks.iter_mut().find(|task| task.id == id)
     }
 
-    /// So many messages more have moved; `end` says how it ended, if it has. It goes on after
-    /// `pause_ms`.
-    pub(crate) fn moved(
+    /// Records a step of the running task, which either ends or continues after `pause_ms`.
+    pub(crate) fn record_step(
         &mut self,
         at: Timestamp,
         moved: u64,
         end: Option<JobState>,
         pause_ms: u64,
     ) {
-        let task = self.tasks.last_mut().expect("one is running");
+        let task = self.tasks.last_mut().expect("a task is running");
         task.moved += moved;
         if let Some(state) = end {
             task.end(at, state);
@@ -107,11 +104,10 @@ impl QueueRedrives {
     }
 }
 
-/// The redrives of all queues of the group.
 pub(crate) type Redrives = Records<QueueRedrives>;
 
 impl Redrives {
-    /// The queues with a running redrive, and when each goes on.
+    /// Returns the queues with a running task, and the time of each next step.
     pub(crate) fn due(&self) -> impl Iterator<Item = (Timestamp, QueueId)> {
         let running = self.iter().filter(|(_, it)| it.running().is_some());
         running.map(|(id, it)| (it.next_at, id))
@@ -121,27 +117,28 @@ impl Redrives {
 /// Pause of a task whose entries are still moving to this group, in milliseconds.
 const ARRIVAL_PAUSE_MS: u64 = 100;
 
-/// Bounds of the pause between two passes, in milliseconds. It is one for each sequence that the
-/// next pass covers, so that waiting for a lease does not keep the group busy.
-const RETRY_PAUSE_MS: (u64, u64) = (1_000, 60_000);
+/// The bounds of the pause between two passes. The pause is 1 ms for each sequence that the next
+/// pass covers, so that waiting for a lease does not keep the group busy.
+const RETRY_PAUSE_MS_MIN: u64 = 1_000;
+const RETRY_PAUSE_MS_MAX: u64 = 60_000;
 
 impl Machine<dyn Tables> {
-    /// Begins to move the dead letters back that are ready now.
+    /// Starts a task for the dead letters that are ready now.
     pub(crate) fn start_redrive(&mut self, start: StartRedrive) -> Outcome {
         let id = start.queue;
         let to = start.to.as_ref().map(|(queue, _)| *queue);
-        if let Err(refusal) = self.redrivable(&self.step_of(id, to, 0)) {
+        if let Err(refusal) = self.check_redrive(&self.step_command(id, to, 0)) {
             return Outcome::Refused(refusal);
         }
         let running = self.redrives.get(id).and_then(|it| it.running());
         if let Some(running) = running {
             return Outcome::Refused(Refusal::RedriveRunning(running.id));
         }
-        let queue = self.queues.get(id).expect("it was found");
+        let queue = self.queues.get(id).expect("the queue is local");
         let (ready, cursor) = if self.format.has(Feature::RedriveCursor) {
-            // The figures include entries that are still moving here.
+            // The stats include entries that are still in transit.
             let cursor = RedriveCursor::new(queue.tail());
-            (queue.figures().state.ready, Some(cursor))
+            (queue.stats().state.ready, Some(cursor))
         } else {
             (queue.ready(), None)
         };
@@ -160,14 +157,13 @@ impl Machine<dyn Tables> {
         Outcome::RedriveTask(redrives.begin(task).clone())
     }
 
-    /// Cancels a redrive.
     pub(crate) fn stop_redrive(&mut self, stop: StopRedrive) -> Outcome {
         let at = self.state.at;
         if self.queues.get(stop.queue).is_none() {
             return self.refuse_queue(stop.queue);
         }
         let redrives = self.redrives.touch_known(stop.queue);
-        let Some(task) = redrives.and_then(|it| it.task(stop.id)) else {
+        let Some(task) = redrives.and_then(|it| it.task_mut(stop.id)) else {
             return Outcome::Refused(Refusal::RedriveNotFound(stop.id));
         };
         if task.is_running() {
@@ -176,13 +172,13 @@ impl Machine<dyn Tables> {
         Outcome::RedriveTask(task.clone())
     }
 
-    /// The queue whose redrive goes on first, and when. That of a frozen queue goes on elsewhere.
+    /// Returns the task that is due first. A frozen queue's task continues in the target group.
     pub(crate) fn first_redrive(&self) -> Option<(Timestamp, QueueId)> {
         let due = self.redrives.due();
         due.filter(|(_, id)| self.moves.frozen(*id).is_none()).min()
     }
 
-    /// Lets the redrives that are due go on, within a budget of messages.
+    /// Advances the tasks that are due, over at most `budget` entries.
     pub(crate) fn step_redrives(&mut self, budget: usize) -> Result<usize, Fault> {
         let mut work = 0;
         while work < budget
@@ -197,23 +193,28 @@ impl Machine<dyn Tables> {
 
     /// Takes one step of a task, and returns how many entries it examined, at least 1.
     fn step_redrive(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
-        let redrives = self.redrives.get(id).expect("it is due");
+        let redrives = self.redrives.get(id).expect("a due task is running");
         if redrives.cursor.is_none() && !self.format.has(Feature::RedriveCursor) {
             return self.step_from_front(id, budget);
         }
-        let task = redrives.running().expect("it is due").clone();
-        let queue = self.queues.get(id).expect("its redrives go with a queue");
+        let task = redrives.running().expect("a due task is running").clone();
+        let queue = self
+            .queues
+            .get(id)
+            .expect("tasks are deleted with their queue");
         let (at, cursor) = (self.state.at, redrives.cursor.clone());
         let mut cursor = cursor.unwrap_or_else(|| RedriveCursor::new(queue.tail()));
-        if queue.missing() > 0 {
-            self.redrives.touch(id).moved(at, 0, None, ARRIVAL_PAUSE_MS);
+        if queue.in_transit() > 0 {
+            self.redrives
+                .touch(id)
+                .record_step(at, 0, None, ARRIVAL_PAUSE_MS);
             return Ok(1);
         }
         let left = task.total - task.moved;
-        let most = pace(task.per_second)
-            .0
+        let max = pace(task.per_second)
+            .messages
             .min(u32::try_from(left).unwrap_or(u32::MAX));
-        let step = self.step_of(id, task.to.map(|(queue, _)| queue), most);
+        let step = self.step_command(id, task.to.map(|(queue, _)| queue), max);
         // If the target is gone, the first ready entry ends the task.
         let done = self.redrive_from(&step, &mut cursor, budget as u64)?;
         let rate = task.per_second.map(|rate| u64::from(rate.max(1)));
@@ -224,8 +225,9 @@ impl Machine<dyn Tables> {
             None
         } else if let Some(from) = cursor.retry_from.take() {
             cursor.next = from;
-            let (shortest, longest) = RETRY_PAUSE_MS;
-            pause_ms = pause_ms.max((cursor.until - from).clamp(shortest, longest));
+
+            pause_ms =
+                pause_ms.max((cursor.until - from).clamp(RETRY_PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX));
             None
         } else if cursor.has_leftovers {
             Some(JobState::Failed)
@@ -234,19 +236,19 @@ impl Machine<dyn Tables> {
         };
         let redrives = self.redrives.touch(id);
         redrives.cursor = end.is_none().then_some(cursor);
-        redrives.moved(at, done.moved, end, pause_ms);
+        redrives.record_step(at, done.moved, end, pause_ms);
         Ok(usize::try_from(done.examined).unwrap_or(budget).max(1))
     }
 
-    /// The step of format 1, which takes a short step for the end.
+    /// Takes a step of format 1, where a step that moves less than requested ends the task.
     fn step_from_front(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
         let running = self.redrives.get(id).and_then(|it| it.running());
-        let task = running.expect("what is due is running");
-        let (most, pause_ms) = pace(task.per_second);
+        let task = running.expect("a due task is running");
+        let Pace { messages, pause_ms } = pace(task.per_second);
         let left = task.total - task.moved;
-        let most = left.min(most.into()).min(budget as u64);
+        let max = left.min(messages.into()).min(budget as u64);
         let to = task.to.as_ref().map(|(queue, _)| *queue);
-        let step = self.step_of(id, to, u32::try_from(most).unwrap_or(u32::MAX));
+        let step = self.step_command(id, to, u32::try_from(max).unwrap_or(u32::MAX));
         let moved = match self.redrive(&step)? {
             Outcome::Redriven(moved) => moved,
             // A queue is gone.
@@ -255,17 +257,19 @@ impl Machine<dyn Tables> {
         let has_ready = self.queues.get(id).is_some_and(|queue| queue.ready() > 0);
         let end = match moved {
             _ if moved == left => Some(JobState::Done),
-            _ if moved == most => None,
+            _ if moved == max => None,
             _ if has_ready => Some(JobState::Failed),
             _ => Some(JobState::Done),
         };
         let at = self.state.at;
-        self.redrives.touch(id).moved(at, moved, end, pause_ms);
+        self.redrives
+            .touch(id)
+            .record_step(at, moved, end, pause_ms);
         Ok(usize::try_from(moved).unwrap_or(budget).max(1))
     }
 
-    /// The command that moves so many messages at once.
-    fn step_of(&self, queue: QueueId, to: Option<QueueId>, max: u32) -> Redrive {
+    /// Builds the command for one step.
+    fn step_command(&self, queue: QueueId, to: Option<QueueId>, max: u32) -> Redrive {
         Redrive {
             queue,
             to,
@@ -276,12 +280,21 @@ impl Machine<dyn Tables> {
     }
 }
 
-/// How many messages move at once, and how long a redrive rests after them, in milliseconds: ten
-/// steps a second, or fewer.
-fn pace(per_second: Option<u32>) -> (u32, u64) {
+/// The size of a step, and the pause after it.
+struct Pace {
+    messages: u32,
+    pause_ms: u64,
+}
+
+/// Splits a rate into at most ten steps per second.
+fn pace(per_second: Option<u32>) -> Pace {
     let Some(rate) = per_second else {
-        return (limit::REDRIVE_MESSAGES_MAX, 0);
+        return Pace {
+            messages: limit::REDRIVE_MESSAGES_MAX,
+            pause_ms: 0,
+        };
     };
-    let most = (rate / 10).max(1);
-    (most, (u64::from(most) * 1_000).div_ceil(rate.max(1).into()))
+    let messages = (rate / 10).max(1);
+    let pause_ms = (u64::from(messages) * 1_000).div_ceil(rate.max(1).into());
+    Pace { messages, pause_ms }
 }

@@ -1,4 +1,4 @@
-//! A data group learns what changed in the catalog.
+//! Applies catalog updates in a data group.
 
 use millrace_model::log::command::{Adopt, Change};
 use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
@@ -10,11 +10,11 @@ use crate::storage::keys;
 
 impl Machine<dyn Tables> {
     /// Adopts all changes up to a revision. Does nothing unless the changes start exactly at the
-    /// group's revision. The outcome tells the proposer the group's revision.
+    /// group's revision. The outcome has the group's revision.
     pub(crate) fn adopt(&mut self, adopt: Adopt) -> Result<Outcome, Fault> {
-        self.topics.write_fresh(&mut self.tables);
-        let have = self.state.revision;
-        if adopt.revision > have && adopt.after == have {
+        self.topics.write_pending(&mut self.tables);
+        let adopted = self.state.revision;
+        if adopt.revision > adopted && adopt.after == adopted {
             for change in adopt.changes {
                 self.change(change)?;
             }
@@ -55,28 +55,28 @@ impl Machine<dyn Tables> {
                     dead_letter,
                     partition,
                 };
-                self.queue_awaited(id, &settings, from, revision);
+                self.await_queue(id, &settings, from, revision);
             }
-            Change::QueueLeaves { id, to, revision } => self.queue_leaves(id, to, revision)?,
-            Change::QueueStays { id } => self.queue_stays(id),
-            Change::QueueLeft { id, revision } => self.queue_left(id, revision),
+            Change::QueueLeaves { id, to, revision } => self.freeze_queue(id, to, revision)?,
+            Change::QueueStays { id } => self.cancel_awaited(id),
+            Change::QueueLeft { id, revision } => self.finish_departure(id, revision),
             Change::QueueDeleted { id } => self.drop_queue(id),
             Change::TopicKeeps { id, retention } => {
-                let dead = self.topics.keep(id, retention);
-                self.sweeps.kept(&mut self.tables, id, dead);
+                let dead = self.topics.set_retention(id, retention);
+                self.sweeps.add_retained(&mut self.tables, id, dead);
             }
             Change::TopicLeaves {
                 id,
                 subscriptions,
                 to,
                 revision,
-            } => self.topic_leaves(id, subscriptions, to, revision),
-            Change::TopicLeft { id } => self.topic_left(id),
+            } => self.begin_topic_move(id, subscriptions, to, revision),
+            Change::TopicLeft { id } => self.finish_topic_departure(id),
             Change::OfMovingTopic { id, change } => self.change_moving_topic(id, *change)?,
             Change::TopicDeleted { id } => {
                 self.end_topic_move(id)?;
                 let dead = self.topics.remove(&mut self.tables, id);
-                self.sweeps.kept(&mut self.tables, id, dead);
+                self.sweeps.add_retained(&mut self.tables, id, dead);
             }
             Change::SubscriptionDeleted { id } => {
                 self.drop_cursor(id);
@@ -123,28 +123,28 @@ impl Machine<dyn Tables> {
                     queue.begin_review(&mut self.tables, self.state.at)?;
                 }
             }
-            // The queue is read with this row when it comes here.
+            // The queue is moving, and is opened from this row when it arrives.
             None if self.moves.is_elsewhere(id) => {}
             None => self.queues.insert(id, Queue::new(id, rules)),
         }
         Ok(())
     }
 
-    /// Drops what is parked for a deleted subscription, and notes that it is gone: something may be
-    /// under way to its list, even from a topic that was deleted before.
+    /// Drops the parked list of a deleted subscription, and marks the subscription as deleted.
+    /// Parks for it may still arrive from other groups, even from a deleted topic.
     pub(crate) fn drop_parked(&mut self, id: SubscriptionId) {
         if let Some(dead) = self.parked.delete(&mut self.tables, id) {
-            self.sweeps.parked(&mut self.tables, id, dead);
+            self.sweeps.add_parked(&mut self.tables, id, dead);
         }
-        let gone = keys::numbered(keys::GONE, id.0);
-        self.tables.put(&gone, Vec::new());
+        let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
+        self.tables.put(&deleted_key, Vec::new());
     }
 
     fn drop_queue(&mut self, id: QueueId) {
         self.redrives.remove(&mut self.tables, id);
         match self.queues.remove(id) {
             Some(queue) => self.sweep_queue(id, queue),
-            None => self.forget_move(id),
+            None => self.drop_move(id),
         }
     }
 }

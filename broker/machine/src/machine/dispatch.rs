@@ -1,5 +1,4 @@
-//! The commands of the log, in files named after their verbs: the parts of the machine do the work,
-//! and a command says which, and in which order.
+//! Dispatches each command of the log to the folder that implements it.
 
 use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 
@@ -7,26 +6,26 @@ use super::Machine;
 use crate::messaging::publish::SendMode;
 
 impl Machine<dyn Tables> {
-    /// Runs one command. Its payloads are at `places`, in the `body` of its batch.
+    /// Runs one command. `payloads` point into `body`, the body of its batch.
     pub(crate) fn run(
         &mut self,
         command: Command,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
         if self.needs_moving_topic(&command) {
             return Ok(Outcome::Refused(Refusal::TopicMoving));
         }
         Ok(match command {
-            Command::Catalog(command) => return self.run_catalog(*command, places, body),
+            Command::Catalog(command) => return self.run_catalog(*command, payloads, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
-            Command::Publish(publish) => return self.publish(&publish, places, false),
-            Command::Conclude(conclude) => return self.conclude(&conclude, places),
-            Command::Send(send) => return self.send(&send, places, SendMode::Each),
-            Command::Transfer(transfer) => return self.transfer(&transfer, places),
+            Command::Publish(publish) => return self.publish(&publish, payloads, false),
+            Command::Conclude(conclude) => return self.conclude(&conclude, payloads),
+            Command::Send(send) => return self.send(&send, payloads, SendMode::Each),
+            Command::Transfer(transfer) => return self.transfer(&transfer, payloads),
             Command::Confirm(confirm) => return self.confirm(&confirm, &[]),
             Command::ConfirmWithTally(it) => return self.confirm(&it.confirm, &it.tally.values()),
-            Command::Pull(pull) => return self.pull(&pull, places),
+            Command::Pull(pull) => return self.pull(&pull, payloads),
             Command::Receive(receive) => return self.receive(&receive, None),
             Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => return self.rewind(&rewind),
@@ -37,26 +36,26 @@ impl Machine<dyn Tables> {
             Command::RedriveSelected(it) => return self.redrive_selected(&it),
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(stop),
-            Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),
+            Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, payloads),
             Command::Discard(discard) => return self.discard(discard),
-            Command::Import(import) => return self.import(&import, places),
+            Command::Import(import) => return self.import(&import, payloads),
             Command::Close(close) => self.close(close),
-            Command::Keyed(keyed) => return self.keyed(keyed, places, body),
-            Command::Within(within) => return self.within(within, places, body),
+            Command::Keyed(keyed) => return self.keyed(keyed, payloads, body),
+            Command::Within(within) => return self.within(within, payloads, body),
             Command::Tick => return self.tick(),
-            Command::Deliver(deliver) => return self.take_in(deliver, places),
+            Command::Deliver(deliver) => return self.apply_deliveries(deliver, payloads),
             Command::Delivered(delivered) => return self.delivered(&delivered),
-            Command::TakeOver(take_over) => return self.take_over(take_over, places),
-            Command::TakeTopic(part) => return self.take_topic(part, places),
-            Command::GiveWay { bytes } => return self.give_way(bytes),
-            Command::Advance(advance) => return self.advance(&advance, places),
+            Command::TakeOver(take_over) => return self.take_over(take_over, payloads),
+            Command::TakeTopic(part) => return self.apply_topic_move(part, payloads),
+            Command::GiveWay { bytes } => return self.free_disk_space(bytes),
+            Command::Advance(advance) => return self.advance(&advance, payloads),
             Command::Replay(replay) => return self.replay(&replay),
             Command::SetState(set) => return self.set_state(&set),
             Command::StageState(stage) => return self.stage_state(&stage),
             Command::Migrate(migrate) => return self.migrate(&migrate),
             Command::StartRedo(start) => return self.start_redo(start),
             Command::StopRedo(stop) => self.stop_redo(stop),
-            Command::Redo(redo) => return self.redo(&redo, places),
+            Command::Redo(redo) => return self.redo(&redo, payloads),
         })
     }
 }

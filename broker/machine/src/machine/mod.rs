@@ -1,4 +1,5 @@
-//! The machine: rows in, batches in, outcomes out.
+//! [`Machine`], which owns the state of all other folders, and the work that spans them: batches,
+//! catalog updates, ticks, sweeps and queries. May use every folder.
 
 mod adopt;
 mod dispatch;
@@ -21,7 +22,7 @@ use millrace_model::{
 
 use crate::catalog::{CatalogState, format};
 use crate::deduplication::Deduplications;
-use crate::group::State;
+use crate::group::GroupState;
 use crate::jobs::cursor::Cursors;
 use crate::jobs::redrive_task::Redrives;
 use crate::messaging::inbox::Inboxes;
@@ -32,7 +33,7 @@ use crate::moves::topic::TopicMoves;
 use crate::plugin_state::import::StateImports;
 use crate::plugin_state::timers::Timers;
 use crate::plugin_state::values::StateGaps;
-use crate::queue::collection::{Changed, Queues};
+use crate::queue::collection::{ChangedQueue, Queues};
 use crate::queue::{Conditions, Receivable};
 use crate::rollout::redo::record::Redos;
 use crate::topic::Topics;
@@ -41,25 +42,21 @@ use sweep::Sweeps;
 /// The state machine of one group.
 ///
 /// Invariants:
-/// - The time of the group never goes back: a batch with an earlier time is applied at the time of
-///   the last.
-/// - Between two batches the rows hold everything: a machine opened from them goes on in the same
-///   way.
-/// - A command is refused as a whole or event by event; what is refused changes no row but cursors
-///   that only save work.
-/// - Every live entry, every parked event, every event for another group and every event that a
-///   topic keeps holds exactly one reference to its payload, and so does every dead row that waits
-///   to be swept.
+/// - The group's time never goes back. A batch with an earlier time is applied at the last time.
+/// - Between batches, the rows hold the whole state. A machine opened from them behaves the same.
+/// - A refused command or event changes no row, except cursors that only save work.
+/// - Each entry, parked event, outbox row and retained event holds exactly one reference to its
+///   payload. So does each dead row, until it is swept.
 #[derive(Debug)]
 pub struct Machine<T: Tables + ?Sized> {
     pub(crate) group: GroupId,
     /// The format whose rules apply: the cluster's in group 0, the adopted one in a data group.
     pub(crate) format: FormatVersion,
-    /// As a data group has stored it.
+    /// The restore and hold state that this data group has adopted.
     pub(crate) recovery: Recovery,
-    /// The names and vacancies of queues in other groups, during a command that has them.
+    /// The queues in other groups whose vacancies came with the running command.
     pub(crate) vacancies: BTreeMap<QueueId, (String, Vacancy)>,
-    pub(crate) state: State,
+    pub(crate) state: GroupState,
     pub(crate) catalog: CatalogState,
     pub(crate) queues: Queues,
     pub(crate) topics: Topics,
@@ -83,27 +80,27 @@ pub struct Machine<T: Tables + ?Sized> {
 /// The result of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// One outcome a command, in order.
+    /// One outcome per command, in order.
     pub outcomes: Vec<Outcome>,
-    /// Queues that the batch may have changed, with what can be received now; `None` when the queue
-    /// is gone.
+    /// The queues that the batch may have changed, each with its receivable count, or `None` if it
+    /// was removed.
     pub receivable: Vec<(QueueId, Option<Receivable>)>,
     /// Topics that the batch may have changed or removed.
     pub topics: Vec<TopicId>,
-    /// Whether the catalog changed, or what it knows of alarms (group 0).
+    /// Whether the catalog, its layout or its alarm state changed. Only set in group 0.
     pub catalog_changed: bool,
     /// The log space that the parts of each move took. `u64::MAX` if its copy is complete.
     pub copied: Vec<(Revision, u64)>,
 }
 
 impl<T: Tables + 'static> Machine<T> {
-    /// Opens a machine on its rows; empty tables are a new group. Reads cursors, configuration and
-    /// what was received or delayed, but never the entries of a backlog.
+    /// Opens a machine on its rows. Empty tables make a new group. Reads cursors, configuration,
+    /// and received or delayed entries, but never a backlog.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn open(group: GroupId, tables: T) -> Result<Self, Fault> {
-        let state = State::open(&tables)?;
+        let state = GroupState::open(&tables)?;
         let format = format::open(&tables)?;
         let moves = Moves::open(&tables)?;
         let cursors = Cursors::open(&tables)?;
@@ -137,13 +134,13 @@ impl<T: Tables + 'static> Machine<T> {
         })
     }
 
-    /// The rows.
+    /// Returns the tables.
     #[must_use]
     pub fn tables(&self) -> &T {
         &self.tables
     }
 
-    /// The tables, so that their owner can commit a batch or close them.
+    /// Returns the tables, so that their owner can commit a batch or close them.
     pub fn tables_mut(&mut self) -> &mut T {
         &mut self.tables
     }
@@ -166,8 +163,8 @@ impl<T: Tables + 'static> DerefMut for Machine<T> {
 }
 
 impl Machine<dyn Tables> {
-    /// Applies the body of the log entry `index`, as [`Batch::encode`] made it. All its writes are
-    /// made when this returns; making them one with the position is the tables' business.
+    /// Applies the encoded [`Batch`] of the log entry `index`. The caller must commit the writes
+    /// atomically with the log position.
     ///
     /// # Errors
     /// A [`Fault`] when the body or a row is damaged. The tables must not be kept then.
@@ -176,8 +173,8 @@ impl Machine<dyn Tables> {
         let (before, format) = (self.state.clone(), self.format);
         let layout = self.catalog.layout_version();
         self.state.at = self.state.at.max(batch.at);
-        let places: Vec<_> = batch.payloads(index, start).collect();
-        let mut places = &places[..];
+        let payloads: Vec<_> = batch.payloads(index, start).collect();
+        let mut payloads = &payloads[..];
         let mut outcomes = Vec::with_capacity(batch.items.len());
         let (mut copied, command_bytes) = (Vec::new(), start as usize / batch.items.len().max(1));
         for Item {
@@ -185,9 +182,10 @@ impl Machine<dyn Tables> {
             payload_lens,
         } in batch.items
         {
-            let (own, others) = places.split_at(payload_lens.len());
-            let bytes =
-                || command_bytes as u64 + own.iter().map(|it| u64::from(it.len)).sum::<u64>();
+            let (own_payloads, others) = payloads.split_at(payload_lens.len());
+            let bytes = || {
+                command_bytes as u64 + own_payloads.iter().map(|it| u64::from(it.len)).sum::<u64>()
+            };
             match &command {
                 Command::TakeTopic(it) if it.next == TopicStage::Finish => {
                     copied.push((it.revision, u64::MAX));
@@ -196,8 +194,8 @@ impl Machine<dyn Tables> {
                 Command::TakeOver(it) => copied.push((it.revision, bytes())),
                 _ => {}
             }
-            outcomes.push(self.run(command, own, body)?);
-            places = others;
+            outcomes.push(self.run(command, own_payloads, body)?);
+            payloads = others;
         }
         let (receivable, topics) = self.finish(&before)?;
         Ok(Applied {
@@ -223,7 +221,10 @@ impl Machine<dyn Tables> {
         self.conditions().recovery.is_held()
     }
 
-    pub(crate) fn finish(&mut self, before: &State) -> Result<(Vec<Changed>, Vec<TopicId>), Fault> {
+    pub(crate) fn finish(
+        &mut self,
+        before: &GroupState,
+    ) -> Result<(Vec<ChangedQueue>, Vec<TopicId>), Fault> {
         assert!(
             self.state.at >= before.at && self.state.revision >= before.revision,
             "time and revision of group {} do not go back",
@@ -236,7 +237,7 @@ impl Machine<dyn Tables> {
             self.state.at
         };
         let topics = self.topics.finish(&mut self.tables, expiry_at)?;
-        self.pass_dropped(&topics)?;
+        self.skip_dropped_events(&topics)?;
         self.cursors.finish(&mut self.tables);
         self.timers.finish(&mut self.tables);
         self.state_imports.finish(&mut self.tables);
@@ -251,13 +252,12 @@ impl Machine<dyn Tables> {
         Ok((self.queues.finish(&mut self.tables)?, topics))
     }
 
-    /// Reads everything from the rows again, after their keeper replaced them by those of a
-    /// snapshot.
+    /// Reloads all state, after the caller has replaced the rows with a snapshot.
     ///
     /// # Errors
     /// As [`Machine::open`]; the machine must not be used then.
     pub fn reload(&mut self) -> Result<(), Fault> {
-        self.state = State::open(&self.tables)?;
+        self.state = GroupState::open(&self.tables)?;
         self.format = format::open(&self.tables)?;
         self.recovery = crate::group::recovery::open(&self.tables)?;
         self.catalog = CatalogState::open(&self.tables, self.state.revision)?;
@@ -281,12 +281,12 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// What can be received from a queue now; `None` when there is no such queue.
+    /// Returns how much can be received from a queue, or `None` if it is not here.
     pub fn receivable(&self, queue: QueueId) -> Option<Receivable> {
         self.queues.get(queue).map(|queue| queue.receivable())
     }
 
-    /// What can be received from each queue now, in no order.
+    /// Returns each queue's receivable count, in unspecified order.
     pub fn queues_receivable(&self) -> Vec<(QueueId, Receivable)> {
         let queues = self.queues.iter();
         let receivable = queues.map(|(id, queue)| (id, queue.receivable()));
@@ -297,21 +297,21 @@ impl Machine<dyn Tables> {
     pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
         self.queues
             .iter()
-            .map(|(id, queue)| (id, queue.receivable(), queue.figures()))
+            .map(|(id, queue)| (id, queue.receivable(), queue.stats()))
     }
 
-    /// What is known of a queue; `None` when there is no such queue.
-    pub fn queue_figures(&self, queue: QueueId) -> Option<QueueFigures> {
-        self.queues.get(queue).map(|queue| queue.figures())
+    /// Returns a queue's statistics, or `None` if it is not here.
+    pub fn queue_stats(&self, queue: QueueId) -> Option<QueueFigures> {
+        self.queues.get(queue).map(|queue| queue.stats())
     }
 
-    /// What is known of a topic; `None` when no event was ever published to it.
+    /// Returns a topic's statistics, or `None` if the group has no row for it.
     #[must_use]
-    pub fn topic_figures(&self, topic: TopicId) -> Option<TopicFigures> {
-        self.topics.figures(topic)
+    pub fn topic_stats(&self, topic: TopicId) -> Option<TopicFigures> {
+        self.topics.stats(topic)
     }
 
-    /// The subscriptions that have parked events, and how many.
+    /// Returns the subscriptions that have parked events, with their counts.
     pub fn parked_events(&self) -> impl Iterator<Item = (SubscriptionId, u64)> {
         let counts = self
             .parked
@@ -320,30 +320,30 @@ impl Machine<dyn Tables> {
         counts.filter(|(id, count)| *count > 0 && !self.topic_moves.is_arriving(*id))
     }
 
-    /// The topics that have figures.
+    /// Returns the topics that have statistics.
     pub fn topics(&self) -> impl Iterator<Item = TopicId> {
         self.topics.ids()
     }
 
-    /// How many bytes of events the topics keep.
+    /// Returns the total size of all retained events.
     #[must_use]
-    pub fn kept_bytes(&self) -> u64 {
+    pub fn retained_bytes(&self) -> u64 {
         self.topics.bytes()
     }
 
-    /// The catalog (group 0; empty in a data group).
+    /// Returns the catalog, which is empty in a data group.
     #[must_use]
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.current()
     }
 
-    /// The revision: of the catalog in group 0, the adopted one in a data group.
+    /// Returns the catalog's revision in group 0, and the adopted revision in a data group.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.state.revision
     }
 
-    /// The group's time: the latest time of any applied entry.
+    /// Returns the group's time: the latest time of any applied batch.
     #[must_use]
     pub fn at(&self) -> Timestamp {
         self.state.at

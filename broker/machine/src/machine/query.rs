@@ -1,4 +1,4 @@
-//! Questions: answered from what is applied, between two batches.
+//! Answers read-only queries between two batches.
 
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::query::Audit;
@@ -13,7 +13,7 @@ use crate::catalog;
 use crate::deduplication::Deduplications;
 use crate::plugin_state::values;
 
-fn page(limit: u32) -> usize {
+fn page_size(limit: u32) -> usize {
     limit.min(limit::PAGE_ITEMS_MAX) as usize
 }
 
@@ -54,17 +54,17 @@ impl Machine<dyn Tables> {
             } => {
                 let page = self
                     .parked
-                    .page(&self.tables, *subscription, *after, page(*limit));
+                    .page(&self.tables, *subscription, *after, page_size(*limit));
                 page.map(Answer::Parked)
             }
             Query::Remembered {
                 scope,
                 key,
                 has_left,
-            } => self.remembered(*scope, key, *has_left),
+            } => self.recorded_outcome(*scope, key, *has_left),
             Query::Moving(id) => match self.moves.frozen(*id) {
                 Some(queue) => Ok(Answer::Moving(queue.entries())),
-                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.missing()))),
+                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.in_transit()))),
             },
             Query::Events {
                 topic,
@@ -78,7 +78,7 @@ impl Machine<dyn Tables> {
             } => {
                 let page = self
                     .topics
-                    .page(&self.tables, *topic, *wanted, page(*limit));
+                    .page(&self.tables, *topic, *wanted, page_size(*limit));
                 page.map(Answer::Events)
             }
             Query::Decisions { topic, sequence } => {
@@ -91,8 +91,9 @@ impl Machine<dyn Tables> {
                 Ok(Answer::Redrives(redrives))
             }),
             Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
-                let holds = |receipt: &&Receipt| queue.holds(self.state.at, receipt).is_ok();
-                let leased = receipts.iter().filter(holds);
+                let is_current =
+                    |receipt: &&Receipt| queue.check_receipt(self.state.at, receipt).is_ok();
+                let leased = receipts.iter().filter(is_current);
                 Ok(Answer::Leased(leased.copied().collect()))
             }),
             Query::LeasesOf { queue, nonce } => self.with_queue(*queue, |queue| {
@@ -103,7 +104,7 @@ impl Machine<dyn Tables> {
             }
             Query::Trail { before, limit } => {
                 let limit = (*limit).min(limit::PAGE_ITEMS_MAX);
-                let page = catalog::trail(&self.tables, &self.state, *before, limit)?;
+                let page = catalog::audit_log_page(&self.tables, &self.state, *before, limit)?;
                 Ok(Answer::Trail(page))
             }
             Query::Cursor(id) => Ok(match self.cursors.get(*id) {
@@ -115,7 +116,7 @@ impl Machine<dyn Tables> {
                 step,
                 of_next,
                 wanted,
-            } => self.state((*subscription, *step), *of_next, wanted),
+            } => self.state(*subscription, *step, *of_next, wanted),
             Query::Timers {
                 subscription,
                 step,
@@ -125,7 +126,7 @@ impl Machine<dyn Tables> {
                 None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
             },
             Query::Time => Ok(Answer::Time(self.state.at)),
-            Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
+            Query::Redos(subscription) => Ok(Answer::Redos(self.last_redos(*subscription))),
             Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
             Query::LinkRecord(scope, stream) => self.query_link_record(*scope, *stream),
@@ -135,17 +136,17 @@ impl Machine<dyn Tables> {
                 limit,
             } => self.query_link_buffer(*queue, *after, *limit),
             Query::Vacancy(id) => self.with_queue(*id, |it| Ok(Answer::Vacancy(it.vacancy()))),
-            Query::QueueFootprint(id) => self.with_queue(*id, |it| {
-                self.queue_footprint(*id, it).map(Answer::Footprint)
+            Query::QueueFootprint(id) => self.with_queue(*id, |queue| {
+                self.queue_footprint(*id, queue).map(Answer::Footprint)
             }),
             Query::TopicFootprint(id, subscriptions) => self
                 .topic_footprint(*id, subscriptions)
                 .map(Answer::Footprint),
-            Query::Audit => self.audited(),
+            Query::Audit => self.run_audit(),
         }
     }
 
-    fn audited(&self) -> Result<Answer, Fault> {
+    fn run_audit(&self) -> Result<Answer, Fault> {
         let (digest, rows) = self.digest()?;
         Ok(Answer::Audit(Audit {
             digest,
@@ -165,7 +166,8 @@ impl Machine<dyn Tables> {
     /// building. Refused if `step` is given and the cursor is at another step.
     fn state(
         &self,
-        (subscription, step): (SubscriptionId, Option<u64>),
+        subscription: SubscriptionId,
+        step: Option<u64>,
         of_next: bool,
         wanted: &StateSelection,
     ) -> Result<Answer, Fault> {
@@ -173,17 +175,18 @@ impl Machine<dyn Tables> {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
         };
         let migration = cursor.migration.as_ref();
-        let space = match of_next {
-            true => migration.map_or(0, |it| it.size.space),
-            false => cursor.state.space,
+        let space = if of_next {
+            migration.map_or(0, |it| it.size.space)
+        } else {
+            cursor.state.space
         };
         let found = values::find(&self.tables, &self.state_gaps, space, wanted)?;
         Ok(Answer::State(found))
     }
 
-    /// The remembered outcome of a request. Refused if the caller is wrong about whether the queue
-    /// has left this group.
-    fn remembered(
+    /// Returns the recorded outcome of a request. Refuses if the caller is wrong about whether the
+    /// queue has left this group.
+    fn recorded_outcome(
         &self,
         scope: KeyScope,
         key: &DeduplicationKey,
@@ -193,15 +196,15 @@ impl Machine<dyn Tables> {
             && has_left == self.queues.get(queue).is_some()
         {
             let refusal = if has_left {
-                // The caller does not know yet that the queue has left.
+                // This group has not frozen the queue yet.
                 Refusal::QueueMoving(queue.into())
             } else {
-                self.no_queue(queue)
+                self.missing_queue(queue)
             };
             return Ok(Answer::Refused(refusal));
         }
-        let recalled = Deduplications::recall(&self.tables, self.state.at, scope, key)?;
-        Ok(match recalled {
+        let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, key)?;
+        Ok(match earlier {
             Some(Err(refusal)) => Answer::Refused(refusal),
             Some(Ok(results)) => Answer::Remembered(Some(results)),
             None => Answer::Remembered(None),
@@ -215,7 +218,7 @@ impl Machine<dyn Tables> {
     ) -> Result<Answer, Fault> {
         match self.queues.get(id) {
             Some(queue) => answer(&queue),
-            None => Ok(Answer::Refused(self.no_queue(id))),
+            None => Ok(Answer::Refused(self.missing_queue(id))),
         }
     }
 }

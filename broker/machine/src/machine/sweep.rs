@@ -1,5 +1,5 @@
-//! Left-overs: rows of purged queues, and of deleted queues, subscriptions and topics, removed by
-//! ticks in steps.
+//! Removes dead rows in bounded steps: those of purged queues, and of deleted queues, subscriptions
+//! and topics.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,34 +8,39 @@ use millrace_model::base::row;
 use millrace_model::{Fault, Lane, QueueId, SubscriptionId, Tables, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::messaging::parked::Parked;
+use crate::messaging::parked::ParkedRow;
 use crate::plugin_state::values::{self, StateGaps};
-use crate::queue::{AckedEntry, Entry, Open};
+use crate::queue::{AckedEntry, Entry, OpenLane};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
-use crate::topic::{Kept, ROW_WORK_MAX};
+use crate::topic::{EventRow, ROW_WORK_MAX};
 
-/// A value that a plugin remembered is large, and takes as long to remove as so many small rows.
+/// Removing a plugin's value, which can be large, counts as this many small rows.
 const VALUE_WORK: usize = 16;
 
-/// Rows of one queue, parked list or topic that are dead: none of them is ever shown again.
+/// The sequences `next..until` of the dead rows of one queue, parked list or topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Sweep {
-    /// The first sequence that is left.
     next: u64,
-    /// Where the dead rows end.
     until: u64,
 }
 
-/// What is to be swept, by kind of row and by queue, subscription or topic.
+/// The pending sweeps, by row tag and owner id.
 ///
 /// Invariants:
-/// - Between two batches the rows of sweeps are as this list is.
-/// - The dead rows of one queue or list are below its head, so that sweeps of the same one join.
-/// - A dead row holds its reference until it is removed.
+/// - Between batches, the sweep rows match this map.
+/// - The dead rows of a queue or list are below its head, so a new sweep can extend a pending one.
+/// - A dead row holds its payload reference until it is removed.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
-    sweeps: BTreeMap<(u8, u32), Sweep>,
+    sweeps: BTreeMap<SweepId, Sweep>,
+}
+
+/// The tag of the dead rows, and the id of their owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SweepId {
+    kind: u8,
+    id: u32,
 }
 
 impl Sweeps {
@@ -44,8 +49,8 @@ impl Sweeps {
         each_tagged(tables, keys::SWEEP, |key, value| {
             let kind = key.get(1).copied();
             let id = key.get(1..).and_then(keys::number);
-            let id = kind.zip(id).ok_or_else(|| damaged("a sweep"))?;
-            sweeps.insert(id, row::decode("a sweep", value)?);
+            let (kind, id) = kind.zip(id).ok_or_else(|| damaged("a sweep"))?;
+            sweeps.insert(SweepId { kind, id }, row::decode("a sweep", value)?);
             Ok(())
         })?;
         Ok(Self { sweeps })
@@ -55,52 +60,56 @@ impl Sweeps {
         self.sweeps.is_empty()
     }
 
-    /// The entries of these sequences are dead.
-    pub(crate) fn entries(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
-        self.add(tables, (keys::ENTRY, queue.0), dead);
+    pub(crate) fn add_entries(
+        &mut self,
+        tables: &mut dyn Tables,
+        queue: QueueId,
+        dead: Range<u64>,
+    ) {
+        self.add(tables, keys::ENTRY, queue.0, dead);
     }
 
-    /// These turns of lanes are over.
-    pub(crate) fn turns(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
-        self.add(tables, (keys::TURN, queue.0), dead);
+    pub(crate) fn add_turns(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
+        self.add(tables, keys::TURN, queue.0, dead);
     }
 
-    /// The acked entries of these sequences are dead.
-    pub(crate) fn acked(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
-        self.add(tables, (keys::ACKED, queue.0), dead);
+    pub(crate) fn add_acked(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
+        self.add(tables, keys::ACKED, queue.0, dead);
     }
 
-    /// The parked events of these sequences are dead.
-    pub(crate) fn parked(
+    pub(crate) fn add_parked(
         &mut self,
         tables: &mut dyn Tables,
         subscription: SubscriptionId,
         dead: Range<u64>,
     ) {
-        self.add(tables, (keys::PARKED, subscription.0), dead);
+        self.add(tables, keys::PARKED, subscription.0, dead);
     }
 
-    /// The events of these sequences, which a topic kept, are dead.
-    pub(crate) fn kept(&mut self, tables: &mut dyn Tables, topic: TopicId, dead: Range<u64>) {
-        self.add(tables, (keys::KEPT, topic.0), dead);
+    pub(crate) fn add_retained(
+        &mut self,
+        tables: &mut dyn Tables,
+        topic: TopicId,
+        dead: Range<u64>,
+    ) {
+        self.add(tables, keys::RETAINED, topic.0, dead);
     }
 
-    /// What a plugin remembered in this space is forgotten.
-    pub(crate) fn space(&mut self, tables: &mut dyn Tables, space: u32) {
-        self.add(tables, (keys::VALUE, space), 0..1);
+    pub(crate) fn add_space(&mut self, tables: &mut dyn Tables, space: u32) {
+        self.add(tables, keys::VALUE, space, 0..1);
     }
 
-    fn add(&mut self, tables: &mut dyn Tables, id: (u8, u32), dead: Range<u64>) {
+    fn add(&mut self, tables: &mut dyn Tables, kind: u8, id: u32, dead: Range<u64>) {
         if dead.is_empty() {
             return;
         }
-        let sweep = self.sweeps.entry(id).or_insert(Sweep {
+        let sweep = self.sweeps.entry(SweepId { kind, id }).or_insert(Sweep {
             next: dead.start,
             until: dead.start,
         });
-        assert!(sweep.until <= dead.start, "rows die in order");
+        assert!(sweep.until <= dead.start, "dead ranges are added in order");
         sweep.until = dead.end;
-        tables.put(&keys::sweep(id.0, id.1), row::encode(sweep));
+        tables.put(&keys::sweep(kind, id), row::encode(sweep));
     }
 
     /// Removes dead rows, at most `budget` of them. Adds the entries among them to `swept`.
@@ -118,9 +127,9 @@ impl Sweeps {
             let removed = sweep.step(tables, gaps, id, budget - work, swept)?;
             if sweep.next == sweep.until {
                 self.sweeps.remove(&id);
-                tables.remove(&keys::sweep(id.0, id.1));
+                tables.remove(&keys::sweep(id.kind, id.id));
             } else {
-                tables.put(&keys::sweep(id.0, id.1), row::encode(sweep));
+                tables.put(&keys::sweep(id.kind, id.id), row::encode(sweep));
             }
             work += removed;
         }
@@ -128,14 +137,14 @@ impl Sweeps {
         Ok(work)
     }
 
-    /// The dead rows of a queue or list: those to be found below its head.
+    /// Returns the sequences that are still to be swept.
     pub(crate) fn dead(&self, kind: u8, id: u32) -> Option<Range<u64>> {
         self.sweeps
-            .get(&(kind, id))
+            .get(&SweepId { kind, id })
             .map(|sweep| sweep.next..sweep.until)
     }
 
-    /// Checks the rows against memory, and adds what is wrong to `violations`.
+    /// Checks the sweeps against their rows.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
@@ -153,38 +162,41 @@ impl Sweeps {
 }
 
 impl Sweep {
-    /// Removes rows with up to `budget` of work; moves `next` behind them, to the end when none is
-    /// left.
+    /// Removes rows within `budget`, and advances `next` past them. Returns the work done.
     fn step(
         &mut self,
         tables: &mut dyn Tables,
         gaps: &StateGaps,
-        (kind, id): (u8, u32),
+        SweepId { kind, id }: SweepId,
         budget: usize,
         swept: &mut Vec<(QueueId, u64)>,
     ) -> Result<usize, Fault> {
         if kind == keys::VALUE {
-            let most = budget.div_ceil(VALUE_WORK);
-            let removed = values::sweep(tables, gaps, id, most)?;
-            if removed < most {
+            let max = budget.div_ceil(VALUE_WORK);
+            let removed = values::sweep(tables, gaps, id, max)?;
+            if removed < max {
                 self.next = self.until;
             }
             return Ok(budget.min(removed * VALUE_WORK));
         }
         let from = keys::sequenced(kind, id, self.next);
         let until = keys::sequenced(kind, id, self.until);
-        // A row of events takes as long as many others.
-        let row_work = if kind == keys::KEPT { ROW_WORK_MAX } else { 1 };
-        let most = budget.div_ceil(row_work);
-        let rows = tables.scan(&from, &until, most)?;
+        // A row of events costs as much as many other rows.
+        let row_work = if kind == keys::RETAINED {
+            ROW_WORK_MAX
+        } else {
+            1
+        };
+        let max = budget.div_ceil(row_work);
+        let rows = tables.scan(&from, &until, max)?;
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("a sweep"))?;
-            remove(tables, (kind, id), sequence, value)?;
+            remove_dependents(tables, kind, id, sequence, value)?;
             tables.remove(key);
             swept.extend((kind == keys::ENTRY).then_some((QueueId(id), sequence)));
             self.next = sequence + 1;
         }
-        if rows.len() < most {
+        if rows.len() < max {
             self.next = self.until;
         }
         Ok(budget.min(rows.len() * row_work))
@@ -202,7 +214,7 @@ fn remove_lane(
     let key = keys::open_lane(queue, Lane(u64::from_be_bytes(lane)));
     let open = tables
         .get(&key)?
-        .map(|row| Open::decode(&row))
+        .map(|row| OpenLane::decode(&row))
         .transpose()?;
     if open.is_some_and(|open| open.turn == turn) {
         tables.remove(&key);
@@ -210,24 +222,25 @@ fn remove_lane(
     Ok(())
 }
 
-/// Removes what belongs to a dead row.
-fn remove(
+/// Releases the payloads of a dead row, and removes its index rows.
+fn remove_dependents(
     tables: &mut dyn Tables,
-    (kind, id): (u8, u32),
+    kind: u8,
+    id: u32,
     sequence: u64,
     value: &[u8],
 ) -> Result<(), Fault> {
     if kind == keys::PARKED {
-        tables.release(Parked::decode(value)?.payload, 1);
+        tables.release(ParkedRow::decode(value)?.payload, 1);
         return Ok(());
     }
     if kind == keys::ACKED {
         tables.release(AckedEntry::decode(value)?.payload, 1);
         return Ok(());
     }
-    if kind == keys::KEPT {
-        let kept = Kept::decode(value)?;
-        kept.payloads().for_each(|it| tables.release(it, 1));
+    if kind == keys::RETAINED {
+        let events = EventRow::decode(value)?;
+        events.payloads().for_each(|it| tables.release(it, 1));
         return Ok(());
     }
     if kind == keys::TURN {

@@ -1,30 +1,29 @@
-//! A tick: everything that is due is done, in bounded steps.
+//! Ticks, which do the work that is due in bounded steps.
 
 use millrace_model::{Fault, Outcome, Tables, Timestamp, limit};
 
 use super::Machine;
 use crate::topic::ROW_WORK_MAX;
 
-/// Shares of a tick, so that no kind of work keeps the others waiting: half for queues, a quarter
-/// for deduplication windows, an eighth for what topics keep, the rest for sweeps. What is left
-/// then is for redrives, and for queues and topics again.
+/// The shares of a tick, so that no kind of work starves the others. Sweeps get the rest. Unused
+/// budget goes to redrives, and then to queues and topics again.
 const QUEUES_SHARE: usize = limit::TICK_WORK_MAX / 2;
-const WINDOWS_SHARE: usize = limit::TICK_WORK_MAX / 4;
+const IDEMPOTENCY_SHARE: usize = limit::TICK_WORK_MAX / 4;
 const TOPICS_SHARE: usize = limit::TICK_WORK_MAX / 8;
 
-const _: () = assert!(QUEUES_SHARE + WINDOWS_SHARE + TOPICS_SHARE < limit::TICK_WORK_MAX);
+const _: () = assert!(QUEUES_SHARE + IDEMPOTENCY_SHARE + TOPICS_SHARE < limit::TICK_WORK_MAX);
 const _: () = assert!(TOPICS_SHARE >= ROW_WORK_MAX);
 
 impl Machine<dyn Tables> {
-    /// Does what is due, at most [`limit::TICK_WORK_MAX`] things of it.
+    /// Does the work that is due, up to [`limit::TICK_WORK_MAX`] units.
     pub(crate) fn tick(&mut self) -> Result<Outcome, Fault> {
         self.queues.list_touched();
-        self.topics.write_fresh(&mut self.tables);
+        self.topics.write_pending(&mut self.tables);
         let mut left = limit::TICK_WORK_MAX;
         left -= self.expire_queues(QUEUES_SHARE)?;
         left -= self
             .deduplications
-            .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
+            .expire(&mut self.tables, &mut self.state, IDEMPOTENCY_SHARE)?;
         left -= self.expire_topics(TOPICS_SHARE)?;
         left -= self.expire_state_import();
         left -= self.sweep(left)?;
@@ -53,7 +52,7 @@ impl Machine<dyn Tables> {
             .expire_due(&mut self.tables, self.state.at, budget)
     }
 
-    /// Queues whose work is due first come first.
+    /// Does the due work of queues, earliest first.
     fn expire_queues(&mut self, budget: usize) -> Result<usize, Fault> {
         let at = self.state.at;
         let mut work = 0;
@@ -64,13 +63,13 @@ impl Machine<dyn Tables> {
             let (done, dead) = self
                 .queues
                 .expire(&mut self.tables, at, id, budget - work)?;
-            self.bury(dead)?;
+            self.move_dead_letters(dead)?;
             work += done;
         }
         Ok(work)
     }
 
-    /// When a tick has work; `None` when nothing will ever be due without another command.
+    /// Returns when a tick next has work, or `None` if only a command can create any.
     #[must_use]
     pub fn next_due(&self) -> Option<Timestamp> {
         let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
@@ -94,13 +93,12 @@ impl Machine<dyn Tables> {
 }
 
 impl Machine<dyn Tables> {
-    /// Drops the oldest events of the topic that keeps most, in bounded steps: queues must not
-    /// refuse events for lack of space while topics keep some.
-    pub(crate) fn give_way(&mut self, bytes: u64) -> Result<Outcome, Fault> {
-        self.topics.write_fresh(&mut self.tables);
+    /// Drops the oldest retained events of the largest topic, in a bounded step.
+    pub(crate) fn free_disk_space(&mut self, bytes: u64) -> Result<Outcome, Fault> {
+        self.topics.write_pending(&mut self.tables);
         let work = self
             .topics
-            .give_way(&mut self.tables, bytes, limit::TICK_WORK_MAX)?;
+            .free_disk_space(&mut self.tables, bytes, limit::TICK_WORK_MAX)?;
         Ok(Outcome::Ticked { work: work as u64 })
     }
 }

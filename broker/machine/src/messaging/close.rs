@@ -1,4 +1,4 @@
-//! Closes a queue before it is deleted on a condition.
+//! Closes a queue before a conditional deletion, so that the condition stays true.
 
 use millrace_model::log::command::Close;
 use millrace_model::{Outcome, QueueId, Refusal, Tables, WhichQueue};

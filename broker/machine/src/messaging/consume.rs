@@ -1,4 +1,4 @@
-//! Leases begin, end or go on: the commands for the entries of one queue.
+//! The commands of consumers on one queue: receive, settle, rewind and purge.
 
 use millrace_model::log::command::{Purge, Receive, Rewind, Settle};
 use millrace_model::{Fault, Outcome, Refusal, Tables};
@@ -20,21 +20,21 @@ impl Machine<dyn Tables> {
         let at = self.state.at;
         let (leases, mut dead) = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.
-        let over = leases.iter().filter(|lease| lease.visible_at <= at);
-        let over = over.map(|lease| lease.receipt.sequence);
-        dead.extend(queue.end_at_once(&mut self.tables, at, over)?);
-        self.bury(dead)?;
+        let ended = leases.iter().filter(|lease| lease.visible_at <= at);
+        let ended = ended.map(|lease| lease.receipt.sequence);
+        dead.extend(queue.end_zero_leases(&mut self.tables, at, ended)?);
+        self.move_dead_letters(dead)?;
         Ok(Outcome::Received(leases))
     }
 
-    /// Settles leases, each as its consumer asks. Dead letters move on.
+    /// Settles leases, and moves the resulting dead letters.
     pub(crate) fn settle(&mut self, settle: &Settle) -> Result<Outcome, Fault> {
         let Some(queue) = self.queues.touch(settle.queue) else {
             return Ok(self.refuse_queue(settle.queue));
         };
         let result = queue.settle(&mut self.tables, self.state.at, settle)?;
         let mut settled = result.settled;
-        self.bury(result.dead)?;
+        self.move_dead_letters(result.dead)?;
         for (ordinal, receipt) in result.gone {
             if let Err(refusal) = self.ack_dead_letter(&receipt)? {
                 settled.done -= 1;
@@ -45,7 +45,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Settled(settled))
     }
 
-    /// Brings acked entries back.
+    /// Restores acked entries.
     pub(crate) fn rewind(&mut self, rewind: &Rewind) -> Result<Outcome, Fault> {
         let Some(queue) = self.queues.touch(rewind.queue) else {
             return Ok(self.refuse_queue(rewind.queue));
@@ -57,7 +57,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Rewound(rewound))
     }
 
-    /// Deletes one entry, or all at once; the rows of all are swept by ticks.
+    /// Deletes one entry, or all of them. In the second case, later ticks sweep the rows.
     pub(crate) fn purge(&mut self, purge: Purge) -> Result<Outcome, Fault> {
         let id = purge.queue;
         let Some(queue) = self.queues.touch(id) else {
@@ -68,9 +68,9 @@ impl Machine<dyn Tables> {
             return Ok(was_there.map_or_else(Outcome::Refused, |it| Outcome::Purged(it.into())));
         }
         let purged = queue.purge();
-        self.sweeps.entries(&mut self.tables, id, purged.rows);
-        self.sweeps.turns(&mut self.tables, id, purged.turns);
-        self.sweeps.acked(&mut self.tables, id, purged.acked);
+        self.sweeps.add_entries(&mut self.tables, id, purged.rows);
+        self.sweeps.add_turns(&mut self.tables, id, purged.turns);
+        self.sweeps.add_acked(&mut self.tables, id, purged.acked);
         Ok(Outcome::Purged(purged.entries))
     }
 }

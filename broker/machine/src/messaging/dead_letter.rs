@@ -1,8 +1,9 @@
-//! Entries become dead letters, and a late ack deletes one that nobody has received yet.
+//! Moves entries to dead-letter queues, and lets a late ack delete a dead letter that has not been
+//! received yet.
 //!
-//! The last lease of a dead letter is stored like a deduplication key of its source queue, so the
-//! record expires and moves like one. Its nonce must match: the right to ack in the source must not
-//! be enough to delete arbitrary dead letters.
+//! The last lease of a dead letter is stored as an idempotency record of its source queue, so it
+//! expires and moves like one. Its nonce must match, because the right to ack in the source queue
+//! must not be enough to delete arbitrary dead letters.
 
 use millrace_model::log::command::{CarriedTo, EventDeduplication};
 use millrace_model::log::outcome::Accepted;
@@ -12,11 +13,11 @@ use millrace_model::{
 
 use crate::Machine;
 use crate::deduplication::{Deduplications, Marker};
-use crate::queue::Dead;
+use crate::queue::DeadEntry;
 
 impl Machine<dyn Tables> {
     /// Moves entries to their dead-letter queues.
-    pub(crate) fn bury(&mut self, dead: Vec<Dead>) -> Result<(), Fault> {
+    pub(crate) fn move_dead_letters(&mut self, dead: Vec<DeadEntry>) -> Result<(), Fault> {
         for dead in dead {
             if let Some(group) = self.remote_dead_letter_group(&dead) {
                 let to = CarriedTo::DeadLetter {
@@ -24,12 +25,14 @@ impl Machine<dyn Tables> {
                     marks: dead.marks,
                     letter: dead.letter,
                 };
-                self.send_on(group, dead.payload, self.state.at, to);
+                self.send_to_group(group, dead.payload, self.state.at, to);
                 continue;
             }
             let scope = KeyScope::Queue(dead.from);
             let key = dead.nonce.map(|it| last_lease(dead.letter.sequence, it));
-            let sequence = self.queues.bury(&mut self.tables, self.state.at, dead)?;
+            let sequence = self
+                .queues
+                .append_dead_letter(&mut self.tables, self.state.at, dead)?;
             if let Some(key) = key.filter(|_| self.format.has(Feature::LateSettlement)) {
                 let window_ms = limit::LATE_ACK_MS;
                 let letter = Accepted {
@@ -39,20 +42,15 @@ impl Machine<dyn Tables> {
                     stamp: Stamp::None,
                 };
                 let (once, result) = (EventDeduplication { key, window_ms }, [Ok(letter)]);
-                self.deduplications.remember(
-                    &mut self.tables,
-                    &self.state,
-                    scope,
-                    &once,
-                    &result,
-                )?;
+                self.deduplications
+                    .record(&mut self.tables, &self.state, scope, &once, &result)?;
             }
         }
         Ok(())
     }
 
-    /// Where a partition sends its dead letters, if their queue is not here.
-    fn remote_dead_letter_group(&self, dead: &Dead) -> Option<GroupId> {
+    /// Returns the group of a partition's dead-letter queue, if that is another group.
+    fn remote_dead_letter_group(&self, dead: &DeadEntry) -> Option<GroupId> {
         let known = self
             .queues
             .get(dead.from)?
@@ -64,13 +62,13 @@ impl Machine<dyn Tables> {
         (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
     }
 
-    /// Deletes the dead letter that the end of a receipt's lease made, unless it was received
-    /// since. Refused while a move hides the letter or its record.
+    /// Deletes the dead letter that resulted from the receipt's lease, unless it was received
+    /// since. Refuses while the dead letter or its record is in transit.
     pub(crate) fn ack_dead_letter(
         &mut self,
         receipt: &Receipt,
     ) -> Result<Result<(), Refusal>, Fault> {
-        let source = self.queues.get(receipt.queue).expect("it was settled");
+        let source = self.queues.get(receipt.queue).expect("the queue is local");
         let rule = source.rules().dead_letter;
         let whole = source
             .rules()
@@ -82,9 +80,9 @@ impl Machine<dyn Tables> {
         };
         let scope = KeyScope::Queue(receipt.queue);
         let key = last_lease(receipt.sequence, receipt.nonce);
-        let found = Deduplications::recall(&self.tables, self.state.at, scope, &key)?;
+        let found = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
         if found.is_none()
-            && source.coming().is_some()
+            && source.incoming().is_some()
             && receipt.receive_count >= rule.receives_max
         {
             return Ok(Err(Refusal::QueueMoving(receipt.queue.into())));

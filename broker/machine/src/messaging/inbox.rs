@@ -1,32 +1,30 @@
-//! What other groups have accepted for this one is taken in, exactly once.
+//! Applies the deliveries that other groups send to this one, exactly once.
 //!
-//! Each source numbers what it carries; the last number taken in is a row here. Whoever carries the
-//! same twice, because an answer was lost or the leader changed, changes nothing the second time.
+//! Each source numbers its deliveries, and the inbox stores the last number applied. So a batch
+//! that is sent again after a lost response or a change of leader has no effect.
 
 use millrace_model::log::command::{Carried, CarriedTo, Deliver, Park};
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::parked::Parked;
-use super::payloads::place;
+use super::parked::ParkedRow;
+use super::payloads::payload_at;
 use super::plan;
 use crate::Machine;
-use crate::moves::topic::Phase;
 use crate::queue::Arrival;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
-/// How far one source was taken in.
+/// The progress of the deliveries from one source group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Inbox {
-    /// The last sequence of the source's outbox that was taken in.
+    /// The last applied sequence of the source's outbox.
     pub(crate) last: u64,
     /// How many items were dropped because their queue or subscription was deleted.
     pub(crate) dropped: u64,
 }
 
-/// How far each source was taken in.
 pub(crate) type Inboxes = Records<Inbox>;
 
 impl Record for Inbox {
@@ -35,31 +33,31 @@ impl Record for Inbox {
     const NAME: &str = "an inbox";
 
     fn violation(&self) -> Option<&'static str> {
-        (self.dropped > self.last).then_some("more was dropped than taken in")
+        (self.dropped > self.last).then_some("more deliveries were dropped than applied")
     }
 }
 
 impl Inbox {
-    /// Notes what was taken in, or dropped for want of a place.
-    pub(crate) fn take(&mut self, sequence: u64, has_place: bool) {
+    /// Advances past a delivery that was stored or dropped.
+    pub(crate) fn advance(&mut self, sequence: u64, is_stored: bool) {
         assert_eq!(
             sequence,
             self.last + 1,
-            "everything is taken in once and in order"
+            "deliveries are applied once and in order"
         );
         self.last = sequence;
-        self.dropped += u64::from(!has_place);
+        self.dropped += u64::from(!is_stored);
     }
 }
 
 impl Machine<dyn Tables> {
-    /// Takes in the deliveries that another group accepted. Skips those taken in before, and takes
-    /// none after a gap in the sequences. Stops at a delivery for a queue that the source is
-    /// handing over, until that queue has begun here.
-    pub(crate) fn take_in(
+    /// Applies deliveries from another group. Skips duplicates, and ignores a batch that follows a
+    /// gap. Stops at a delivery whose queue is moving here from the same source and has not opened
+    /// yet.
+    pub(crate) fn apply_deliveries(
         &mut self,
         deliver: Deliver,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         if deliver.revision > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
@@ -69,22 +67,24 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Carried(last));
         }
         for (sequence, carried) in (deliver.first..).zip(deliver.items) {
-            let payload = place(places, carried.payload)?;
+            let payload = payload_at(payloads, carried.payload)?;
             if sequence <= self.inboxes.touch(deliver.source).last {
                 continue;
             }
             if self.must_wait(deliver.source, &carried.to) {
                 break;
             }
-            let has_place = self.take_in_one(carried, payload)?;
-            self.inboxes.touch(deliver.source).take(sequence, has_place);
+            let is_stored = self.apply_delivery(carried, payload)?;
+            self.inboxes
+                .touch(deliver.source)
+                .advance(sequence, is_stored);
         }
         let last = self.inboxes.touch(deliver.source).last;
         Ok(Outcome::Carried(last))
     }
 
-    /// Whether something must wait until its queue has begun here: then its place in the queue is
-    /// known.
+    /// Whether a delivery must wait until its queue or topic has opened here. Only then is its
+    /// sequence known.
     fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
         match to {
             CarriedTo::Queue { queue, .. }
@@ -92,29 +92,29 @@ impl Machine<dyn Tables> {
             | CarriedTo::Repaired { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
             CarriedTo::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
-                phase.is_some_and(|it| it.onward().is_none() && !it.accepts_events())
+                phase.is_some_and(|it| it.forward_to().is_none() && !it.accepts_events())
             }
         }
     }
 
-    /// The group to forward a delivery to: the one that the queue moved to, or the one that is
-    /// handing the queue over, which sends the delivery back later.
-    pub(crate) fn sent_on_to(&self, queue: QueueId) -> Option<GroupId> {
-        let onward = self.moves.onward(queue);
-        onward.or_else(|| self.moves.awaited_from(queue))
+    /// Returns the group to forward a delivery to: the target of the queue's move, or the source of
+    /// an awaited queue, which sends the delivery back later.
+    pub(crate) fn forwarding_target(&self, queue: QueueId) -> Option<GroupId> {
+        let target = self.moves.forward_to(queue);
+        target.or_else(|| self.moves.awaited_from(queue))
     }
 
-    /// The group for a new delivery to a queue that the catalog places in `known`. The pointer
-    /// from an earlier stay in this group is not used, because its target may be dissolved.
+    /// Returns the group for a new delivery to a queue that the catalog places in `known`. Ignores
+    /// the forwarding record of an earlier stay here, because its target may be dissolved.
     pub(crate) fn route_to(&self, queue: QueueId, known: GroupId) -> GroupId {
-        self.sent_on_to(queue)
+        self.forwarding_target(queue)
             .filter(|_| known == self.group)
             .unwrap_or(known)
     }
 
-    /// Takes in one item. Returns false if its queue or subscription is gone. A full queue or list
-    /// takes it anyway, because it was already acknowledged.
-    pub(crate) fn take_in_one(
+    /// Applies one delivery or park. Returns `false` if its queue or subscription was deleted.
+    /// Limits do not apply, because the event was already acknowledged.
+    pub(crate) fn apply_delivery(
         &mut self,
         carried: Carried,
         payload: PayloadRef,
@@ -128,10 +128,10 @@ impl Machine<dyn Tables> {
             letter: None,
             accepted_at: Some(at),
             marks,
-            how: Entrance::Delivered,
+            entrance: Entrance::Delivered,
             is_repair,
         };
-        let has_place = match carried.to {
+        let is_stored = match carried.to {
             CarriedTo::Queue {
                 queue,
                 delay_ms,
@@ -141,7 +141,7 @@ impl Machine<dyn Tables> {
                 queue,
                 delay_ms,
                 marks,
-            } => self.take_in_entry(queue, arrival(delay_ms, marks))?,
+            } => self.apply_entry(queue, arrival(delay_ms, marks))?,
             CarriedTo::DeadLetter {
                 queue,
                 marks,
@@ -149,10 +149,10 @@ impl Machine<dyn Tables> {
             } => {
                 let arrival = Arrival {
                     letter: Some(letter),
-                    how: Entrance::DeadLetter,
+                    entrance: Entrance::DeadLetter,
                     ..arrival(Some(0), marks)
                 };
-                self.take_in_entry(queue, arrival)?
+                self.apply_entry(queue, arrival)?
             }
             CarriedTo::Parked {
                 subscription,
@@ -169,19 +169,19 @@ impl Machine<dyn Tables> {
                     plugin,
                     fuel,
                 };
-                self.park_carried(at, &park, payload)?
+                self.apply_park(at, &park, payload)?
             }
         };
-        if has_place {
+        if is_stored {
             self.tables.retain(payload, 1);
         }
-        Ok(has_place)
+        Ok(is_stored)
     }
 
-    fn take_in_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
+    fn apply_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
         if self.queues.touch(queue).is_some() {
             self.enqueue(queue, arrival)?;
-        } else if let Some(group) = self.sent_on_to(queue) {
+        } else if let Some(group) = self.forwarding_target(queue) {
             self.forward(group, queue, arrival);
         } else {
             return Ok(false);
@@ -189,43 +189,43 @@ impl Machine<dyn Tables> {
         Ok(true)
     }
 
-    fn park_carried(
+    fn apply_park(
         &mut self,
         at: Timestamp,
         park: &Park,
         payload: PayloadRef,
     ) -> Result<bool, Fault> {
-        let phase = self.topic_moves.phase_of(park.subscription);
-        if let Some(group) = phase.and_then(Phase::onward) {
-            self.send_on(group, payload, at, plan::list(park));
+        if let Some(group) = self.topic_moves.forward_to(park.subscription) {
+            self.send_to_group(group, payload, at, plan::remote_park(park));
             return Ok(true);
         }
-        let gone = keys::numbered(keys::GONE, park.subscription.0);
-        if self.tables.get(&gone)?.is_some() {
+        let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, park.subscription.0);
+        if self.tables.get(&deleted_key)?.is_some() {
             return Ok(false);
         }
-        let parked = Parked::new(park, payload, at, None);
+        let parked = ParkedRow::new(park, payload, at, None);
         self.parked
             .park(&mut self.tables, park.subscription, &parked);
         Ok(true)
     }
 
-    /// The last sequence of the outbox of `source` that was taken in here.
+    /// Returns the last sequence that was applied from the outbox of `source`.
     #[must_use]
-    pub fn taken_in(&self, source: GroupId) -> u64 {
+    pub fn last_applied(&self, source: GroupId) -> u64 {
         self.inboxes.get(source).map_or(0, |inbox| inbox.last)
     }
 
-    /// The last sequence that was accepted from each other group.
+    /// Returns the last sequence that was applied from each other group.
     pub fn inboxes(&self) -> impl Iterator<Item = (GroupId, u64)> {
         self.inboxes
             .iter()
             .map(|(source, inbox)| (source, inbox.last))
     }
 
-    /// How much was carried here from each other group and found no place any more.
-    pub fn dropped(&self) -> impl Iterator<Item = (GroupId, u64)> {
-        let boxes = self.inboxes.iter();
-        boxes.map(|(source, inbox)| (source, inbox.dropped))
+    /// Returns the number of deliveries from each group whose destination had been deleted.
+    pub fn dropped_deliveries(&self) -> impl Iterator<Item = (GroupId, u64)> {
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.dropped))
     }
 }

@@ -1,8 +1,8 @@
-//! What this group accepted for others, until they have taken it in.
+//! Stores deliveries for other groups until those groups confirm them.
 //!
-//! The entry that accepts an event writes a row for each delivery into another group; the leader
-//! carries rows over in order ([`crate::Cargo`]) and drops those that were taken in. A row holds a
-//! reference, so that the payload stays.
+//! The log entry that accepts an event writes a row for each remote delivery. The leader sends the
+//! rows in order ([`OutboxBatch`]), and drops them once they are confirmed. Each row holds a
+//! reference to its payload.
 
 use std::collections::BTreeMap;
 
@@ -18,36 +18,32 @@ use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 use crate::storage::scan::{damaged, each_row, each_tagged};
 
-/// The row of one delivery or park that another group has to take in.
+/// The row of one delivery or park for another group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Outgoing {
-    /// The stored event.
+pub(crate) struct OutboxRow {
     pub(crate) payload: PayloadRef,
-    /// What its plan was made against.
+    /// The catalog revision that the target must have adopted.
     pub(crate) revision: Revision,
-    /// When it was accepted.
     pub(crate) accepted_at: Timestamp,
-    /// Where it goes.
     pub(crate) to: CarriedTo,
 }
 
-impl Outgoing {
+impl OutboxRow {
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Fault> {
         row::decode("an event for another group", value)
     }
 }
 
-/// How much waits for one other group.
+/// The cursors of the deliveries that wait for one other group.
 ///
-/// Invariants: `first <= next`; the rows have the sequences from `first` to before `next`, without
-/// a gap; `bytes` sums the sizes of their events.
+/// Invariant: the rows have exactly the sequences `first..next`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outbox {
     /// The sequence of the first row.
     pub first: u64,
     /// The sequence of the next row.
     pub next: u64,
-    /// The sum of the sizes of their events, in bytes, each counted once a row.
+    /// The total size of the rows' events. An event counts once for each row.
     pub bytes: u64,
 }
 
@@ -62,14 +58,13 @@ impl Default for Outbox {
 }
 
 impl Outbox {
-    /// How many rows there are.
+    /// Returns the number of waiting deliveries.
     #[must_use]
     pub fn rows(&self) -> u64 {
         self.next - self.first
     }
 }
 
-/// The outboxes for all groups that anything was ever accepted for.
 pub(crate) type Outboxes = Records<Outbox>;
 
 impl Record for Outbox {
@@ -86,8 +81,11 @@ impl Record for Outbox {
 }
 
 impl Outboxes {
-    /// Whether more may wait for all of `groups`.
-    pub(crate) fn room(&self, groups: impl IntoIterator<Item = GroupId>) -> Result<(), Refusal> {
+    /// Refuses if the outbox for any of `groups` is full.
+    pub(crate) fn check_capacity(
+        &self,
+        groups: impl IntoIterator<Item = GroupId>,
+    ) -> Result<(), Refusal> {
         for group in groups {
             let is_full = |outbox: &Outbox| {
                 outbox.rows() >= limit::OUTBOX_ROWS_MAX || outbox.bytes >= limit::OUTBOX_BYTES_MAX
@@ -99,8 +97,8 @@ impl Outboxes {
         Ok(())
     }
 
-    /// Adds a row. The reference to the payload is the caller's to count.
-    pub(crate) fn push(&mut self, tables: &mut dyn Tables, to: GroupId, outgoing: &Outgoing) {
+    /// Appends a row. The caller must retain its payload.
+    pub(crate) fn push(&mut self, tables: &mut dyn Tables, to: GroupId, outgoing: &OutboxRow) {
         let outbox = self.touch(to);
         let key = keys::sequenced(keys::OUTGOING, to.0, outbox.next);
         tables.insert(&key, row::encode(outgoing));
@@ -108,7 +106,7 @@ impl Outboxes {
         outbox.bytes += u64::from(outgoing.payload.len);
     }
 
-    /// Drops rows up to `upto`, and their references.
+    /// Drops the rows up to and including `upto`, and releases their payloads.
     pub(crate) fn drop_upto(
         &mut self,
         tables: &mut dyn Tables,
@@ -123,7 +121,7 @@ impl Outboxes {
         let from = keys::sequenced(keys::OUTGOING, to.0, outbox.first);
         let until = keys::sequenced(keys::OUTGOING, to.0, end);
         each_row(tables, &from, &until, |key, value| {
-            rows.push((key.to_vec(), Outgoing::decode(value)?.payload));
+            rows.push((key.to_vec(), OutboxRow::decode(value)?.payload));
             Ok(())
         })?;
         for (key, payload) in rows {
@@ -137,7 +135,7 @@ impl Outboxes {
         Ok(())
     }
 
-    /// Audits the deliveries that wait: every row is counted, without a gap.
+    /// Checks that each outbox counts exactly its rows, and that these have no gap.
     pub(crate) fn audit_rows(
         &self,
         tables: &dyn Tables,
@@ -147,7 +145,7 @@ impl Outboxes {
         each_tagged(tables, keys::OUTGOING, |key, value| {
             let row = keys::number(key).zip(keys::sequence(key));
             let (to, sequence) = row.ok_or_else(|| damaged("an event for another group"))?;
-            let bytes = u64::from(Outgoing::decode(value)?.payload.len);
+            let bytes = u64::from(OutboxRow::decode(value)?.payload.len);
             let start = Outbox {
                 first: sequence,
                 next: sequence,
@@ -169,28 +167,28 @@ impl Outboxes {
     }
 }
 
-/// What is carried to another group at once.
+/// Consecutive deliveries for another group, to be proposed there as one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cargo {
-    /// The command for the other group; its payloads are still to be read.
+pub struct OutboxBatch {
+    /// The command, without its payloads.
     pub deliver: Deliver,
-    /// Where they are stored here.
-    pub places: Vec<PayloadRef>,
+    /// The locations of the payloads in this group's log.
+    pub payloads: Vec<PayloadRef>,
 }
 
-impl Cargo {
-    /// The sequence of the last item.
+impl OutboxBatch {
+    /// Returns the sequence of the last delivery.
     #[must_use]
     pub fn last(&self) -> u64 {
         self.deliver.first + self.deliver.items.len() as u64 - 1
     }
 
-    pub(crate) fn add(&mut self, outgoing: Outgoing) {
-        // Neighbours to the same payload, which is nearly all of a fan-out, carry it once.
-        if self.places.last() != Some(&outgoing.payload) {
-            self.places.push(outgoing.payload);
+    pub(crate) fn add(&mut self, outgoing: OutboxRow) {
+        // Consecutive rows with the same payload, as in most fan-outs, send it once.
+        if self.payloads.last() != Some(&outgoing.payload) {
+            self.payloads.push(outgoing.payload);
         }
-        let payload = u32::try_from(self.places.len() - 1).expect("a cargo is bounded");
+        let payload = u32::try_from(self.payloads.len() - 1).expect("a batch is bounded");
         self.deliver.revision = self.deliver.revision.max(outgoing.revision);
         self.deliver.items.push(Carried {
             payload,
@@ -201,23 +199,23 @@ impl Cargo {
 }
 
 impl Machine<dyn Tables> {
-    /// How much waits for group `to`.
+    /// Returns the outbox for group `to`.
     #[must_use]
     pub fn outbox(&self, to: GroupId) -> Outbox {
         self.outboxes.get(to).copied().unwrap_or_default()
     }
 
-    /// How much waits for each other group.
+    /// Returns the outboxes for all other groups.
     pub fn outboxes(&self) -> impl Iterator<Item = (GroupId, Outbox)> {
         self.outboxes.iter().map(|(to, outbox)| (to, *outbox))
     }
 
-    /// What is to be carried to group `to` next, behind the sequence `after`; `None` when nothing
-    /// waits there. Bounded by [`limit::CARRY_ROWS_MAX`] and [`limit::CARRY_BYTES_MAX`].
+    /// Reads the next deliveries for group `to` after the sequence `after`, if there are any.
+    /// Bounded by [`limit::CARRY_ROWS_MAX`] and [`limit::CARRY_BYTES_MAX`].
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
-    pub fn cargo(&self, to: GroupId, after: u64) -> Result<Option<Cargo>, Fault> {
+    pub fn next_outbox_batch(&self, to: GroupId, after: u64) -> Result<Option<OutboxBatch>, Fault> {
         let outbox = self.outbox(to);
         let first = outbox.first.max(after.saturating_add(1));
         let from = keys::sequenced(keys::OUTGOING, to.0, first);
@@ -226,33 +224,33 @@ impl Machine<dyn Tables> {
             return Ok(None);
         }
         let rows = self.tables.scan(&from, &until, limit::CARRY_ROWS_MAX)?;
-        let mut cargo = Cargo {
+        let mut batch = OutboxBatch {
             deliver: Deliver {
                 source: self.group,
                 first,
                 revision: Revision(0),
                 items: Vec::with_capacity(rows.len()),
             },
-            places: Vec::new(),
+            payloads: Vec::new(),
         };
         let mut bytes = 0;
         for (_, value) in &rows {
-            let outgoing = Outgoing::decode(value)?;
-            let is_new = cargo.places.last() != Some(&outgoing.payload);
+            let outgoing = OutboxRow::decode(value)?;
+            let is_new = batch.payloads.last() != Some(&outgoing.payload);
             bytes += if is_new {
                 outgoing.payload.len as usize
             } else {
                 0
             };
-            if is_new && bytes > limit::CARRY_BYTES_MAX && !cargo.places.is_empty() {
+            if is_new && bytes > limit::CARRY_BYTES_MAX && !batch.payloads.is_empty() {
                 break;
             }
-            cargo.add(outgoing);
+            batch.add(outgoing);
         }
-        Ok(Some(cargo))
+        Ok(Some(batch))
     }
 
-    /// Drops what another group has taken in.
+    /// Drops the deliveries that the target group has confirmed.
     pub(crate) fn delivered(&mut self, delivered: &Delivered) -> Result<Outcome, Fault> {
         let (to, upto) = (delivered.to, delivered.upto);
         self.outboxes.drop_upto(&mut self.tables, to, upto)?;

@@ -1,5 +1,5 @@
-//! Parked events: each subscription has a list of those that its plugin failed on, or that came
-//! while it was paused.
+//! Parked events. Each subscription has a list of the events on which its plugin failed, or that
+//! arrived while it was paused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,25 +17,32 @@ use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 use crate::storage::scan::{damaged, each_row};
 
+/// Identifies a retained event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EventRef {
+    pub(crate) topic: TopicId,
+    pub(crate) sequence: u64,
+}
+
 /// The row of a parked event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Parked {
+pub(crate) struct ParkedRow {
     pub(crate) payload: PayloadRef,
     pub(crate) parked_at: Timestamp,
     pub(crate) code: String,
     pub(crate) detail: String,
     pub(crate) plugin: Option<String>,
-    /// The event that its topic keeps, with the topic; `None` when that is in another group.
-    pub(crate) of: Option<(TopicId, u64)>,
+    /// The topic and sequence of the event, if this group retains it.
+    pub(crate) retained: Option<EventRef>,
     pub(crate) fuel: u64,
 }
 
-impl Parked {
+impl ParkedRow {
     pub(crate) fn new(
         park: &Park,
         payload: PayloadRef,
         parked_at: Timestamp,
-        of: Option<(TopicId, u64)>,
+        retained: Option<EventRef>,
     ) -> Self {
         Self {
             payload,
@@ -43,7 +50,7 @@ impl Parked {
             code: park.code.clone(),
             detail: park.detail.clone(),
             plugin: park.plugin.clone(),
-            of,
+            retained,
             fuel: park.fuel,
         }
     }
@@ -53,18 +60,17 @@ impl Parked {
     }
 }
 
-/// The cursors of one list.
+/// The cursors of one parked list.
 ///
-/// Invariants: `head <= tail`; the events have sequences from `head` to before `tail`, and `count`
-/// counts them.
+/// Invariant: the list has `count` events, with sequences in `head..tail`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct List {
+pub(crate) struct ParkedList {
     head: u64,
     tail: u64,
     count: u64,
 }
 
-impl Default for List {
+impl Default for ParkedList {
     fn default() -> Self {
         Self {
             head: 1,
@@ -74,7 +80,7 @@ impl Default for List {
     }
 }
 
-impl Record for List {
+impl Record for ParkedList {
     type Id = SubscriptionId;
     const TAG: u8 = keys::PARKED_LIST;
     const NAME: &str = "a parked list";
@@ -88,11 +94,11 @@ impl Record for List {
 }
 
 /// The parked lists of all subscriptions that ever parked an event.
-pub(crate) type ParkedLists = Records<List>;
+pub(crate) type ParkedLists = Records<ParkedList>;
 
 impl ParkedLists {
-    /// Whether all of `parks` fit into their lists.
-    pub(crate) fn room(&self, parks: &[Park]) -> Result<(), Refusal> {
+    /// Refuses unless all of `parks` fit into their lists.
+    pub(crate) fn check_capacity(&self, parks: &[Park]) -> Result<(), Refusal> {
         let mut more = BTreeMap::<_, u64>::new();
         for park in parks {
             let more = more.entry(park.subscription).or_default();
@@ -104,18 +110,17 @@ impl ParkedLists {
         Ok(())
     }
 
-    /// How many events a list holds.
     pub(crate) fn count(&self, subscription: SubscriptionId) -> u64 {
         self.get(subscription).map_or(0, |list| list.count)
     }
 
-    /// Parks an event at the end of a subscription's list, and returns its sequence there. The
-    /// reference to the payload is the caller's to count.
+    /// Appends an event to a subscription's list, and returns its sequence. The caller must retain
+    /// its payload.
     pub(crate) fn park(
         &mut self,
         tables: &mut dyn Tables,
         subscription: SubscriptionId,
-        parked: &Parked,
+        parked: &ParkedRow,
     ) -> u64 {
         let list = self.touch(subscription);
         let sequence = list.tail;
@@ -126,10 +131,11 @@ impl ParkedLists {
         sequence
     }
 
-    /// Continues the list that another group has stored as `value`, without its events so far.
+    /// Creates an empty list that continues the sequences of `value`, the list's row in the source
+    /// of a move.
     pub(crate) fn continue_list(&mut self, id: SubscriptionId, value: &[u8]) -> Result<(), Fault> {
-        let List { tail, .. } = row::decode(List::NAME, value)?;
-        *self.touch(id) = List {
+        let ParkedList { tail, .. } = row::decode(ParkedList::NAME, value)?;
+        *self.touch(id) = ParkedList {
             head: tail,
             tail,
             count: 0,
@@ -137,13 +143,13 @@ impl ParkedLists {
         Ok(())
     }
 
-    /// Adds one of those events under its old sequence.
-    pub(crate) fn take_over(
+    /// Inserts a moved event under its original sequence.
+    pub(crate) fn insert_moved(
         &mut self,
         tables: &mut dyn Tables,
         id: SubscriptionId,
         sequence: u64,
-        parked: &Parked,
+        parked: &ParkedRow,
     ) {
         tables.insert(&keys::parked(id, sequence), row::encode(parked));
         tables.retain(parked.payload, 1);
@@ -152,23 +158,22 @@ impl ParkedLists {
         list.count += 1;
     }
 
-    /// A parked event, if it is there.
     pub(crate) fn event(
         &self,
         tables: &dyn Tables,
         subscription: SubscriptionId,
         sequence: u64,
-    ) -> Result<Option<Parked>, Fault> {
+    ) -> Result<Option<ParkedRow>, Fault> {
         let list = self.get(subscription);
         if list.is_none_or(|list| !(list.head..list.tail).contains(&sequence)) {
             return Ok(None);
         }
         let value = tables.get(&keys::parked(subscription, sequence))?;
-        value.as_deref().map(Parked::decode).transpose()
+        value.as_deref().map(ParkedRow::decode).transpose()
     }
 
-    /// Takes an event out of its list. The reference to the payload is the caller's to drop.
-    pub(crate) fn take_out(
+    /// Removes an event from its list. The caller must release its payload.
+    pub(crate) fn unpark(
         &mut self,
         tables: &mut dyn Tables,
         subscription: SubscriptionId,
@@ -181,17 +186,18 @@ impl ParkedLists {
         list.count -= 1;
     }
 
-    /// Empties a list: how many events it held, and where their rows are to be swept.
-    pub(crate) fn clear(&mut self, subscription: SubscriptionId) -> (u64, Range<u64>) {
+    /// Empties a list, and returns the sequences to sweep.
+    pub(crate) fn clear(&mut self, subscription: SubscriptionId) -> Range<u64> {
         let Some(list) = self.touch_known(subscription) else {
-            return (0, 0..0);
+            return 0..0;
         };
         let dead = list.head..list.tail;
         list.head = list.tail;
-        (std::mem::take(&mut list.count), dead)
+        list.count = 0;
+        dead
     }
 
-    /// Deletes a list: where its rows are to be swept.
+    /// Deletes a list, and returns the sequences to sweep.
     pub(crate) fn delete(
         &mut self,
         tables: &mut dyn Tables,
@@ -201,7 +207,7 @@ impl ParkedLists {
         Some(list.head..list.tail)
     }
 
-    /// Moves a list's head to its first event, so that nobody walks over what was removed.
+    /// Advances a list's head to its first event, to keep later scans off tombstones.
     pub(crate) fn advance(
         &mut self,
         tables: &dyn Tables,
@@ -220,7 +226,7 @@ impl ParkedLists {
         Ok(())
     }
 
-    /// Parked events of a subscription behind `after`, oldest first.
+    /// Returns a subscription's parked events after the sequence `after`, oldest first.
     pub(crate) fn page(
         &self,
         tables: &dyn Tables,
@@ -241,10 +247,12 @@ impl ParkedLists {
         } else {
             Vec::new()
         };
-        rows.iter().map(|(key, value)| shown(key, value)).collect()
+        rows.iter()
+            .map(|(key, value)| to_parked_event(key, value))
+            .collect()
     }
 
-    /// What does not hold of the events.
+    /// Checks the cursors and count of each list against its rows.
     pub(crate) fn audit_events(
         &self,
         tables: &dyn Tables,
@@ -255,7 +263,7 @@ impl ParkedLists {
             let from = keys::parked(subscription, list.head);
             let until = keys::parked(subscription, u64::MAX);
             each_row(tables, &from, &until, |key, value| {
-                shown(key, value)?;
+                to_parked_event(key, value)?;
                 count += 1;
                 if keys::sequence(key).is_none_or(|sequence| sequence >= list.tail) {
                     violations.push(format!("a parked event of {subscription} is past the tail"));
@@ -270,14 +278,14 @@ impl ParkedLists {
         Ok(())
     }
 
-    /// Where the events of a list are.
+    /// Returns the range of a list's sequences.
     pub(crate) fn extent(&self, subscription: SubscriptionId) -> Option<Range<u64>> {
         self.get(subscription).map(|list| list.head..list.tail)
     }
 }
 
-fn shown(key: &[u8], value: &[u8]) -> Result<ParkedEvent, Fault> {
-    let parked = Parked::decode(value)?;
+fn to_parked_event(key: &[u8], value: &[u8]) -> Result<ParkedEvent, Fault> {
+    let parked = ParkedRow::decode(value)?;
     Ok(ParkedEvent {
         sequence: keys::sequence(key).ok_or_else(|| damaged("a parked event"))?,
         parked_at: parked.parked_at,
@@ -295,16 +303,16 @@ impl Machine<dyn Tables> {
     pub(crate) fn discard(&mut self, discard: Discard) -> Result<Outcome, Fault> {
         let subscription = discard.subscription;
         let Some(sequence) = discard.sequence else {
-            let (count, dead) = self.parked.clear(subscription);
-            self.sweeps.parked(&mut self.tables, subscription, dead);
+            let count = self.parked.count(subscription);
+            let dead = self.parked.clear(subscription);
+            self.sweeps.add_parked(&mut self.tables, subscription, dead);
             return Ok(Outcome::Purged(count));
         };
         let parked = self.parked.event(&self.tables, subscription, sequence)?;
         let Some(parked) = parked else {
             return Ok(Outcome::Purged(0));
         };
-        self.parked
-            .take_out(&mut self.tables, subscription, sequence);
+        self.parked.unpark(&mut self.tables, subscription, sequence);
         self.tables.release(parked.payload, 1);
         self.parked.advance(&self.tables, subscription)?;
         Ok(Outcome::Purged(1))

@@ -1,18 +1,18 @@
-//! Brings events to the right partition of their queue.
+//! Routes events to the right partition of their queue.
 
 use millrace_model::log::command::CarriedTo;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::{Answer, Fault, GroupId, KeyScope, QueueId, Refusal, Tables, Timestamp};
 
 use crate::Machine;
-use crate::deduplication::{Deduplications, Marker};
+use crate::deduplication::{Deduplications, Marker, RecordPage};
 use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
     /// Appends to a queue of this group, or passes the event to the partition that has its FIFO
     /// key. Returns the sequence, or 0 if it was passed on.
     pub(crate) fn enqueue(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
-        let queue = self.queues.touch(id).expect("the caller has found it");
+        let queue = self.queues.touch(id).expect("the queue is local");
         let next = match arrival.marks.lane {
             Some(lane) if queue.rules().is_fifo() => queue.passes_to(&self.tables, lane.0)?,
             _ => None,
@@ -44,7 +44,7 @@ impl Machine<dyn Tables> {
             },
             None => CarriedTo::entry(queue, delay_ms, marks, arrival.is_repair),
         };
-        self.send_on(
+        self.send_to_group(
             group,
             arrival.payload,
             arrival.accepted_at.unwrap_or(self.state.at),
@@ -52,20 +52,16 @@ impl Machine<dyn Tables> {
         );
     }
 
-    /// See [`millrace_model::Query::Handover`].
+    /// Answers [`millrace_model::Query::Handover`].
     pub(crate) fn handover(
         &self,
         id: QueueId,
         count: u32,
         from: Handover,
     ) -> Result<Answer, Fault> {
-        let queue = self.queues.get(id).filter(|it| {
-            it.coming().is_none()
-                && it
-                    .rules()
-                    .partition
-                    .as_ref()
-                    .is_some_and(|it| it.count() == count)
+        let queue = self.queues.get(id).filter(|queue| {
+            let partition = queue.rules().partition.as_ref();
+            queue.incoming().is_none() && partition.is_some_and(|it| it.count() == count)
         });
         let Some(queue) = queue else {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
@@ -74,8 +70,10 @@ impl Machine<dyn Tables> {
             Handover::Entries(from) => queue.find_foreign(&self.tables, from)?,
             Handover::Keys(after, latest) => {
                 let after = after.or(Some(Marker::LastLease.key(u64::MAX)));
-                let (keys, is_last) =
-                    Deduplications::portion(&self.tables, KeyScope::Queue(id), after)?;
+                let RecordPage {
+                    records: keys,
+                    is_last,
+                } = Deduplications::page(&self.tables, KeyScope::Queue(id), after)?;
                 let latest = keys
                     .iter()
                     .map(|it| it.expires)

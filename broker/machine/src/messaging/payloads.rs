@@ -11,10 +11,10 @@ pub(crate) fn take_payloads<'a>(
     taken.ok_or_else(|| Fault::new("apply a plan", "it names more payloads than came with it"))
 }
 
-/// The payload of an ordinal.
-pub(crate) fn place(places: &[PayloadRef], ordinal: u32) -> Result<PayloadRef, Fault> {
-    let place = places.get(ordinal as usize);
-    place
+/// Returns the payload with this ordinal.
+pub(crate) fn payload_at(payloads: &[PayloadRef], ordinal: u32) -> Result<PayloadRef, Fault> {
+    let payload = payloads.get(ordinal as usize);
+    payload
         .copied()
         .ok_or_else(|| Fault::new("apply a plan", "it names a payload that is not there"))
 }

@@ -1,95 +1,127 @@
-//! A plan over several groups: what this group does itself, and what it accepts for others.
+//! Executes the plan of an event: appends its local deliveries, parks it, and puts deliveries for
+//! other groups into the outbox.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::log::command::{CarriedTo, Delivery, Elsewhere, Park};
+use millrace_model::log::command::{CarriedTo, Delivery, Elsewhere, Park, Replanned};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::intake::Intake;
 use millrace_model::{
-    Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
-    limit,
+    Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, limit,
 };
 
-use super::outbox::Outgoing;
-use super::parked::Parked;
-use super::payloads::place;
+use super::outbox::OutboxRow;
+use super::parked::{EventRef, ParkedRow};
+use super::payloads::payload_at;
 use crate::Machine;
 
-/// The plan of one event, parted by groups.
-pub(crate) struct Parted<'a> {
-    /// Deliveries into queues of this group.
+/// The deliveries and parks of one event, with the catalog state that they were planned for.
+#[derive(Clone, Copy)]
+pub(crate) struct Plan<'a> {
+    pub(crate) deliveries: &'a [Delivery],
+    pub(crate) parked: &'a [Park],
+    pub(crate) revision: Revision,
+    /// The destinations that are in other groups.
+    pub(crate) elsewhere: &'a Elsewhere,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) fn new(event: &'a Replanned, revision: Revision, elsewhere: &'a Elsewhere) -> Self {
+        Self {
+            deliveries: &event.deliveries,
+            parked: &event.parked,
+            revision,
+            elsewhere,
+        }
+    }
+}
+
+/// A delivery or park for another group.
+struct Remote {
+    group: GroupId,
+    /// The ordinal of its payload.
+    payload: u32,
+    to: CarriedTo,
+}
+
+/// The plan of one event, split into its local and remote parts.
+pub(crate) struct SplitPlan<'a> {
     pub(crate) deliveries: Cow<'a, [Delivery]>,
-    /// Parks in lists of this group.
     pub(crate) parked: Cow<'a, [Park]>,
-    /// Deliveries to other groups, with the ordinals of their payloads.
-    away: Vec<(GroupId, u32, CarriedTo)>,
+    remote: Vec<Remote>,
     intake: Intake,
     /// The delay of the event, for deliveries without their own.
     delay_ms: Option<u64>,
-    /// The event that its topic keeps, with the topic.
-    of: Option<(TopicId, u64)>,
+    /// The topic and sequence of the event, if it is retained.
+    retained: Option<EventRef>,
 }
 
 /// The sequences that the deliveries and parks of a plan got in this group, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Placed {
+pub(crate) struct PlanSequences {
     entries: Vec<u64>,
     parked: Vec<u64>,
 }
 
-impl<'a> Parted<'a> {
+impl<'a> SplitPlan<'a> {
     pub(crate) fn new(
-        (deliveries, parked): (&'a [Delivery], &'a [Park]),
-        (intake, delay_ms): (Intake, Option<u64>),
-        elsewhere: &Elsewhere,
-        of: Option<(TopicId, u64)>,
+        plan: Plan<'a>,
+        intake: Intake,
+        delay_ms: Option<u64>,
+        retained: Option<EventRef>,
     ) -> Self {
-        let mut parted = Self {
-            deliveries: Cow::Borrowed(deliveries),
-            parked: Cow::Borrowed(parked),
-            away: Vec::new(),
+        let mut split = Self {
+            deliveries: Cow::Borrowed(plan.deliveries),
+            parked: Cow::Borrowed(plan.parked),
+            remote: Vec::new(),
             intake,
             delay_ms,
-            of,
+            retained,
         };
-        if !elsewhere.is_empty() {
-            parted.part(elsewhere);
+        if !plan.elsewhere.is_empty() {
+            split.move_remote(plan.elsewhere);
         }
-        parted
+        split
     }
 
-    /// Whether the topic keeps the event.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.of.is_some()
+    pub(crate) fn is_retained(&self) -> bool {
+        self.retained.is_some()
     }
 
-    fn part(&mut self, elsewhere: &Elsewhere) {
-        let (away, intake, delay_ms) = (&mut self.away, self.intake, self.delay_ms);
+    fn move_remote(&mut self, elsewhere: &Elsewhere) {
+        let (remote, intake, delay_ms) = (&mut self.remote, self.intake, self.delay_ms);
         self.deliveries.to_mut().retain(|delivery| {
             let group = elsewhere.queue(delivery.target());
-            let to = queue(&delayed(delivery, delay_ms), intake);
-            away.extend(group.map(|group| (group, delivery.payload, to)));
+            let to = remote_delivery(&with_event_delay(delivery, delay_ms), intake);
+            remote.extend(group.map(|group| Remote {
+                group,
+                payload: delivery.payload,
+                to,
+            }));
             group.is_none()
         });
         self.parked.to_mut().retain(|park| {
             let group = elsewhere.subscription(park.subscription);
-            away.extend(group.map(|group| (group, park.payload, list(park))));
+            remote.extend(group.map(|group| Remote {
+                group,
+                payload: park.payload,
+                to: remote_park(park),
+            }));
             group.is_none()
         });
     }
 }
 
-/// A delivery with its own delay, or that of its event.
-fn delayed(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
+/// Applies the event's delay to a delivery that has none of its own.
+fn with_event_delay(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
     Delivery {
         delay_ms: delivery.delay_ms.or(delay_ms),
         ..*delivery
     }
 }
 
-/// A delivery into another group.
-pub(crate) fn queue(delivery: &Delivery, intake: Intake) -> CarriedTo {
+pub(crate) fn remote_delivery(delivery: &Delivery, intake: Intake) -> CarriedTo {
     CarriedTo::entry(
         delivery.target(),
         delivery.delay_ms,
@@ -98,7 +130,7 @@ pub(crate) fn queue(delivery: &Delivery, intake: Intake) -> CarriedTo {
     )
 }
 
-pub(crate) fn list(park: &Park) -> CarriedTo {
+pub(crate) fn remote_park(park: &Park) -> CarriedTo {
     CarriedTo::Parked {
         subscription: park.subscription,
         code: park.code.clone(),
@@ -108,27 +140,34 @@ pub(crate) fn list(park: &Park) -> CarriedTo {
     }
 }
 
-impl Placed {
-    /// The sequence of the first delivery in this group; 0 without one.
+impl PlanSequences {
+    /// Returns the sequence of the first local delivery, or 0.
     pub(crate) fn first_entry(&self) -> u64 {
         self.entries.first().copied().unwrap_or(0)
     }
 
-    /// Adds the place of an event that stays in its list, behind those of the parks `before` it.
-    pub(crate) fn stays(&mut self, before: &[Park], elsewhere: &Elsewhere, sequence: u64) {
-        let is_here = |park: &&Park| elsewhere.subscription(park.subscription).is_none();
-        let at = before.iter().filter(is_here).count();
+    /// Inserts the sequence of an event that keeps its place in a parked list. `before` are the
+    /// parks that precede it in the plan.
+    pub(crate) fn insert_kept_park(
+        &mut self,
+        before: &[Park],
+        elsewhere: &Elsewhere,
+        sequence: u64,
+    ) {
+        let is_local = |park: &&Park| elsewhere.subscription(park.subscription).is_none();
+        let at = before.iter().filter(is_local).count();
         self.parked.insert(at, sequence);
     }
 
-    /// The decisions of a plan, as the topic keeps them: with the places of its deliveries and
-    /// parks, except of those in other groups.
-    pub(crate) fn decisions(
+    /// Builds the record that the topic retains: the decisions, with the sequences of the
+    /// deliveries and parks. Remote ones get sequence 0.
+    pub(crate) fn into_decisions(
         self,
         made: &[Decision],
-        (deliveries, parks): (&[Delivery], &[Park]),
-        (revision, elsewhere): (Revision, &Elsewhere),
+        plan: Plan<'_>,
+        revision: Revision,
     ) -> Decisions {
+        let elsewhere = plan.elsewhere;
         if made.is_empty() {
             return Decisions {
                 revision,
@@ -137,23 +176,33 @@ impl Placed {
         }
         let (mut entries, mut parked) = (self.entries.into_iter(), self.parked.into_iter());
         let entry = |delivery: &Delivery| {
-            let is_here = elsewhere.queue(delivery.target()).is_none();
-            let sequence = is_here.then(|| entries.next()).flatten();
+            let is_local = elsewhere.queue(delivery.target()).is_none();
+            let sequence = is_local.then(|| entries.next()).flatten();
             (delivery.queue, sequence.unwrap_or(0))
         };
         let park = |park: &Park| {
-            let is_here = elsewhere.subscription(park.subscription).is_none();
-            is_here.then(|| parked.next()).flatten().unwrap_or(0)
+            let is_local = elsewhere.subscription(park.subscription).is_none();
+            is_local.then(|| parked.next()).flatten().unwrap_or(0)
         };
-        // The event may have more decisions and deliveries than are kept.
-        let told: usize = made.iter().map(|made| made.deliveries as usize).sum();
-        let told = told.min(limit::DECISIONS_KEPT_MAX);
-        let parks_told = made.iter().filter(|made| made.outcome == Verdict::Parked);
+        // The record may cover only the first decisions and deliveries.
+        let delivery_count: usize = made.iter().map(|made| made.deliveries as usize).sum();
+        let delivery_count = delivery_count.min(limit::DECISIONS_KEPT_MAX);
+        let recorded_parks = made.iter().filter(|made| made.outcome == Verdict::Parked);
         Decisions {
             revision,
             made: made.to_vec(),
-            entries: deliveries.iter().take(told).map(entry).collect(),
-            parked: parks.iter().take(parks_told.count()).map(park).collect(),
+            entries: plan
+                .deliveries
+                .iter()
+                .take(delivery_count)
+                .map(entry)
+                .collect(),
+            parked: plan
+                .parked
+                .iter()
+                .take(recorded_parks.count())
+                .map(park)
+                .collect(),
             redone_by: None,
             times: Vec::new(),
         }
@@ -161,19 +210,18 @@ impl Placed {
 }
 
 impl Machine<dyn Tables> {
-    /// Whether all of a plan fits: into queues and lists here, and on the way to other groups.
-    pub(crate) fn fits(&self, plan: &Parted<'_>) -> Result<(), Refusal> {
+    /// Checks that the queues, parked lists and outboxes have capacity for the whole plan.
+    pub(crate) fn fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.admit_all(plan)?;
-        self.parked.room(&plan.parked)?;
-        let away = plan.away.iter().map(|(group, ..)| *group);
+        self.parked.check_capacity(&plan.parked)?;
+        let remote = plan.remote.iter().map(|it| it.group);
         let moved = plan.deliveries.iter();
-        let moved = moved.filter_map(|delivery| self.moves.onward(delivery.target()));
+        let moved = moved.filter_map(|delivery| self.moves.forward_to(delivery.target()));
         self.outboxes
-            .room(away.chain(moved).collect::<BTreeSet<_>>())
+            .check_capacity(remote.chain(moved).collect::<BTreeSet<_>>())
     }
 
-    /// Whether the queues of a plan take all its deliveries.
-    fn admit_all(&self, plan: &Parted<'_>) -> Result<(), Refusal> {
+    fn admit_all(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         let all = plan.deliveries.len() as u64;
         let takes_all = |delivery: &Delivery| {
             let queue = self.queues.get(delivery.target());
@@ -189,74 +237,73 @@ impl Machine<dyn Tables> {
             self.admit(id, plan.intake, *count)
         };
         for id in plan.deliveries.iter().map(Delivery::target) {
-            if self.queues.get(id).is_none() && self.moves.onward(id).is_none() {
+            if self.queues.get(id).is_none() && self.moves.forward_to(id).is_none() {
                 return Err(Refusal::StalePlan(self.state.revision));
             }
             admit(id)?;
         }
-        let mut away = plan.away.iter().filter_map(|(.., to)| to.queue());
-        away.try_for_each(admit)
+        let mut remote = plan.remote.iter().filter_map(|it| it.to.queue());
+        remote.try_for_each(admit)
     }
 
-    /// Follows a new plan of a stored event if all of it fits, and says where that brought the
-    /// event.
-    pub(crate) fn replan(
+    /// Executes a new plan of a stored event, if all of it fits.
+    pub(crate) fn execute_if_fits(
         &mut self,
-        (deliveries, parks): (&[Delivery], &[Park]),
-        (revision, elsewhere): (Revision, &Elsewhere),
-        places: &[PayloadRef],
-        (of, intake): (Option<(TopicId, u64)>, Intake),
-    ) -> Result<Result<Placed, Refusal>, Fault> {
-        let plan = Parted::new((deliveries, parks), (intake, None), elsewhere, of);
-        if let Err(refusal) = self.fits(&plan) {
+        plan: Plan<'_>,
+        payloads: &[PayloadRef],
+        retained: Option<EventRef>,
+        intake: Intake,
+    ) -> Result<Result<PlanSequences, Refusal>, Fault> {
+        let split = SplitPlan::new(plan, intake, None, retained);
+        if let Err(refusal) = self.fits(&split) {
             return Ok(Err(refusal));
         }
-        self.carry_out(&plan, (deliveries, parks), revision, places)
-            .map(Ok)
+        self.retain_and_execute(plan, &split, payloads).map(Ok)
     }
 
-    /// Like `replan`, for a plan that is known to fit. `plan` has the same deliveries and parks,
-    /// split by group.
-    pub(crate) fn carry_out(
+    /// Retains the payloads of `plan`, and executes it. `split` is the same plan, and must fit.
+    pub(crate) fn retain_and_execute(
         &mut self,
-        plan: &Parted<'_>,
-        (deliveries, parks): (&[Delivery], &[Park]),
-        revision: Revision,
-        places: &[PayloadRef],
-    ) -> Result<Placed, Fault> {
-        // First: a full queue that drops its oldest entries may drop some of this very event.
-        let delivered = deliveries.iter().map(|delivery| delivery.payload);
-        for ordinal in delivered.chain(parks.iter().map(|park| park.payload)) {
-            self.tables.retain(place(places, ordinal)?, 1);
+        plan: Plan<'_>,
+        split: &SplitPlan<'_>,
+        payloads: &[PayloadRef],
+    ) -> Result<PlanSequences, Fault> {
+        // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
+        let delivered = plan.deliveries.iter().map(|delivery| delivery.payload);
+        for ordinal in delivered.chain(plan.parked.iter().map(|park| park.payload)) {
+            self.tables.retain(payload_at(payloads, ordinal)?, 1);
         }
-        self.follow(plan, revision, places)
+        self.execute(split, plan.revision, payloads)
     }
 
-    /// Follows a plan that fits, and says where that brought the event. The references are the
-    /// caller's to count: one for each delivery and park.
-    pub(crate) fn follow(
+    /// Executes a plan that fits. The caller must retain one reference for each delivery and park.
+    pub(crate) fn execute(
         &mut self,
-        plan: &Parted<'_>,
+        plan: &SplitPlan<'_>,
         revision: Revision,
-        places: &[PayloadRef],
-    ) -> Result<Placed, Fault> {
-        let mut placed = Placed::default();
+        payloads: &[PayloadRef],
+    ) -> Result<PlanSequences, Fault> {
+        let mut placed = PlanSequences::default();
         for delivery in plan.deliveries.iter() {
-            let payload = place(places, delivery.payload)?;
-            let entry = self.deliver(&delayed(delivery, plan.delay_ms), payload, plan.intake)?;
+            let payload = payload_at(payloads, delivery.payload)?;
+            let entry = self.deliver(
+                &with_event_delay(delivery, plan.delay_ms),
+                payload,
+                plan.intake,
+            )?;
             placed.entries.push(entry);
         }
         for park in plan.parked.iter() {
-            let payload = place(places, park.payload)?;
-            let parked = Parked::new(park, payload, self.state.at, plan.of);
+            let payload = payload_at(payloads, park.payload)?;
+            let parked = ParkedRow::new(park, payload, self.state.at, plan.retained);
             let sequence = self
                 .parked
                 .park(&mut self.tables, park.subscription, &parked);
             placed.parked.push(sequence);
         }
-        for (group, ordinal, to) in &plan.away {
-            let outgoing = Outgoing {
-                payload: place(places, *ordinal)?,
+        for Remote { group, payload, to } in &plan.remote {
+            let outgoing = OutboxRow {
+                payload: payload_at(payloads, *payload)?,
                 revision,
                 accepted_at: self.state.at,
                 to: to.clone(),

@@ -1,4 +1,4 @@
-//! Acceptance: events of a topic, each with its plan, and events for one queue.
+//! Accepts events: publishes to a topic, each with its plan, and sends to a single queue.
 
 use std::ops::RangeInclusive;
 
@@ -15,20 +15,21 @@ use millrace_model::{
 };
 
 use super::close::refuse_closed;
-use super::payloads::{place, take_payloads};
-use super::plan::{self, Parted};
+use super::parked::EventRef;
+use super::payloads::{payload_at, take_payloads};
+use super::plan::{self, Plan, SplitPlan};
 use crate::Machine;
-use crate::deduplication::{Deduplications, EventResult, whole};
+use crate::deduplication::{Deduplications, EventResult, merge_declined};
 use crate::queue::Arrival;
 
 /// How the events of a send are accepted.
 #[derive(Clone, Copy)]
 pub(crate) enum SendMode<'a> {
-    /// Each by itself.
+    /// Independently of each other.
     Each,
     /// Until the first refusal.
     InOrder,
-    /// As the messages of a link, which keep something of their source.
+    /// As the messages of a link, which keep metadata from their source.
     Pulled(&'a Pull),
 }
 
@@ -42,35 +43,46 @@ pub(crate) struct PlannedEvent<'a> {
     pub(crate) elsewhere: &'a Elsewhere,
 }
 
+impl<'a> PlannedEvent<'a> {
+    fn plan(self) -> Plan<'a> {
+        Plan {
+            deliveries: &self.event.deliveries,
+            parked: &self.event.parked,
+            revision: self.revision,
+            elsewhere: self.elsewhere,
+        }
+    }
+}
+
 impl Machine<dyn Tables> {
-    /// Accepts events of a topic. The plans must have been made against what this group knows.
-    /// With `in_order`, it stops at the first refused event.
+    /// Accepts events for a topic. Their plans must be valid at this group's revision. With
+    /// `in_order`, stops at the first refused event.
     pub(crate) fn publish(
         &mut self,
         publish: &Publish,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         in_order: bool,
     ) -> Result<Outcome, Fault> {
         let scope = KeyScope::Topic(publish.topic);
-        if let Some(outcome) = self.recalled(scope, publish.deduplication.as_ref())? {
+        if let Some(outcome) = self.earlier_outcome(scope, publish.deduplication.as_ref())? {
             return Ok(outcome);
         }
         let deliveries = publish.events.iter().flat_map(|event| &event.deliveries);
         let revisions = publish.since..=publish.revision;
-        if let Some(refusal) = self.stale(revisions, deliveries, &publish.elsewhere) {
+        if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &publish.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
         let mut accepted = Vec::with_capacity(publish.events.len());
-        let mut rest = places;
+        let mut rest = payloads;
         let (mut events, mut bytes) = (0, 0);
         for event in &publish.events {
-            let own = take_payloads(&mut rest, event.payloads)?;
-            let result = self.once(scope, &event.options, |machine| {
-                machine.accept(publish, event, own)
+            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let result = self.accept_once(scope, &event.options, |machine| {
+                machine.accept(publish, event, own_payloads)
             })?;
             if is_new(&result) {
                 events += 1;
-                bytes += u64::from(place(own, 0)?.len);
+                bytes += u64::from(payload_at(own_payloads, 0)?.len);
             }
             accepted.push(result);
             if in_order && refuse_rest(&mut accepted, publish.events.len()) {
@@ -79,43 +91,47 @@ impl Machine<dyn Tables> {
         }
         let is_batch = publish.events.len() > 1;
         self.topics
-            .note_publish(publish.topic, (events, bytes), is_batch);
-        self.remembered_whole(scope, publish.deduplication.as_ref(), accepted)
+            .note_publish(publish.topic, events, bytes, is_batch);
+        self.record_outcome(scope, publish.deduplication.as_ref(), accepted)
     }
 
-    /// The earlier outcome of a request with this idempotency key, if there is one.
-    fn recalled(
+    /// Returns the outcome of an earlier request with this idempotency key, if there is one.
+    fn earlier_outcome(
         &self,
         scope: KeyScope,
-        asked: Option<&Deduplication>,
+        deduplication: Option<&Deduplication>,
     ) -> Result<Option<Outcome>, Fault> {
-        let Some(asked) = asked else { return Ok(None) };
-        let recalled = Deduplications::recall(&self.tables, self.state.at, scope, &asked.key)?;
-        Ok(recalled.map(|recalled| recalled.map_or_else(Outcome::Refused, Outcome::Accepted)))
+        let Some(deduplication) = deduplication else {
+            return Ok(None);
+        };
+        let earlier =
+            Deduplications::lookup(&self.tables, self.state.at, scope, &deduplication.key)?;
+        Ok(earlier.map(|earlier| earlier.map_or_else(Outcome::Refused, Outcome::Accepted)))
     }
 
-    /// The outcome of a request. With an idempotency key, the outcome includes the events that were
-    /// declined earlier, and is remembered.
-    fn remembered_whole(
+    /// Builds the outcome of a request. With an idempotency key, adds the events that the service
+    /// declined, and records the outcome.
+    fn record_outcome(
         &mut self,
         scope: KeyScope,
-        asked: Option<&Deduplication>,
+        deduplication: Option<&Deduplication>,
         mut accepted: Vec<EventResult>,
     ) -> Result<Outcome, Fault> {
-        if let Some(asked) = asked {
-            accepted = whole(accepted, &asked.declined);
+        if let Some(deduplication) = deduplication {
+            accepted = merge_declined(accepted, &deduplication.declined);
             let once = EventDeduplication {
-                key: asked.key,
-                window_ms: asked.window_ms,
+                key: deduplication.key,
+                window_ms: deduplication.window_ms,
             };
             self.deduplications
-                .remember(&mut self.tables, &self.state, scope, &once, &accepted)?;
+                .record(&mut self.tables, &self.state, scope, &once, &accepted)?;
         }
         Ok(Outcome::Accepted(accepted))
     }
 
-    /// Accepts one event, unless its own key was seen: then it gets the result of the first one.
-    pub(crate) fn once(
+    /// Calls `accept`, unless the event's deduplication id is known. A duplicate gets the result of
+    /// the original.
+    pub(crate) fn accept_once(
         &mut self,
         scope: KeyScope,
         options: &EventOptions,
@@ -124,12 +140,12 @@ impl Machine<dyn Tables> {
         let Some(once) = &options.once else {
             return accept(self);
         };
-        let earlier = Deduplications::recall(&self.tables, self.state.at, scope, &once.key)?;
-        let is_purged = self.forget_if_purged(scope, once.key.key, earlier.is_some())?;
+        let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?;
+        let is_purged = self.release_if_purged(scope, once.key.key, earlier.is_some())?;
         match earlier.filter(|_| !is_purged) {
             Some(Ok(results)) => {
                 let first = results.into_iter().next();
-                let first = first.expect("what is remembered was accepted");
+                let first = first.expect("a record has a result");
                 return Ok(first.map(|accepted| Accepted {
                     is_duplicate: true,
                     ..accepted
@@ -141,14 +157,14 @@ impl Machine<dyn Tables> {
         let result = accept(self)?;
         let results = std::slice::from_ref(&result);
         self.deduplications
-            .remember(&mut self.tables, &self.state, scope, once, results)?;
+            .record(&mut self.tables, &self.state, scope, once, results)?;
         Ok(result)
     }
 
     /// Refuses plans that are not for the revision that this group has adopted, or that name a
     /// queue that it does not know yet. A changed subscription therefore applies to exactly the
     /// events after the log entry that adopts it.
-    pub(crate) fn stale<'a>(
+    pub(crate) fn refusal_if_stale<'a>(
         &self,
         revisions: RangeInclusive<Revision>,
         mut deliveries: impl Iterator<Item = &'a Delivery>,
@@ -157,7 +173,7 @@ impl Machine<dyn Tables> {
         let is_known = |id| {
             self.queues.get(id).is_some()
                 || elsewhere.queue(id).is_some()
-                || self.moves.onward(id).is_some()
+                || self.moves.forward_to(id).is_some()
         };
         let stale = !revisions.contains(&self.state.revision)
             || elsewhere.groups().contains(&self.group)
@@ -165,63 +181,54 @@ impl Machine<dyn Tables> {
         stale.then_some(Refusal::StalePlan(self.state.revision))
     }
 
-    /// Accepts one event with all its deliveries and parks, or nothing of it.
+    /// Accepts one event with all of its deliveries and parks, or refuses it as a whole.
     fn accept(
         &mut self,
         publish: &Publish,
         event: &Routed,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<EventResult, Fault> {
-        let topic = Some(publish.topic);
-        let plan = self.parted(topic, event, &publish.elsewhere);
-        if let Err(refusal) = self.fits(&plan) {
-            return Ok(Err(refusal));
-        }
         let planned = PlannedEvent {
-            topic,
+            topic: Some(publish.topic),
             event,
             revision: publish.revision,
             elsewhere: &publish.elsewhere,
         };
-        self.accept_plan(planned, &plan, places)
+        let plan = self.split_new_event(planned);
+        if let Err(refusal) = self.fits(&plan) {
+            return Ok(Err(refusal));
+        }
+        self.accept_plan(planned, &plan, payloads)
     }
 
-    /// The plan of an event, split by the groups of its destinations.
-    pub(crate) fn parted<'a>(
-        &self,
-        topic: Option<TopicId>,
-        event: &'a Routed,
-        elsewhere: &Elsewhere,
-    ) -> Parted<'a> {
-        let delay_ms = event.options.delay_ms_at(self.state.at);
-        let of = topic.and_then(|topic| Some((topic, self.topics.next_kept(topic)?)));
-        let both = (&event.deliveries[..], &event.parked[..]);
-        Parted::new(both, (Intake::New, delay_ms), elsewhere, of)
+    /// Splits the plan of a new event into its local and remote parts.
+    pub(crate) fn split_new_event<'a>(&self, planned: PlannedEvent<'a>) -> SplitPlan<'a> {
+        let delay_ms = planned.event.options.delay_ms_at(self.state.at);
+        let retained = planned.topic.and_then(|topic| {
+            let sequence = self.topics.next_retained(topic)?;
+            Some(EventRef { topic, sequence })
+        });
+        SplitPlan::new(planned.plan(), Intake::New, delay_ms, retained)
     }
 
-    /// Accepts an event whose plan fits. One without a topic has the sequence of its delivery.
+    /// Accepts an event whose plan fits. An event without a topic gets its delivery's sequence.
     pub(crate) fn accept_plan(
         &mut self,
         planned: PlannedEvent<'_>,
-        plan: &Parted<'_>,
-        places: &[PayloadRef],
+        plan: &SplitPlan<'_>,
+        payloads: &[PayloadRef],
     ) -> Result<EventResult, Fault> {
-        let PlannedEvent {
-            topic,
-            event,
-            revision,
-            elsewhere,
-        } = planned;
-        // A full queue that drops its oldest entries may drop some of this very event.
-        self.retain_all(event, places, plan.is_kept())?;
-        let placed = self.follow(plan, revision, places)?;
+        let PlannedEvent { topic, event, .. } = planned;
+        // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
+        self.retain_all(event, payloads, plan.is_retained())?;
+        let placed = self.execute(plan, planned.revision, payloads)?;
         let sequence = match topic {
             Some(topic) => {
-                let both = (&event.deliveries[..], &event.parked[..]);
-                let force = (self.state.revision, elsewhere);
-                let decisions = placed.decisions(&event.decisions, both, force);
-                let stored = (place(places, 0)?, event.id_crc);
-                self.topics.accept(topic, self.state.at, stored, decisions)
+                let decisions =
+                    placed.into_decisions(&event.decisions, planned.plan(), self.state.revision);
+                let payload = payload_at(payloads, 0)?;
+                self.topics
+                    .accept(topic, self.state.at, payload, event.id_crc, decisions)
             }
             None => placed.first_entry(),
         };
@@ -234,39 +241,45 @@ impl Machine<dyn Tables> {
         }))
     }
 
-    /// Counts the references to an event's payloads, including the topic's if it keeps the event.
+    /// Counts the references to an event's payloads, including the topic's if it retains the event.
     /// Consecutive references to one payload, as in most fan-outs, are counted in one call.
     fn retain_all(
         &mut self,
         event: &Routed,
-        places: &[PayloadRef],
-        is_kept: bool,
+        payloads: &[PayloadRef],
+        is_retained: bool,
     ) -> Result<(), Fault> {
         let delivered = event.deliveries.iter().map(|delivery| delivery.payload);
         let parked = event.parked.iter().map(|park| park.payload);
-        let kept = is_kept.then_some(0).into_iter();
-        let mut ordinals = kept.chain(delivered).chain(parked).peekable();
+        let retained = is_retained.then_some(0).into_iter();
+        let mut ordinals = retained.chain(delivered).chain(parked).peekable();
         while let Some(ordinal) = ordinals.next() {
             let mut references = 1;
             while ordinals.next_if_eq(&ordinal).is_some() {
                 references += 1;
             }
-            self.tables.retain(place(places, ordinal)?, references);
+            self.tables
+                .retain(payload_at(payloads, ordinal)?, references);
         }
         Ok(())
     }
 
-    /// Appends one delivery to its queue, which is known and takes it, or sends it on to where the
-    /// queue went. The sequence of the entry; 0 when it was sent on.
+    /// Appends a delivery that fits, or forwards it if its queue has moved. Returns the entry's
+    /// sequence, or 0 if it was forwarded.
     pub(crate) fn deliver(
         &mut self,
         delivery: &Delivery,
         payload: PayloadRef,
         intake: Intake,
     ) -> Result<u64, Fault> {
-        if let Some(to) = self.moves.onward(delivery.target()) {
+        if let Some(to) = self.moves.forward_to(delivery.target()) {
             self.fill_vacancy(delivery.target(), payload);
-            self.send_on(to, payload, self.state.at, plan::queue(delivery, intake));
+            self.send_to_group(
+                to,
+                payload,
+                self.state.at,
+                plan::remote_delivery(delivery, intake),
+            );
             return Ok(0);
         }
         let arrival = Arrival {
@@ -275,20 +288,20 @@ impl Machine<dyn Tables> {
             letter: None,
             accepted_at: None,
             marks: delivery.marks,
-            how: Entrance::Delivered,
+            entrance: Entrance::Delivered,
             is_repair: intake.is_repair(),
         };
         self.enqueue(delivery.target(), arrival)
     }
 
-    /// Accepts events for one queue, a payload each.
+    /// Accepts events for one queue. Each has one payload.
     pub(crate) fn send(
         &mut self,
         send: &Send,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         mode: SendMode<'_>,
     ) -> Result<Outcome, Fault> {
-        if send.events.len() != places.len() {
+        if send.events.len() != payloads.len() {
             return Err(Fault::new(
                 "apply a send",
                 "it has not one payload for each event",
@@ -305,34 +318,34 @@ impl Machine<dyn Tables> {
             Some(_) => {}
         }
         let scope = KeyScope::Queue(send.queue);
-        if let Some(outcome) = self.recalled(scope, send.deduplication.as_ref())? {
+        if let Some(outcome) = self.earlier_outcome(scope, send.deduplication.as_ref())? {
             return Ok(outcome);
         }
-        let is_batch = places.len() > 1;
+        let is_batch = payloads.len() > 1;
         let in_order = match mode {
             SendMode::Each => false,
             SendMode::InOrder => true,
             // A partition may pass one key on, and keep the next.
             SendMode::Pulled(_) => send.partitions.is_none(),
         };
-        let mut accepted = Vec::with_capacity(places.len());
-        for (at, (options, payload)) in send.events.iter().zip(places).enumerate() {
+        let mut accepted = Vec::with_capacity(payloads.len());
+        for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
             let mut arrival = Arrival {
                 payload: *payload,
                 delay_ms: options.delay_ms_at(self.state.at),
                 letter: None,
                 accepted_at: None,
-                marks: send.marks.get(at).copied().unwrap_or_default(),
-                how: Entrance::Sent { is_batch },
+                marks: send.marks.get(index).copied().unwrap_or_default(),
+                entrance: Entrance::Sent { is_batch },
                 is_repair: false,
             };
             if let SendMode::Pulled(pull) = mode {
-                self.mark_pulled(&mut arrival, pull, at);
+                self.mark_pulled(&mut arrival, pull, index);
             }
-            accepted.push(self.once(scope, options, |machine| {
+            accepted.push(self.accept_once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options)
             })?);
-            if in_order && refuse_rest(&mut accepted, places.len()) {
+            if in_order && refuse_rest(&mut accepted, payloads.len()) {
                 break;
             }
         }
@@ -341,7 +354,7 @@ impl Machine<dyn Tables> {
         {
             queue.note_send(is_batch);
         }
-        self.remembered_whole(scope, send.deduplication.as_ref(), accepted)
+        self.record_outcome(scope, send.deduplication.as_ref(), accepted)
     }
 
     fn send_one(
@@ -364,8 +377,8 @@ impl Machine<dyn Tables> {
             bytes if arrival.is_repair => Intake::Repair { bytes },
             _ => Intake::New,
         };
-        if arrival.how != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
-            return Ok(Err(queue.full()));
+        if arrival.entrance != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
+            return Ok(Err(queue.full_refusal()));
         }
         let (payload, stamp) = (arrival.payload, arrival.marks.stamp);
         let sequence = queue.append(&mut self.tables, self.state.at, arrival)?;
@@ -379,14 +392,13 @@ impl Machine<dyn Tables> {
     }
 }
 
-/// Whether an event was accepted now, and not before.
+/// Returns whether an event was accepted, and is not a duplicate.
 pub(crate) fn is_new(result: &EventResult) -> bool {
     result.as_ref().is_ok_and(|accepted| !accepted.is_duplicate)
 }
 
-/// A count of an event's deliveries or payloads, which limits keep small.
-pub(crate) fn count(things: usize) -> u32 {
-    u32::try_from(things).expect("limits keep the deliveries of an event few")
+pub(crate) fn count(len: usize) -> u32 {
+    u32::try_from(len).expect("limits keep the deliveries of an event few")
 }
 
 /// If the last result is a refusal, repeats it until there are `count` results.

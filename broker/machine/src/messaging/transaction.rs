@@ -1,4 +1,5 @@
-//! The end of a transaction: its events are accepted, all or none, and it leaves its queue.
+//! Commits or rolls back a transaction: accepts all of its events or none, and removes it from its
+//! queue.
 
 use millrace_model::log::command::{Conclude, Concluded};
 use millrace_model::log::outcome::Accepted;
@@ -7,47 +8,47 @@ use millrace_model::{
     Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
 };
 
-use super::payloads::{place, take_payloads};
-use super::plan::Parted;
+use super::payloads::{payload_at, take_payloads};
+use super::plan::{Plan, SplitPlan};
 use super::publish::{PlannedEvent, is_new};
 use crate::Machine;
 use crate::deduplication::Deduplications;
 
 impl Machine<dyn Tables> {
-    /// Ends a transaction. A repeated request for the same end gets the same answer.
+    /// Ends a transaction. A retry of the same request gets the same outcome.
     pub(crate) fn conclude(
         &mut self,
         conclude: &Conclude,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let (id, sequence) = (conclude.queue, conclude.sequence);
         if self.queues.get(id).is_none() {
             return Ok(self.refuse_queue(id));
         }
         let (at, scope) = (self.state.at, KeyScope::Queue(id));
-        let ended = Deduplications::recall(&self.tables, at, scope, &conclude.once.key)?;
+        let ended = Deduplications::lookup(&self.tables, at, scope, &conclude.once.key)?;
         if let Some(ended) = ended {
             let closed = Outcome::Refused(Refusal::TransactionClosed(sequence));
             return Ok(ended.map_or(closed, Outcome::Accepted));
         }
-        if let Some(refusal) = self.cannot_accept(conclude) {
+        if let Some(refusal) = self.refusal_of_events(conclude) {
             return Ok(Outcome::Refused(refusal));
         }
         if let Err(refusal) = self.take_transaction(id, sequence)? {
             return Ok(Outcome::Refused(refusal));
         }
-        let (mut accepted, mut rest) = (Vec::with_capacity(conclude.events.len()), places);
+        let (mut accepted, mut rest) = (Vec::with_capacity(conclude.events.len()), payloads);
         for concluded in &conclude.events {
-            let own = take_payloads(&mut rest, concluded.event.payloads)?;
-            let result = self.accept_concluded(conclude, concluded, own)?;
+            let own_payloads = take_payloads(&mut rest, concluded.event.payloads)?;
+            let result = self.accept_concluded(conclude, concluded, own_payloads)?;
             if let Some(topic) = concluded.topic.filter(|_| is_new(&result)) {
-                let bytes = u64::from(place(own, 0)?.len);
-                self.topics.note_publish(topic, (1, bytes), false);
+                let bytes = u64::from(payload_at(own_payloads, 0)?.len);
+                self.topics.note_publish(topic, 1, bytes, false);
             }
             accepted.push(result);
         }
         if accepted.is_empty() {
-            // A request is remembered only if it has a result, so add one.
+            // An idempotency record needs at least one result.
             accepted.push(Ok(Accepted {
                 sequence,
                 deliveries: 0,
@@ -55,7 +56,7 @@ impl Machine<dyn Tables> {
                 stamp: Stamp::None,
             }));
         }
-        self.deduplications.remember(
+        self.deduplications.record(
             &mut self.tables,
             &self.state,
             scope,
@@ -65,8 +66,8 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Accepted(accepted))
     }
 
-    /// Why not all of the events can be accepted now: the transaction stays then.
-    fn cannot_accept(&self, conclude: &Conclude) -> Option<Refusal> {
+    /// Returns the refusal if any event cannot be accepted now. The transaction then stays open.
+    fn refusal_of_events(&self, conclude: &Conclude) -> Option<Refusal> {
         let events = || conclude.events.iter().map(|concluded| &concluded.event);
         let deliveries: Vec<_> = events().flat_map(|it| &it.deliveries).copied().collect();
         let parked: Vec<_> = events().flat_map(|it| &it.parked).cloned().collect();
@@ -74,13 +75,14 @@ impl Machine<dyn Tables> {
         if conclude.events.is_empty() {
             return None;
         }
-        let stale = self.stale(revisions, deliveries.iter(), &conclude.elsewhere);
-        let all = Parted::new(
-            (&deliveries, &parked),
-            (Intake::New, None),
-            &conclude.elsewhere,
-            None,
-        );
+        let stale = self.refusal_if_stale(revisions, deliveries.iter(), &conclude.elsewhere);
+        let plan = Plan {
+            deliveries: &deliveries,
+            parked: &parked,
+            revision: conclude.revision,
+            elsewhere: &conclude.elsewhere,
+        };
+        let all = SplitPlan::new(plan, Intake::New, None, None);
         stale.or_else(|| self.fits(&all).err())
     }
 
@@ -90,9 +92,9 @@ impl Machine<dyn Tables> {
         id: QueueId,
         sequence: u64,
     ) -> Result<Result<(), Refusal>, Fault> {
-        let queue = self.queues.touch(id).expect("it was found");
+        let queue = self.queues.touch(id).expect("the queue is local");
         let missing = || Err(Refusal::TransactionNotFound(sequence));
-        // Sending is the only right needed, so this must not delete an ordinary queue's messages.
+        // The caller needs only the right to send, so this must not delete ordinary messages.
         if self.format.has(Feature::CheckedTransactions) && queue.rules().transactions.is_none() {
             return Ok(missing());
         }
@@ -104,7 +106,7 @@ impl Machine<dyn Tables> {
         &mut self,
         conclude: &Conclude,
         Concluded { topic, event }: &Concluded,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Result<Accepted, Refusal>, Fault> {
         let planned = PlannedEvent {
             topic: *topic,
@@ -112,15 +114,17 @@ impl Machine<dyn Tables> {
             revision: conclude.revision,
             elsewhere: &conclude.elsewhere,
         };
-        let plan = self.parted(*topic, event, &conclude.elsewhere);
+        let plan = self.split_new_event(planned);
         let mut to = event.deliveries.iter().map(|delivery| delivery.queue);
-        let here = to.find(|queue| self.queues.get(*queue).is_some());
-        let scope = topic.map(KeyScope::Topic).or(here.map(KeyScope::Queue));
+        let local_queue = to.find(|queue| self.queues.get(*queue).is_some());
+        let scope = topic
+            .map(KeyScope::Topic)
+            .or(local_queue.map(KeyScope::Queue));
         match scope {
-            Some(scope) => self.once(scope, &event.options, |machine| {
-                machine.accept_plan(planned, &plan, places)
+            Some(scope) => self.accept_once(scope, &event.options, |machine| {
+                machine.accept_plan(planned, &plan, payloads)
             }),
-            None => self.accept_plan(planned, &plan, places),
+            None => self.accept_plan(planned, &plan, payloads),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the vacancy of a queue for a command, wherever the queue is.
+//! Checks the capacity of queues, including remote ones whose vacancy came with the command.
 
 use millrace_model::log::command::Within;
 use millrace_model::messaging::intake::Intake;
@@ -10,27 +10,27 @@ impl Machine<dyn Tables> {
     pub(crate) fn within(
         &mut self,
         within: Within,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
         let vacancies = within.vacancies.into_iter();
         self.vacancies = vacancies.map(|(id, name, it)| (id, (name, it))).collect();
-        let outcome = self.run(*within.command, places, body);
+        let outcome = self.run(*within.command, payloads, body);
         self.vacancies.clear();
         outcome
     }
 
-    /// The intake of an event that was accepted before, with these payloads.
-    pub(crate) fn repair(&self, places: &[PayloadRef]) -> Intake {
-        let bytes = places.iter().map(|it| it.len).max();
+    /// Returns the intake for redelivering an accepted event with these payloads.
+    pub(crate) fn repair_intake(&self, payloads: &[PayloadRef]) -> Intake {
+        let bytes = payloads.iter().map(|it| it.len).max();
         Intake::repair_at(self.format, bytes.unwrap_or(0))
     }
 
-    /// Refuses `count` messages that a queue does not take. A queue in another group takes all,
-    /// unless the command came with its vacancy.
+    /// Refuses `count` messages that do not fit into a queue. A remote queue is checked only if the
+    /// command came with its vacancy.
     pub(crate) fn admit(&self, id: QueueId, intake: Intake, count: u64) -> Result<(), Refusal> {
         match (self.queues.get(id), self.vacancies.get(&id)) {
-            (Some(queue), _) if !queue.vacancy().takes(intake, count) => Err(queue.full()),
+            (Some(queue), _) if !queue.vacancy().takes(intake, count) => Err(queue.full_refusal()),
             (None, Some((name, vacancy))) if !vacancy.takes(intake, count) => {
                 Err(Refusal::QueueFull(name.clone()))
             }

@@ -11,7 +11,7 @@ use crate::queue::Queue;
 use crate::references::references;
 use crate::storage::keys;
 
-/// What a row takes in the log and the tables, besides its event.
+/// The overhead of a row in the log and the tables, without its event.
 const ROW_BYTES: u64 = 64;
 
 /// A sample has up to `SAMPLE_ROWS` rows from each of this many equal parts of a range.
@@ -20,11 +20,11 @@ const SAMPLE_ROWS: usize = 8;
 
 impl Machine<dyn Tables> {
     pub(crate) fn queue_footprint(&self, id: QueueId, queue: &Queue) -> Result<Footprint, Fault> {
-        let state = queue.figures().state;
+        let state = queue.stats().state;
         let count = state.ready + state.leased + state.delayed;
         let entries = state.bytes + count * ROW_BYTES;
         let acked = queue.first_acked().unwrap_or(queue.tail())..queue.tail();
-        let history = self.sampled((keys::ACKED, id.0), acked, state.rewindable)?;
+        let history = self.estimate_rows(keys::ACKED, id.0, acked, state.rewindable)?;
         let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Queue(id))?;
         // Consumers of a standard queue keep getting its oldest messages, which arrive first.
         let has_lanes = queue.rules().kind.has_lanes();
@@ -39,13 +39,13 @@ impl Machine<dyn Tables> {
         id: TopicId,
         subscriptions: &[SubscriptionId],
     ) -> Result<Footprint, Fault> {
-        let retained = self.topics.figures(id).unwrap_or_default().state;
+        let retained = self.topics.stats(id).unwrap_or_default().state;
         let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Topic(id))?;
         let mut bytes = retained.retained_bytes + retained.retained * ROW_BYTES + keys;
         let mut has_cursors = false;
         for id in subscriptions {
             let parked = self.parked.extent(*id).unwrap_or_default();
-            bytes += self.sampled((keys::PARKED, id.0), parked, self.parked.count(*id))?;
+            bytes += self.estimate_rows(keys::PARKED, id.0, parked, self.parked.count(*id))?;
             if let Some(cursor) = self.cursors.get(*id) {
                 let next = cursor.migration.iter().map(|it| it.size);
                 let sizes = next.chain([cursor.state, self.timers_size(*id)]);
@@ -59,8 +59,9 @@ impl Machine<dyn Tables> {
         })
     }
 
-    /// The size of `count` rows with events, whose sequences are within `range`.
-    fn sampled(&self, (tag, id): (u8, u32), range: Range<u64>, count: u64) -> Result<u64, Fault> {
+    /// Estimates the bytes of `count` rows and their events, from a sample of the sequences in
+    /// `range`.
+    fn estimate_rows(&self, tag: u8, id: u32, range: Range<u64>, count: u64) -> Result<u64, Fault> {
         let step = range.end.saturating_sub(range.start).div_ceil(SAMPLE_PARTS);
         let (mut rows, mut bytes, mut from) = (0_u64, 0, range.start);
         while count > 0 && from < range.end {

@@ -1,4 +1,4 @@
-//! Changes to the state of stateful plugins: by events, and by requests.
+//! Changes the state of stateful plugins, for events and for API requests.
 
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Size, Write};
@@ -8,8 +8,8 @@ use super::values;
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// Stores what a plugin remembers of an event that was accepted at this time.
-    pub(crate) fn remember(
+    /// Applies a plugin's writes for an event that was accepted at `at`.
+    pub(crate) fn write_state(
         &mut self,
         size: &mut Size,
         writes: &[Write],
@@ -24,27 +24,27 @@ impl Machine<dyn Tables> {
         }
         let gaps = &mut self.state_gaps;
         values::write(&mut self.tables, gaps, size, writes)?;
-        values::expire(&mut self.tables, gaps, size, (at, writes.len()))
+        values::expire(&mut self.tables, gaps, size, at, writes.len())
     }
 
-    /// Forgets everything that a plugin remembers. Ticks remove the rows.
-    pub(crate) fn forget_all(&mut self, size: Size) {
+    /// Abandons a space. Later ticks sweep its rows.
+    pub(crate) fn drop_space(&mut self, size: Size) {
         if size.space > 0 {
-            self.sweeps.space(&mut self.tables, size.space);
+            self.sweeps.add_space(&mut self.tables, size.space);
         }
     }
 
-    /// The next plugin of a subscription begins with nothing.
+    /// Clears a subscription's state and timers.
     pub(crate) fn reset_state(&mut self, id: SubscriptionId) -> Result<(), Fault> {
         let Some(mut cursor) = self.cursors.get(id).cloned() else {
             return Ok(());
         };
-        self.forget_all(std::mem::take(&mut cursor.state));
+        self.drop_space(std::mem::take(&mut cursor.state));
         self.drop_timers(id);
         self.set_cursor(id, cursor)
     }
 
-    /// Changes the state of a subscription's plugin. Plans that were made before become stale.
+    /// Changes a subscription's state on request, which invalidates earlier plans.
     pub(crate) fn set_state(&mut self, set: &SetState) -> Result<Outcome, Fault> {
         let cursor = self.cursors.get(set.subscription);
         let Some(mut cursor) = cursor.filter(|it| it.migration.is_none()).cloned() else {
@@ -55,39 +55,43 @@ impl Machine<dyn Tables> {
         if set.clears {
             (cursor.state, timers) = Default::default();
         }
-        let refusal = too_much(cursor.state, &set.writes);
-        if let Some(refusal) = refusal.or_else(|| too_much(timers, &set.timers)) {
+        let refusal = refusal_if_too_large(cursor.state, &set.writes);
+        if let Some(refusal) = refusal.or_else(|| refusal_if_too_large(timers, &set.timers)) {
             return Ok(Outcome::Refused(refusal));
         }
         if set.clears {
-            self.forget_all(before);
+            self.drop_space(before);
             self.drop_timers(set.subscription);
         }
         self.write_timers(set.subscription, &set.timers)?;
-        self.remember(&mut cursor.state, &set.writes, Timestamp(0))?;
+        self.write_state(&mut cursor.state, &set.writes, Timestamp(0))?;
         self.set_cursor(set.subscription, cursor)?;
         let cursor = self.cursors.get(set.subscription);
-        Ok(Outcome::Cursor(cursor.expect("it was just set").clone()))
+        Ok(Outcome::Cursor(
+            cursor.expect("the cursor was stored").clone(),
+        ))
     }
 }
 
-/// Refuses values for which a state has no room, as if all their keys were new. Keys can always be
-/// removed.
-pub(crate) fn too_much(state: Size, writes: &[Write]) -> Option<Refusal> {
+/// Refuses writes that would exceed a state's limits if all of their keys were new. Deletions are
+/// always allowed.
+pub(crate) fn refusal_if_too_large(state: Size, writes: &[Write]) -> Option<Refusal> {
     let values = writes
         .iter()
         .filter_map(|it| Some((&it.key, it.value.as_ref()?)));
     let sizes: Vec<_> = values
         .map(|(key, value)| (key.len() + value.bytes.len()) as u64)
         .collect();
-    let keys = (sizes.len() as u64, state.keys, limit::STATE_KEYS_MAX);
-    let bytes = (sizes.iter().sum(), state.bytes, limit::STATE_BYTES_MAX);
-    [("keys", keys), ("bytes", bytes)]
-        .into_iter()
-        .find(|(_, (more, present, most))| *more > 0 && present + more > *most)
-        .map(|(what, (_, _, most))| {
-            Refusal::LimitReached(format!("{what} in the state of a subscription"), most)
-        })
+    let exceeds = |added: u64, used: u64, max: u64| added > 0 && used + added > max;
+    let (unit, max) = if exceeds(sizes.len() as u64, state.keys, limit::STATE_KEYS_MAX) {
+        ("keys", limit::STATE_KEYS_MAX)
+    } else if exceeds(sizes.iter().sum(), state.bytes, limit::STATE_BYTES_MAX) {
+        ("bytes", limit::STATE_BYTES_MAX)
+    } else {
+        return None;
+    };
+    let what = format!("{unit} in the state of a subscription");
+    Some(Refusal::LimitReached(what, max))
 }
 
 #[cfg(test)]
@@ -97,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_state_takes_no_values_and_always_forgets() {
+    fn a_full_state_refuses_values_but_allows_deletions() {
         let write = |value: Option<&'static str>| Write {
             key: "ab".to_owned(),
             value: value.map(|text| Value {
@@ -111,7 +115,7 @@ mod tests {
                 keys,
                 bytes,
             };
-            match too_much(size, writes) {
+            match refusal_if_too_large(size, writes) {
                 Some(Refusal::LimitReached(what, _)) => what,
                 other => format!("{other:?}"),
             }

@@ -1,11 +1,12 @@
-//! The imports of plugin states. Each fills two spaces of its own, for values and for timers.
+//! Imports a plugin's state. An import fills two separate spaces, for values and for timers, and
+//! its last part swaps them in.
 
 use millrace_model::log::command::StageState;
 use millrace_model::messaging::state::Size;
 use millrace_model::{Fault, Outcome, Refusal, SubscriptionId, Tables, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
-use super::commands::too_much;
+use super::commands::refusal_if_too_large;
 use crate::Machine;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
@@ -55,8 +56,8 @@ impl Machine<dyn Tables> {
         } else if has_state && !stage.clears {
             Some(Refusal::StateNotEmpty)
         } else {
-            too_much(import.values, &stage.writes)
-                .or_else(|| too_much(import.timers, &stage.timers))
+            refusal_if_too_large(import.values, &stage.writes)
+                .or_else(|| refusal_if_too_large(import.timers, &stage.timers))
         };
         if let Some(refusal) = refusal {
             return Ok(Outcome::Refused(refusal));
@@ -65,10 +66,10 @@ impl Machine<dyn Tables> {
             self.drop_state_import(id);
         }
         // At time 0 nothing expires, so the due times of timers are safe too.
-        self.remember(&mut import.values, &stage.writes, Timestamp(0))?;
-        self.remember(&mut import.timers, &stage.timers, Timestamp(0))?;
+        self.write_state(&mut import.values, &stage.writes, Timestamp(0))?;
+        self.write_state(&mut import.timers, &stage.timers, Timestamp(0))?;
         if part.last {
-            self.forget_all(cursor.state);
+            self.drop_space(cursor.state);
             cursor.state = std::mem::take(&mut import.values);
             self.drop_timers(id);
             if import.timers.space > 0 {
@@ -83,7 +84,7 @@ impl Machine<dyn Tables> {
             expires_at: (self.state.at).plus_ms(limit::STATE_IMPORT_SECONDS_MAX * 1_000),
             ..import
         };
-        let cursor = self.cursors.get(id).expect("it was found above");
+        let cursor = self.cursors.get(id).expect("the cursor exists");
         Ok(Outcome::Cursor(cursor.clone()))
     }
 
@@ -91,12 +92,12 @@ impl Machine<dyn Tables> {
     pub(crate) fn drop_state_import(&mut self, id: SubscriptionId) {
         if let Some(import) = self.state_imports.get(id).copied() {
             self.state_imports.remove(&mut self.tables, id);
-            self.forget_all(import.values);
-            self.forget_all(import.timers);
+            self.drop_space(import.values);
+            self.drop_space(import.timers);
         }
     }
 
-    /// The import that expires first.
+    /// Returns the import that expires first.
     pub(crate) fn first_state_import(&self) -> Option<(Timestamp, SubscriptionId)> {
         let all = self.state_imports.iter();
         all.map(|(id, import)| (import.expires_at, id)).min()

@@ -1,5 +1,5 @@
-//! The timers of subscriptions. Each has a space of its own, like a state, whose index of expiries
-//! gives the order of firing.
+//! Sets, fires and reads the timers of stateful plugins. A subscription's timers are the values of
+//! a separate space, whose expiry index gives the order of firing.
 
 use millrace_model::log::command::{Advance, Replanned};
 use millrace_model::messaging::intake::Intake;
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::values;
 use crate::Machine;
+use crate::messaging::plan::Plan;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
-/// The subscriptions that have set timers.
 pub(crate) type Timers = Records<TimerSet>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,36 +64,37 @@ impl Machine<dyn Tables> {
     /// Cancels all timers of a subscription. Later ticks delete their rows in the background.
     pub(crate) fn drop_timers(&mut self, id: SubscriptionId) {
         if self.timers.get(id).is_some() {
-            self.forget_all(self.timers_size(id));
+            self.drop_space(self.timers_size(id));
             self.timers.remove(&mut self.tables, id);
         }
     }
 
-    /// Follows the plan of a timer and removes the timer, if the plan fits.
+    /// Executes the plan of a timer and removes the timer, if the plan fits.
     pub(crate) fn fire(
         &mut self,
-        (advance, intake): (&Advance, Intake),
-        (plan, timer): (&Replanned, &TimerId),
+        advance: &Advance,
+        intake: Intake,
+        event: &Replanned,
+        timer: &TimerId,
         state: &mut Size,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Result<(), Refusal>, Fault> {
-        let both = (&plan.deliveries[..], &plan.parked[..]);
-        let force = (advance.revision, &advance.elsewhere);
-        if let Err(refusal) = self.replan(both, force, places, (None, intake))? {
+        let plan = Plan::new(event, advance.revision, &advance.elsewhere);
+        if let Err(refusal) = self.execute_if_fits(plan, payloads, None, intake)? {
             return Ok(Err(refusal));
         }
         let (id, key) = (advance.subscription, timer.key.clone());
         self.write_timers(id, &[Write { key, value: None }])?;
-        self.write_timers(id, plan.timer_writes())?;
+        self.write_timers(id, event.timer_writes())?;
         let set = self.timers.touch(id);
         set.fired_at = set.fired_at.max(timer.due);
-        self.remember(state, &plan.writes, timer.due)?;
+        self.write_state(state, &event.writes, timer.due)?;
         Ok(Ok(()))
     }
 
     /// Gives the timers of an arriving topic a space, which fills as they arrive. The clock of this
     /// group may be behind, so its time advances past the timers that have fired.
-    pub(crate) fn take_timers(&mut self, id: SubscriptionId, set: TimerSet) {
+    pub(crate) fn apply_moved_timers(&mut self, id: SubscriptionId, set: TimerSet) {
         self.state.space += 1;
         let size = Size {
             space: self.state.space,
@@ -121,14 +122,19 @@ impl Machine<dyn Tables> {
             }
             TimerSelection::Due { until, limit } => {
                 (page.entries, page.is_cut) =
-                    values::earliest(tables, gaps, (size.space, until), limit)?;
+                    values::earliest(tables, gaps, size.space, until, limit)?;
             }
             TimerSelection::Summary(now) => {
-                let all = (size.space, Timestamp::MAX);
-                (page.entries, _) = values::earliest(tables, gaps, all, 1)?;
-                let overdue = (size.space, Timestamp(now.0.saturating_sub(OVERDUE_MS)));
-                page.overdue =
-                    values::expiring(tables, gaps, overdue, OVERDUE_COUNT_MAX)?.len() as u64;
+                (page.entries, _) = values::earliest(tables, gaps, size.space, Timestamp::MAX, 1)?;
+                let overdue_at = Timestamp(now.0.saturating_sub(OVERDUE_MS));
+                page.overdue = values::expiring(
+                    tables,
+                    gaps,
+                    size.space,
+                    overdue_at,
+                    OVERDUE_COUNT_MAX,
+                )?
+                .len() as u64;
             }
         }
         Ok(page)

@@ -1,6 +1,4 @@
-//! What the plugins of subscriptions remember: values by key, in a space of its own for each state.
-//!
-//! A state that begins anew gets another space, and the rows of the old one are swept by ticks.
+//! Reads and writes the key-value pairs of a space, and their expiry index.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +10,16 @@ use crate::storage::gaps::Gaps;
 use crate::storage::keys;
 use crate::storage::scan::{self, damaged, each_tagged};
 
-/// Most expired values that one change removes, plus two for each key that it writes.
+/// The maximum expired values that one change removes, plus two for each key that it writes.
 const EXPIRED_MAX: usize = 64;
 
-/// Values that are read at once.
+/// The values per scan.
 const STEP: usize = 64;
 
-/// Bytes of values after which a list ends.
+/// A list ends once its values reach this size.
 const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Where the states of a group have no rows. All writes of these rows are in this file.
+/// The known empty key ranges of all spaces. Only this file writes their rows.
 #[derive(Debug, Default)]
 pub(crate) struct StateGaps {
     values: Gaps,
@@ -41,33 +39,33 @@ pub(crate) fn write(
     writes: &[Write],
 ) -> Result<(), Fault> {
     for Write { key, value } in writes {
-        forget(tables, size, key)?;
-        let place = keys::value(size.space, key);
+        remove(tables, size, key)?;
+        let row_key = keys::value(size.space, key);
         let Some(value) = value else {
-            gaps.values.removed(&place);
+            gaps.values.note_removed(&row_key);
             continue;
         };
         size.keys += 1;
         size.bytes += (key.len() + value.bytes.len()) as u64;
-        tables.put(&place, row::encode(value));
-        gaps.values.written(&place);
+        tables.put(&row_key, row::encode(value));
+        gaps.values.note_written(&row_key);
         if let Some(at) = value.expires_at {
             let expiry = keys::value_expires(size.space, at, key);
             tables.put(&expiry, Vec::new());
-            gaps.expiries.written(&expiry);
+            gaps.expiries.note_written(&expiry);
         }
     }
     Ok(())
 }
 
-/// Removes a key, if it is there.
-fn forget(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fault> {
-    let place = keys::value(size.space, key);
-    let Some(row) = tables.get(&place)? else {
+/// Removes a key, if it exists.
+fn remove(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fault> {
+    let row_key = keys::value(size.space, key);
+    let Some(row) = tables.get(&row_key)? else {
         return Ok(());
     };
     let value = decode(&row)?;
-    tables.remove(&place);
+    tables.remove(&row_key);
     if let Some(at) = value.expires_at {
         tables.remove(&keys::value_expires(size.space, at, key));
     }
@@ -81,46 +79,49 @@ fn forget(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fau
     Ok(())
 }
 
-/// Removes some of the values that have expired by `at`, the time at which an event was accepted.
-/// The more keys were `changed`, the more values may go.
+/// Removes some of the values that have expired by `at`. The budget grows with the number of keys
+/// that were `changed`.
 pub(crate) fn expire(
     tables: &mut dyn Tables,
     gaps: &mut StateGaps,
     size: &mut Size,
-    (at, changed): (Timestamp, usize),
+    at: Timestamp,
+    changed: usize,
 ) -> Result<(), Fault> {
-    for key in expiring(tables, gaps, (size.space, at), EXPIRED_MAX + 2 * changed)? {
-        forget(tables, size, &key)?;
-        gaps.values.removed(&keys::value(size.space, &key));
+    for key in expiring(tables, gaps, size.space, at, EXPIRED_MAX + 2 * changed)? {
+        remove(tables, size, &key)?;
+        gaps.values.note_removed(&keys::value(size.space, &key));
     }
     Ok(())
 }
 
-/// The first keys of a space that expire by `at`, in the order of time and key.
+/// Returns the first keys of a space that expire by `at`, sorted by time and key.
 pub(crate) fn expiring(
     tables: &dyn Tables,
     gaps: &StateGaps,
-    (space, at): (u32, Timestamp),
-    most: usize,
+    space: u32,
+    at: Timestamp,
+    max: usize,
 ) -> Result<Vec<String>, Fault> {
     let from = keys::value_expires(space, Timestamp(0), "");
     let until = keys::value_expires(space, at.plus_ms(1), "");
-    let rows = gaps.expiries.scan(tables, (&from, &until), most)?;
+    let rows = gaps.expiries.scan(tables, &from, &until, max)?;
     let keys = rows.iter().map(|(row, _)| keys::expiring_key(row));
     let keys: Option<_> = keys.map(|key| key.map(str::to_owned)).collect();
     keys.ok_or_else(|| damaged("a value that expires"))
 }
 
-/// As [`expiring`], with the values. Also returns whether there may be more.
+/// Returns the keys of [`expiring`] with their values, and whether there may be more.
 pub(crate) fn earliest(
     tables: &dyn Tables,
     gaps: &StateGaps,
-    (space, at): (u32, Timestamp),
+    space: u32,
+    at: Timestamp,
     limit: u32,
 ) -> Result<(Vec<Entry>, bool), Fault> {
-    let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+    let max = limit.min(limit::PAGE_ITEMS_MAX) as usize;
     let (mut found, mut bytes) = (Vec::new(), 0);
-    for key in expiring(tables, gaps, (space, at), most)? {
+    for key in expiring(tables, gaps, space, at, max)? {
         if bytes >= LIST_BYTES_MAX {
             return Ok((found, true));
         }
@@ -129,22 +130,22 @@ pub(crate) fn earliest(
         bytes += row.len();
         found.push((key, decode(&row)?));
     }
-    let is_cut = found.len() == most;
+    let is_cut = found.len() == max;
     Ok((found, is_cut))
 }
 
-/// Whether a key or prefix is short enough to be in a state. Plugins may ask for a text of any
-/// length, and the tables take no long keys.
-fn fits(key: &str) -> bool {
+/// Whether a key or prefix is short enough to be in a state. Plugins may look up text of any
+/// length, but the tables reject long keys.
+fn is_valid_length(key: &str) -> bool {
     key.len() <= limit::STATE_KEY_BYTES_MAX
 }
 
-/// The beginning of `after` that decides which keys follow: no key is longer.
-fn cut(after: &str) -> &str {
+/// Truncates `after` to the maximum key length, which does not change the keys that follow it.
+fn truncate(after: &str) -> &str {
     &after[..after.ceil_char_boundary(limit::STATE_KEY_BYTES_MAX)]
 }
 
-/// Keys of a space with their values.
+/// Reads the selected keys of a space, with their values.
 pub(crate) fn find(
     tables: &dyn Tables,
     gaps: &StateGaps,
@@ -155,14 +156,14 @@ pub(crate) fn find(
         StateSelection::Keys(names) => {
             let mut found = Vec::new();
             let names = names.iter().take(limit::STATE_GET_KEYS_MAX);
-            for name in names.filter(|name| fits(name)) {
+            for name in names.filter(|name| is_valid_length(name)) {
                 if let Some(row) = tables.get(&keys::value(space, name))? {
                     found.push((name.clone(), decode(&row)?));
                 }
             }
             Ok(found)
         }
-        StateSelection::Prefix { prefix, .. } if !fits(prefix) => Ok(Vec::new()),
+        StateSelection::Prefix { prefix, .. } if !is_valid_length(prefix) => Ok(Vec::new()),
         StateSelection::Prefix {
             prefix,
             after,
@@ -171,30 +172,32 @@ pub(crate) fn find(
             tables,
             gaps,
             space,
-            (prefix, after.as_deref().map(cut)),
+            prefix,
+            after.as_deref().map(truncate),
             *limit,
         ),
     }
 }
 
-/// Keys that begin with a prefix, behind `after`.
+/// Reads the keys with a prefix, after the key `after`.
 fn list(
     tables: &dyn Tables,
     gaps: &StateGaps,
     space: u32,
-    (prefix, after): (&str, Option<&str>),
+    prefix: &str,
+    after: Option<&str>,
     limit: u32,
 ) -> Result<Vec<Entry>, Fault> {
-    let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
-    let behind = |key: &str| scan::after(&keys::value(space, key));
+    let max = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+    let key_after = |key: &str| scan::after(&keys::value(space, key));
     let after = after.filter(|after| *after >= prefix);
-    let mut from = after.map_or_else(|| keys::value(space, prefix), behind);
-    // No text has this byte, so the range ends behind the last key with the prefix.
+    let mut from = after.map_or_else(|| keys::value(space, prefix), key_after);
+    // UTF-8 never has this byte, so the range includes all keys with the prefix.
     let until = [&keys::value(space, prefix)[..], &[u8::MAX]].concat();
     let (mut found, mut bytes) = (Vec::new(), 0);
     loop {
-        let step = STEP.min(most - found.len());
-        let rows = gaps.values.scan(tables, (&from, &until), step)?;
+        let step = STEP.min(max - found.len());
+        let rows = gaps.values.scan(tables, &from, &until, step)?;
         for (key, row) in &rows {
             let key = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
             if bytes >= LIST_BYTES_MAX {
@@ -204,7 +207,7 @@ fn list(
             found.push((key.to_owned(), decode(row)?));
         }
         match found.last() {
-            Some((last, _)) if rows.len() == step && found.len() < most => from = behind(last),
+            Some((last, _)) if rows.len() == step && found.len() < max => from = key_after(last),
             _ => return Ok(found),
         }
     }
@@ -218,7 +221,7 @@ pub(crate) fn sweep(
     budget: usize,
 ) -> Result<usize, Fault> {
     let (from, until) = (keys::value(space, ""), keys::value(space + 1, ""));
-    let rows = gaps.values.scan(tables, (&from, &until), budget)?;
+    let rows = gaps.values.scan(tables, &from, &until, budget)?;
     for (key, row) in &rows {
         let name = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
         if let Some(at) = decode(row)?.expires_at {
@@ -229,12 +232,12 @@ pub(crate) fn sweep(
     Ok(rows.len())
 }
 
-/// How much each space has, and how many of its values expire.
+/// Measures each space from its rows, and counts its values that expire.
 pub(crate) fn sizes(tables: &dyn Tables) -> Result<BTreeMap<u32, (Size, u64)>, Fault> {
     let mut sizes = BTreeMap::<u32, (Size, u64)>::new();
     each_tagged(tables, keys::VALUE, |key, row| {
-        let place = keys::number(key).zip(keys::value_key(key));
-        let (space, name) = place.ok_or_else(|| damaged("a value of a plugin"))?;
+        let row_key = keys::number(key).zip(keys::value_key(key));
+        let (space, name) = row_key.ok_or_else(|| damaged("a value of a plugin"))?;
         let value = decode(row)?;
         let (size, expiring) = sizes.entry(space).or_default();
         size.space = space;
@@ -253,12 +256,11 @@ mod tests {
     use super::*;
     use crate::MemoryTables;
 
-    /// The longest key that a state may have.
     fn longest() -> String {
         "b".repeat(limit::STATE_KEY_BYTES_MAX)
     }
 
-    /// The keys that are found in a state with the keys `a`, the longest one, and `c`.
+    /// Looks up `wanted` in a state with the keys `a`, the longest one, and `c`.
     fn found(wanted: &StateSelection) -> Vec<String> {
         let writes = ["a".to_owned(), longest(), "c".to_owned()].map(|key| {
             let value = Some(Value {
@@ -295,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_goes_on_behind_a_text_of_any_length() {
+    fn a_list_can_start_after_a_text_of_any_length() {
         assert_eq!(listed("", Some("b".repeat(KEY_BYTES_MAX))), ["c"]);
         // The limit of keys falls into the middle of a character.
         let after = format!("a{}", "ä".repeat(KEY_BYTES_MAX));

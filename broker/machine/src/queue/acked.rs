@@ -1,6 +1,6 @@
-//! Acked entries that can come back: a queue with `rewind_seconds` keeps them for a while.
+//! Keeps acked entries for `rewind_seconds`, and restores them on a rewind.
 
-use millrace_model::base::row as form;
+use millrace_model::base::row as codec;
 use millrace_model::log::command::{MovedAcked, Part, Rewind};
 use millrace_model::log::outcome::Rewound;
 use millrace_model::messaging::intake::Intake;
@@ -14,21 +14,20 @@ use super::entry::Entry;
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// The counters and cursors of a queue's acked entries.
+/// The count and cursors of a queue's acked entries.
 ///
-/// Invariant: there are `count` rows of them from the sequence `from` on.
+/// Invariant: there are `count` rows, with sequences from `from` on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Acked {
+pub(crate) struct AckedRange {
     pub(super) count: u64,
     pub(super) from: u64,
     /// The first acked entry was accepted at this time or later.
     oldest: Timestamp,
 }
 
-/// An acked entry, as its row has it.
+/// The row of an acked entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AckedEntry {
-    /// The stored event.
     pub(crate) payload: PayloadRef,
     enqueued_at: Timestamp,
     marks: Marks,
@@ -36,12 +35,12 @@ pub(crate) struct AckedEntry {
 
 impl AckedEntry {
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Fault> {
-        form::decode("an acked entry", value)
+        codec::decode("an acked entry", value)
     }
 }
 
 impl Queue {
-    /// Keeps an entry that is acked, with a reference of its own, if it may come back.
+    /// Stores an acked entry with its own payload reference, if the queue can be rewound.
     pub(super) fn keep_acked(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
         if self.rules.rewind_ms == 0 {
             return;
@@ -49,7 +48,7 @@ impl Queue {
         let row = AckedEntry {
             payload: entry.payload,
             enqueued_at: entry.enqueued_at,
-            // If it comes back, it expires as a new entry would.
+            // A rewound entry expires as a new entry would.
             marks: entry.marks().without_expiry(),
         };
         self.insert_acked(tables, sequence, &row);
@@ -64,36 +63,38 @@ impl Queue {
         acked.from = acked.from.min(sequence);
         acked.oldest = acked.oldest.min(entry.enqueued_at);
         let key = keys::sequenced(keys::ACKED, self.id.0, sequence);
-        tables.insert(&key, form::encode(entry));
+        tables.insert(&key, codec::encode(entry));
         tables.retain(entry.payload, 1);
     }
 
-    /// The sequence from which there are acked entries; `None` without any.
+    /// Returns a lower bound for the sequences of acked entries, if there are any.
     pub(crate) fn first_acked(&self) -> Option<u64> {
         (self.row.acked.count > 0).then_some(self.row.acked.from)
     }
 
     /// Whether acked entries are still moving to this group.
     pub(crate) fn awaits_acked(&self) -> bool {
-        self.coming()
+        self.incoming()
             .is_some_and(|it| it.positions.acked_from.is_some())
     }
 
-    /// The part of a move with the acked entries from `from` on, and the places of their events.
+    /// Reads the part of a move with the acked entries from `from` on, and their payload locations.
     pub(crate) fn acked_part(
         &self,
         tables: &dyn Tables,
         from: u64,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
-        let (mut entries, mut places, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
-        for (sequence, entry) in self.acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)? {
+        let (mut entries, mut payloads, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
+        for (sequence, entry) in
+            self.scan_acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)?
+        {
             bytes += entry.payload.len as usize;
             let is_full = entries.len() == limit::CARRY_ROWS_MAX || bytes > limit::CARRY_BYTES_MAX;
             if is_full && !entries.is_empty() {
                 next = Some(sequence);
                 break;
             }
-            places.push(entry.payload);
+            payloads.push(entry.payload);
             entries.push(MovedAcked {
                 sequence,
                 enqueued_at: entry.enqueued_at,
@@ -106,18 +107,18 @@ impl Queue {
             next,
             entries,
         };
-        Ok((part, places))
+        Ok((part, payloads))
     }
 
-    /// Stores acked entries that came with a move. More follow from `next` on.
-    pub(crate) fn take_over_acked(
+    /// Stores acked entries from a move. `next` is where the next part starts, if there is one.
+    pub(crate) fn store_moved_acked(
         &mut self,
         tables: &mut dyn Tables,
         entries: &[MovedAcked],
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
         next: Option<u64>,
     ) {
-        for (moved, payload) in entries.iter().zip(places) {
+        for (moved, payload) in entries.iter().zip(payloads) {
             let entry = AckedEntry {
                 payload: *payload,
                 enqueued_at: moved.enqueued_at,
@@ -125,13 +126,13 @@ impl Queue {
             };
             self.insert_acked(tables, moved.sequence, &entry);
         }
-        if let Some(coming) = &mut self.coming {
-            coming.positions.acked_from = next;
+        if let Some(incoming) = &mut self.incoming {
+            incoming.positions.acked_from = next;
         }
     }
 
-    /// When the first acked entry is too old to come back, or earlier. Acked entries expire during
-    /// a move too, or one that has filled the disk could never end.
+    /// Returns a lower bound for the expiry of the first acked entry. Acked entries expire during a
+    /// move too, or a move that has filled the disk could never end.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let acked = self.row.acked;
         let waits = self.awaits_acked() && !self.rules.format.has(Feature::TwoPassMoves);
@@ -139,7 +140,7 @@ impl Queue {
             .then(|| acked.oldest.plus_ms(self.rules.rewind_ms))
     }
 
-    /// Drops acked entries that are too old to come back, in their order.
+    /// Drops acked entries that are too old to be rewound, in order.
     pub(super) fn end_acked(
         &mut self,
         tables: &mut dyn Tables,
@@ -149,7 +150,7 @@ impl Queue {
         if self.acked_until().is_none_or(|until| until > at) || budget == 0 {
             return Ok(0);
         }
-        let rows = self.acked(tables, self.row.acked.from, u64::MAX, budget)?;
+        let rows = self.scan_acked(tables, self.row.acked.from, u64::MAX, budget)?;
         let mut work = 0;
         for (sequence, entry) in rows {
             if entry.enqueued_at.plus_ms(self.rules.rewind_ms) > at {
@@ -157,7 +158,7 @@ impl Queue {
                 (acked.from, acked.oldest) = (sequence, entry.enqueued_at);
                 return Ok(work.max(1));
             }
-            self.take_acked(tables, sequence);
+            self.remove_acked(tables, sequence);
             tables.release(entry.payload, 1);
             work += 1;
             if self.row.acked.count > 0 {
@@ -167,7 +168,7 @@ impl Queue {
         Ok(work)
     }
 
-    fn acked(
+    fn scan_acked(
         &self,
         tables: &dyn Tables,
         from: u64,
@@ -184,7 +185,7 @@ impl Queue {
     }
 
     /// Removes the row of an acked entry. The caller takes over its reference to the payload.
-    fn take_acked(&mut self, tables: &mut dyn Tables, sequence: u64) {
+    fn remove_acked(&mut self, tables: &mut dyn Tables, sequence: u64) {
         tables.remove(&keys::sequenced(keys::ACKED, self.id.0, sequence));
         let acked = &mut self.row.acked;
         assert!(
@@ -194,7 +195,7 @@ impl Queue {
         );
         acked.count -= 1;
         if acked.count == 0 {
-            *acked = Acked::default();
+            *acked = AckedRange::default();
         }
     }
 
@@ -209,12 +210,12 @@ impl Queue {
     ) -> Result<Rewound, Fault> {
         let until = rewind.until.unwrap_or(self.row.tail);
         let from = rewind.from.max(self.row.acked.from);
-        let most = limit::REWIND_EXAMINED_MAX;
+        let max = limit::REWIND_EXAMINED_MAX;
         let rows = match self.row.acked.count {
             0 => Vec::new(),
-            _ => self.acked(tables, from, until.max(from), most)?,
+            _ => self.scan_acked(tables, from, until.max(from), max)?,
         };
-        let last = rows.last().filter(|_| rows.len() == most);
+        let last = rows.last().filter(|_| rows.len() == max);
         let mut next = last.map(|(sequence, _)| (sequence + 1, until));
         let mut moved = 0;
         for (sequence, entry) in rows {
@@ -226,15 +227,15 @@ impl Queue {
                 next = Some((sequence, until));
                 break;
             }
-            self.take_acked(tables, sequence);
+            self.remove_acked(tables, sequence);
             let arrival = Arrival {
                 payload: entry.payload,
                 delay_ms: Some(0),
                 letter: None,
-                // The clock of another group, where it was accepted, may have been ahead.
+                // The entry may come from a group whose clock was ahead.
                 accepted_at: Some(entry.enqueued_at.min(at)),
                 marks: entry.marks,
-                how: Entrance::Rewound,
+                entrance: Entrance::Rewound,
                 is_repair: intake.is_repair(),
             };
             self.append(tables, at, arrival)?;
@@ -252,7 +253,9 @@ impl Queue {
         if acked.count == 0 {
             return Ok(None);
         }
-        let found = self.acked(tables, acked.from, u64::MAX, usize::MAX)?.len() as u64;
+        let found = self
+            .scan_acked(tables, acked.from, u64::MAX, usize::MAX)?
+            .len() as u64;
         let violation = || format!("it counts {} acked entries and has {found}", acked.count);
         Ok((found != acked.count).then(violation))
     }

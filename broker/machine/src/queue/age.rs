@@ -1,6 +1,6 @@
-//! How long ready entries have waited for a consumer. Delays and leases are not waiting.
+//! Computes how long ready entries have waited for a consumer, not counting delays and leases.
 //!
-//! No index orders entries by that time. The few entries that are examined include the one that has
+//! No index orders entries by that time, so only a few are examined. They include the one that has
 //! waited longest, unless several delays ended out of order.
 
 use millrace_model::{Fault, Feature, Tables, Timestamp};
@@ -9,27 +9,27 @@ use super::Queue;
 use super::entry::Entry;
 
 impl Queue {
-    /// The end of an entry's last delay or lease. Earlier formats do not keep it through a move.
+    /// Returns the end of an entry's last delay or lease. Earlier formats lose it in a move.
     pub(crate) fn ready_again_at(&self, entry: &Entry) -> Option<Timestamp> {
         let is_kept = self.rules.format.has(Feature::FailingMessages);
         entry.due.filter(|_| is_kept)
     }
 
-    /// Since when a ready entry has been ready.
+    /// Returns when a ready entry became ready.
     pub(super) fn ready_at(&self, entry: &Entry) -> Timestamp {
         self.ready_again_at(entry).unwrap_or(entry.enqueued_at)
     }
 
-    /// Updates the figure at the end of a batch.
-    pub(crate) fn note_next(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    /// Updates `waiting_since` at the end of a batch.
+    pub(crate) fn update_age(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if !self.rules.kind.has_lanes() && self.ready() > 0 {
-            self.fill(tables)?;
+            self.fill_window(tables)?;
         }
-        self.note_waiting(tables)
+        self.update_waiting_since(tables)
     }
 
-    /// [`Queue::note_next`] without reading ahead.
-    pub(super) fn note_waiting(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    /// Updates `waiting_since` without filling the window.
+    pub(super) fn update_waiting_since(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         self.waiting_since = match self.ready() {
             0 => None,
             _ if self.rules.kind.has_lanes() => self.lanes_waiting_since(tables)?,
@@ -38,7 +38,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Examines the first ready entry and, in case that is a retry, the first untried one.
+    /// Examines the first ready entry and, if that is a retry, also the first fresh one.
     pub(super) fn first_waiting_since(
         &self,
         tables: &dyn Tables,
@@ -51,10 +51,11 @@ impl Queue {
         self.earliest(tables, sequences)
     }
 
-    /// Finding the first ready entry among lanes takes a scan, which is too slow for each batch.
+    /// Starts from the head, because finding the first ready entry among lanes takes a scan, which
+    /// is too slow for each batch.
     fn lanes_waiting_since(&mut self, tables: &dyn Tables) -> Result<Option<Timestamp>, Fault> {
         let head = self.row.head;
-        if self.is_missing(head) {
+        if self.may_be_in_transit(head) {
             return Ok(None);
         }
         let lane = match (self.leases.get(head), self.untouched) {

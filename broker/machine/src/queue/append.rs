@@ -1,4 +1,4 @@
-//! An event becomes an entry.
+//! Appends an event to a queue as a new entry.
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::Entrance;
@@ -11,27 +11,26 @@ use crate::storage::keys;
 /// An event that is about to be appended to a queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
-    /// The stored event.
     pub(crate) payload: PayloadRef,
-    /// Delay asked for, in milliseconds; `None` takes the queue's.
+    /// `None` selects the queue's default delay.
     pub(crate) delay_ms: Option<u64>,
-    /// Where it comes from, if it is a dead letter.
+    /// Set for a dead letter.
     pub(crate) letter: Option<Box<DeadLetterOrigin>>,
-    /// When it was accepted, if that was in another group, and so earlier than now. Delay and
-    /// retention count from it.
+    /// Set if the event was accepted earlier, such as in another group. Delay and retention count
+    /// from this time.
     pub(crate) accepted_at: Option<Timestamp>,
     /// The lane and the expiry time of the event.
     pub(crate) marks: Marks,
-    /// The way in which the event arrives, for the totals.
-    pub(crate) how: Entrance,
-    /// Whether a repair brings it. No entry is dropped for it then, and an expiry time that has
-    /// passed does not count.
+    /// Selects the total that counts the entry.
+    pub(crate) entrance: Entrance,
+    /// Whether a repair redelivers the event. A repair drops no other entry, and ignores an expiry
+    /// time that has passed.
     pub(crate) is_repair: bool,
 }
 
 impl Queue {
-    /// Appends an entry and gives its sequence. The reference to the payload is the caller's to
-    /// count: an entry that moves brings its own.
+    /// Appends an entry, and returns its sequence. The caller must retain the payload, or pass on
+    /// an existing reference.
     pub(crate) fn append(
         &mut self,
         tables: &mut dyn Tables,
@@ -39,7 +38,7 @@ impl Queue {
         arrival: Arrival,
     ) -> Result<u64, Fault> {
         if !arrival.is_repair {
-            self.make_room(tables, at, u64::from(arrival.payload.len))?;
+            self.drop_to_fit(tables, at, u64::from(arrival.payload.len))?;
         }
         if self.rules.transactions.is_some() {
             self.skip_to(self.rules.first_transaction);
@@ -64,8 +63,8 @@ impl Queue {
         self.list_expiry(tables, sequence, &entry);
         match entry.lane {
             Some(lane) if due <= at => self.wait_in_lane(tables, lane, sequence)?,
-            // Entries behind a gap are found when the gap is closed.
-            None if !self.is_behind(sequence) => {
+            // The window reads entries behind a gap once the gap has closed.
+            None if !self.is_behind_gap(sequence) => {
                 self.window.appended(sequence, &entry, due <= at);
             }
             _ => {}
@@ -73,20 +72,20 @@ impl Queue {
         self.row.tail += 1;
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
-        self.row.totals.enter(arrival.how, entry.bytes());
+        self.row.totals.enter(arrival.entrance, entry.bytes());
         assert!(self.row.oldest <= at, "time does not go back");
         Ok(sequence)
     }
 
-    /// The lane of an entry that joins, if the queue has lanes.
-    fn lane(&self, asked: Option<Lane>) -> Option<Lane> {
+    /// Returns the lane of a new entry, if the queue has lanes.
+    fn lane(&self, requested: Option<Lane>) -> Option<Lane> {
         self.rules
             .kind
             .has_lanes()
-            .then(|| asked.unwrap_or_default())
+            .then(|| requested.unwrap_or_default())
     }
 
-    /// Lists an entry as delayed. Its row is the caller's to write.
+    /// Adds an entry to the delays. The caller must write the entry's row.
     pub(super) fn delay(
         &mut self,
         tables: &mut dyn Tables,
@@ -96,7 +95,7 @@ impl Queue {
     ) {
         entry.due = Some(due);
         self.delays.insert(sequence, due);
-        self.delayed_behind += u64::from(self.is_behind(sequence));
+        self.delayed_behind += u64::from(self.is_behind_gap(sequence));
         let key = keys::timed(keys::DELAY, self.id, (due, sequence));
         tables.insert(&key, Vec::new());
     }

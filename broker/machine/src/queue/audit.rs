@@ -3,53 +3,53 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millrace_model::base::row as form;
+use millrace_model::base::row as codec;
 use millrace_model::{Fault, Tables, Timestamp, limit};
 
 use super::entry::Entry;
 use super::row::QueueRow;
-use super::time_index::End;
-use super::{Coming, END, Queue, lanes};
+use super::time_index::TimeKey;
+use super::{END, Incoming, Queue, lanes};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
-/// What a walk over all rows of a queue found.
+/// The results of a scan of all rows of a queue.
 #[derive(Default)]
-struct Found {
+struct ScanResult {
     is_ordered: bool,
     entries: u64,
     bytes: u64,
     leased: u64,
     oldest: Option<Timestamp>,
     latest: Timestamp,
-    delays: BTreeSet<End>,
-    late: BTreeSet<End>,
-    expiring: BTreeSet<End>,
-    lanes: lanes::Found,
+    delays: BTreeSet<TimeKey>,
+    late: BTreeSet<TimeKey>,
+    expiring: BTreeSet<TimeKey>,
+    lanes: lanes::ExpectedLanes,
     violations: Vec<String>,
 }
 
-impl Found {
-    fn say(&mut self, violation: &str) {
+impl ScanResult {
+    fn report(&mut self, violation: &str) {
         self.violations.push(violation.to_owned());
     }
 }
 
 impl Queue {
-    /// Compares memory with rows. `dead` are sequences that wait to be swept; `is_ordered` says
-    /// that nothing came from other groups, so that times never fall.
+    /// Compares memory with the rows, and returns the violations. `dead` are the sequences being
+    /// swept. `is_ordered` means that no entry came from another group, so times must not decrease.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
         dead: Option<&Range<u64>>,
         is_ordered: bool,
     ) -> Result<Vec<String>, Fault> {
-        let mut found = Found {
+        let mut found = ScanResult {
             is_ordered: is_ordered && !self.row.was_rewound,
-            ..Found::default()
+            ..ScanResult::default()
         };
         self.audit_row(tables, &mut found)?;
-        self.audit_ends(tables, &mut found)?;
+        self.audit_indexes(tables, &mut found)?;
         let (from, until) = (keys::entry(self.id, 0), keys::entry(self.id, u64::MAX));
         each_row(tables, &from, &until, |key, value| {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
@@ -71,12 +71,12 @@ impl Queue {
         Ok(named.map(|text| format!("queue {name}: {text}")).collect())
     }
 
-    fn audit_row(&self, tables: &dyn Tables, found: &mut Found) -> Result<(), Fault> {
+    fn audit_row(&self, tables: &dyn Tables, found: &mut ScanResult) -> Result<(), Fault> {
         let value = tables.get(&keys::numbered(keys::QUEUE, self.id.0))?;
-        let row: QueueRow = form::decode("a queue", &value.ok_or_else(|| damaged("a queue"))?)?;
+        let row: QueueRow = codec::decode("a queue", &value.ok_or_else(|| damaged("a queue"))?)?;
         let lowest = self.lowest_received();
         let checks = [
-            (row == self.row, "the row is not as memory is"),
+            (row == self.row, "the row is out of sync with memory"),
             (row.head <= row.fresh, "the head is past the fresh entries"),
             (
                 row.fresh <= row.tail,
@@ -91,19 +91,21 @@ impl Queue {
                 self.window.covered() >= row.fresh,
                 "the window covers less than was received",
             ),
-            (self.leases.agree(), "the lists of leases differ"),
+            (self.leases.is_consistent(), "the lists of leases differ"),
             (
                 self.leased() <= limit::QUEUE_LEASED_MAX,
                 "more is leased than may be",
             ),
             (!self.touched, "it is touched between two batches"),
             (
-                self.gap().is_none() || self.window.covered() <= self.reach().max(row.fresh),
-                "the window covers what has not come",
+                self.gap().is_none()
+                    || self.window.covered() <= self.receivable_end().max(row.fresh),
+                "the window covers entries in transit",
             ),
             (
-                self.coming().is_none_or(|coming| coming.agrees(row.tail)),
-                "what is to come does not agree",
+                self.incoming()
+                    .is_none_or(|incoming| incoming.is_consistent(row.tail)),
+                "its incoming state is inconsistent",
             ),
         ];
         let wrong = checks.iter().filter(|(holds, _)| !holds);
@@ -113,31 +115,31 @@ impl Queue {
         Ok(())
     }
 
-    fn audit_ends(&self, tables: &dyn Tables, found: &mut Found) -> Result<(), Fault> {
+    fn audit_indexes(&self, tables: &dyn Tables, found: &mut ScanResult) -> Result<(), Fault> {
         found.delays = self.rows_by_time(tables, keys::DELAY)?;
         if found
             .delays
             .first()
             .is_some_and(|(due, _)| *due < self.row.delayed_from)
         {
-            found.say("a delay ends before the cursor of delays");
+            found.report("a delay ends before the cursor of delays");
         }
-        if !self.delays.agree(&found.delays) {
-            found.say("the rows of delays are not as memory is");
+        if !self.delays.is_consistent(&found.delays) {
+            found.report("the rows of delays are out of sync with memory");
         }
         found.late = self.rows_by_time(tables, keys::LATE)?;
-        if !self.late.agree(&found.late) {
-            found.say("the rows of late entries are not as memory is");
+        if !self.late.is_consistent(&found.late) {
+            found.report("the rows of late entries are out of sync with memory");
         }
         found.expiring = self.rows_by_time(tables, keys::EXPIRES)?;
-        if !self.expiring.agree(&found.expiring) {
-            found.say("the rows of entries that expire are not as memory is");
+        if !self.expiring.is_consistent(&found.expiring) {
+            found.report("the rows of entries that expire are out of sync with memory");
         }
         Ok(())
     }
 
-    /// All rows of a kind that are not dead.
-    fn rows_by_time(&self, tables: &dyn Tables, tag: u8) -> Result<BTreeSet<End>, Fault> {
+    /// Reads the live rows of a time index.
+    fn rows_by_time(&self, tables: &dyn Tables, tag: u8) -> Result<BTreeSet<TimeKey>, Fault> {
         let mut rows = BTreeSet::new();
         let from = keys::timed(tag, self.id, (Timestamp(0), 0));
         each_row(tables, &from, &keys::timed(tag, self.id, END), |key, _| {
@@ -151,25 +153,26 @@ impl Queue {
         Ok(rows)
     }
 
-    fn audit_entry(&self, sequence: u64, entry: &Entry, found: &mut Found) {
+    fn audit_entry(&self, sequence: u64, entry: &Entry, found: &mut ScanResult) {
         let leased = self.leases.get(sequence);
         let delayed = self.delays.contains(sequence);
         let is_delayed = |due| found.delays.contains(&(due, sequence));
         let returned = self.returned.contains(&sequence);
-        let hot = self.window.holds(sequence);
-        let lists = [leased.is_some(), delayed, returned, hot];
-        let held = lists.iter().filter(|held| **held).count();
+        let is_cached = self.window.holds(sequence);
+        let lists = [leased.is_some(), delayed, returned, is_cached];
+        let states = lists.iter().filter(|is_listed| **is_listed).count();
         let covered = sequence < self.window.covered();
         let checks = [
-            (held <= 1, "is in two states"),
-            (held == 1 || !covered, "is in no state"),
+            (states <= 1, "is in two states"),
+            (states == 1 || !covered, "is in no state"),
             (
-                covered || (!returned && !hot),
+                covered || (!returned && !is_cached),
                 "is ready in memory past the window",
             ),
             (sequence < self.row.tail, "is past the tail"),
             (
-                !self.is_missing(sequence) || self.gap().is_some_and(Coming::has_two_passes),
+                !self.may_be_in_transit(sequence)
+                    || self.gap().is_some_and(Incoming::has_two_passes),
                 "has come before its turn",
             ),
             (
@@ -200,7 +203,7 @@ impl Queue {
             ),
             (
                 (entry.receive_count == 0) == entry.first_received_at.is_none(),
-                "was received at no time",
+                "has a receive count that contradicts its first receive",
             ),
             (
                 sequence < self.row.fresh || entry.receive_count == 0 || entry.lane.is_some(),
@@ -208,7 +211,7 @@ impl Queue {
             ),
             (
                 entry.lane.is_some() == self.rules.kind.has_lanes(),
-                "has a lane, or none, against its queue",
+                "has a lane that contradicts the queue's kind",
             ),
         ];
         let wrong = checks.iter().filter(|(holds, _)| !holds);
@@ -217,7 +220,7 @@ impl Queue {
         if entry.lane.is_some() {
             found
                 .lanes
-                .add(sequence, entry, (delayed, self.rules.is_fifo()));
+                .add(sequence, entry, delayed, self.rules.is_fifo());
         }
         found.entries += 1;
         found.bytes += entry.bytes();
@@ -226,13 +229,13 @@ impl Queue {
         found.latest = entry.enqueued_at;
     }
 
-    fn audit_counts(&self, found: &mut Found) {
-        let held = found.leased + self.delays.len() + self.held();
+    fn audit_counts(&self, found: &mut ScanResult) {
+        let held = found.leased + self.delays.len() + self.blocked();
         let ready = found.entries.saturating_sub(held);
         let checks = [
             (
                 self.row.totals.entered()
-                    == self.row.totals.left() + found.entries + self.missing(),
+                    == self.row.totals.left() + found.entries + self.in_transit(),
                 "the totals do not come to its entries",
             ),
             (

@@ -1,4 +1,4 @@
-//! A queue that is closed while the catalog deletes it.
+//! Closes a queue while the catalog deletes it on a condition.
 
 use millrace_model::log::command::CloseIf;
 use millrace_model::{Timestamp, limit};
@@ -9,19 +9,18 @@ impl Queue {
     /// Closes the queue if `condition` holds, and returns the deadline for deleting it.
     pub(crate) fn close(&mut self, at: Timestamp, condition: CloseIf) -> Option<Timestamp> {
         let holds = match condition {
-            CloseIf::Empty => self.row.entries + self.missing() == 0,
+            CloseIf::Empty => self.row.entries + self.in_transit() == 0,
             CloseIf::IdleFor(ms) => self.row.used_at.plus_ms(ms) <= at,
         };
         if !holds {
             return None;
         }
-        // Twice as long as the deletion may take, since the catalog has another leader's clock.
+        // Twice the deadline, since the catalog's leader has a different clock.
         let until = at.plus_ms(2 * limit::CLOSED_DELETE_MS);
         self.row.timers.closed = Some((condition, until));
         Some(at.plus_ms(limit::CLOSED_DELETE_MS))
     }
 
-    /// Whether the queue is closed, on whichever condition.
     pub(crate) fn is_closed(&self) -> bool {
         self.row.timers.closed.is_some()
     }
@@ -36,7 +35,7 @@ impl Queue {
         matches!(self.row.timers.closed, Some((CloseIf::IdleFor(_), _)))
     }
 
-    /// Opens a queue that was not deleted in time.
+    /// Reopens a queue that was not deleted in time.
     pub(super) fn reopen(&mut self, at: Timestamp) {
         self.row.timers.closed.take_if(|(_, until)| *until <= at);
     }

@@ -1,4 +1,4 @@
-//! The queues of a data group, and when each has work for a tick.
+//! The queues of a data group, with an index of when each has work for a tick.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -6,38 +6,37 @@ use std::ops::Deref;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, QueueId, Tables, Timestamp};
 
-use super::{Arrival, Conditions, Dead, Queue, Receivable, Rules, Settings};
+use super::{Arrival, Conditions, DeadEntry, Queue, Receivable, Rules, Settings};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
 
-/// A queue with what can be received from it; `None` when it is gone.
-pub(crate) type Changed = (QueueId, Option<Receivable>);
+/// A changed queue with its receivable count, or `None` if it was removed.
+pub(crate) type ChangedQueue = (QueueId, Option<Receivable>);
 
-/// All queues of the group.
+/// All queues that the group serves.
 ///
-/// Invariants:
-/// - Between two batches every queue is in `due` exactly at its own due time, and in no other
-///   place.
-/// - Between two batches no queue is touched, and the row of each is as it is in memory.
-/// - Between two batches a queue is in `unused` exactly if nothing has happened to it yet.
+/// Invariants, between batches:
+/// - Each queue is in `due` exactly at its due time.
+/// - No queue is touched, and each matches its row.
+/// - A queue is in `unused` exactly if it is in its initial state.
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
-    /// Boxed: the nodes of the map would be half empty otherwise, and a queue is large.
+    /// Boxed, because a queue is large and the nodes of the map are half empty.
     queues: BTreeMap<QueueId, Box<Queue>>,
-    /// The rules of queues that nothing has happened to: there may be a million of them.
+    /// Only the rules of queues in their initial state, since there may be a million of them.
     unused: BTreeMap<QueueId, Box<Rules>>,
     due: BTreeSet<(Timestamp, QueueId)>,
     /// Queues that a command of this batch may have changed, in the order of the commands.
     touched: Vec<QueueId>,
 }
 
-/// A queue to look at.
-pub(crate) enum Look<'q> {
+/// A read-only queue, which is built on demand if it is unused.
+pub(crate) enum QueueRef<'q> {
     Used(&'q Queue),
     Unused(Box<Queue>),
 }
 
-impl Deref for Look<'_> {
+impl Deref for QueueRef<'_> {
     type Target = Queue;
 
     fn deref(&self) -> &Queue {
@@ -49,28 +48,28 @@ impl Deref for Look<'_> {
 }
 
 impl Queues {
-    /// Opens all queues but those that have a configuration here and live elsewhere.
+    /// Loads all queues, except those that are frozen or awaited.
     pub(crate) fn open(
         tables: &dyn Tables,
         conditions: Conditions,
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
-        let (blank, mut unused) = (unused_ids(tables)?, Vec::new());
+        let (initial, mut unused) = (unused_ids(tables)?, Vec::new());
         each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             if is_elsewhere(id) {
                 return Ok(());
             }
             let rules = Rules::new(&Settings::decode(value)?, conditions);
-            if blank.binary_search(&id).is_ok() {
+            if initial.binary_search(&id).is_ok() {
                 unused.push((id, Box::new(rules)));
                 return Ok(());
             }
             let queue = Queue::open(tables, id, rules)?;
             queues.queues.insert(id, Box::new(queue));
-            queues.list(id);
-            queues.rest(id);
+            queues.update_due(id);
+            queues.shrink_if_unused(id);
             Ok(())
         })?;
         queues.unused.append(&mut BTreeMap::from_iter(unused));
@@ -88,24 +87,24 @@ impl Queues {
             rules.set_conditions(conditions);
         }
         for id in Vec::from_iter(self.queues.keys().copied()) {
-            self.list(id);
+            self.update_due(id);
         }
     }
 
-    pub(crate) fn get(&self, id: QueueId) -> Option<Look<'_>> {
-        let unused = || Some(look(id, self.unused.get(&id)?));
-        let used = self.queues.get(&id).map(|queue| Look::Used(queue));
+    pub(crate) fn get(&self, id: QueueId) -> Option<QueueRef<'_>> {
+        let unused = || Some(build_unused(id, self.unused.get(&id)?));
+        let used = self.queues.get(&id).map(|queue| QueueRef::Used(queue));
         used.or_else(unused)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (QueueId, Look<'_>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (QueueId, QueueRef<'_>)> {
         let used = self.queues.iter();
-        let used = used.map(|(id, queue)| (*id, Look::Used(queue)));
+        let used = used.map(|(id, queue)| (*id, QueueRef::Used(queue)));
         let unused = self.unused.iter();
-        used.chain(unused.map(|(id, rules)| (*id, look(*id, rules))))
+        used.chain(unused.map(|(id, rules)| (*id, build_unused(*id, rules))))
     }
 
-    /// The queue, to be changed.
+    /// Returns a queue for a change, and marks it to be written at the end of the batch.
     pub(crate) fn touch(&mut self, id: QueueId) -> Option<&mut Queue> {
         if !self.queues.contains_key(&id) {
             let rules = self.unused.remove(&id)?;
@@ -134,8 +133,8 @@ impl Queues {
         Some(*queue)
     }
 
-    /// Keeps nothing but the rules of a queue that nothing has happened to.
-    fn rest(&mut self, id: QueueId) {
+    /// Reduces an unused queue to its rules.
+    fn shrink_if_unused(&mut self, id: QueueId) {
         if self.queues.get(&id).is_some_and(|queue| queue.is_unused())
             && let Some(queue) = self.queues.remove(&id)
         {
@@ -143,14 +142,14 @@ impl Queues {
         }
     }
 
-    /// Moves an entry that has died, and returns its new sequence. The dead-letter queue takes it
-    /// whatever it holds: a limit must not lose an event. Without one (it cannot be deleted while
-    /// it is used) the entry starts anew.
-    pub(crate) fn bury(
+    /// Appends a dead letter, and returns its new sequence. Limits do not apply, because they must
+    /// not lose an event. A dead-letter queue cannot be deleted while it is in use, but if it is
+    /// missing, the entry returns to its source.
+    pub(crate) fn append_dead_letter(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
-        dead: Dead,
+        dead: DeadEntry,
     ) -> Result<u64, Fault> {
         let (to, letter) = if self.get(dead.to).is_some() {
             (dead.to, Some(dead.letter))
@@ -163,43 +162,40 @@ impl Queues {
             letter,
             accepted_at: None,
             marks: dead.marks,
-            how: Entrance::DeadLetter,
+            entrance: Entrance::DeadLetter,
             is_repair: false,
         };
-        let queue = self
-            .touch(to)
-            .expect("the source is there, if nothing else");
+        let queue = self.touch(to).expect("the source queue is local");
         queue.append(tables, at, arrival)
     }
 
-    /// Does what is due of one queue, at most `budget` entries of it. Returns the number of
-    /// entries handled, and the dead letters.
+    /// Does the due work of one queue, for at most `budget` entries.
     pub(crate) fn expire(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         id: QueueId,
         budget: usize,
-    ) -> Result<(usize, Vec<Dead>), Fault> {
-        let queue = self.touch(id).expect("what is listed is there");
+    ) -> Result<(usize, Vec<DeadEntry>), Fault> {
+        let queue = self.touch(id).expect("the index is up to date");
         let expired = queue.expire(tables, at, budget)?;
-        self.list(id);
+        self.update_due(id);
         Ok(expired)
     }
 
-    /// The queue whose work is due first, and when.
+    /// Returns the queue whose work is due first.
     pub(crate) fn first_due(&self) -> Option<(Timestamp, QueueId)> {
         self.due.first().copied()
     }
 
-    /// Brings the index of what is due up to date with what this batch touched.
+    /// Updates the `due` index for the queues that this batch has touched.
     pub(crate) fn list_touched(&mut self) {
         for at in 0..self.touched.len() {
-            self.list(self.touched[at]);
+            self.update_due(self.touched[at]);
         }
     }
 
-    fn list(&mut self, id: QueueId) {
+    fn update_due(&mut self, id: QueueId) {
         let Some(queue) = self.queues.get_mut(&id) else {
             return;
         };
@@ -216,13 +212,12 @@ impl Queues {
         queue.listed = due;
     }
 
-    /// Ends a batch: writes the cursors of touched queues, and says what can be received from
-    /// each.
-    pub(crate) fn finish(&mut self, tables: &mut dyn Tables) -> Result<Vec<Changed>, Fault> {
+    /// Ends a batch: writes the touched queues, and returns their receivable counts.
+    pub(crate) fn finish(&mut self, tables: &mut dyn Tables) -> Result<Vec<ChangedQueue>, Fault> {
         for id in &self.touched {
             if let Some(queue) = self.queues.get_mut(id) {
-                queue.look_ahead(tables)?;
-                queue.note_next(tables)?;
+                queue.refill_indexes(tables)?;
+                queue.update_age(tables)?;
             }
         }
         self.list_touched();
@@ -233,15 +228,14 @@ impl Queues {
             if let Some(queue) = queue {
                 queue.write(tables);
                 queue.touched = false;
-                self.rest(id);
+                self.shrink_if_unused(id);
             }
         }
         Ok(receivable)
     }
 
-    /// Whether the index of what is due says what the queues say, and unused queues are with
-    /// theirs.
-    pub(crate) fn agree(&self) -> bool {
+    /// Whether the `due` index matches the queues, and all unused queues are in `unused`.
+    pub(crate) fn is_consistent(&self) -> bool {
         let expected = self
             .iter()
             .filter_map(|(id, queue)| Some((queue.due()?, id)));
@@ -251,18 +245,17 @@ impl Queues {
     }
 }
 
-/// The queues that nothing has happened to, in order. Two scans are much faster than two lookups
-/// for each queue.
+/// Returns the sorted ids of unused queues. Two scans are much faster than two lookups per queue.
 fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
-    let (blank, mut coming, mut ids) = (Queue::unused_row(), BTreeSet::new(), Vec::new());
-    each_tagged(tables, keys::COMING, |key, _| {
-        coming.extend(keys::number(key));
+    let (initial, mut incoming, mut ids) = (Queue::unused_row(), BTreeSet::new(), Vec::new());
+    each_tagged(tables, keys::INCOMING, |key, _| {
+        incoming.extend(keys::number(key));
         Ok(())
     })?;
     each_tagged(tables, keys::QUEUE, |key, value| {
         ids.extend(
             keys::number(key)
-                .filter(|id| value == blank && !coming.contains(id))
+                .filter(|id| value == initial && !incoming.contains(id))
                 .map(QueueId),
         );
         Ok(())
@@ -270,7 +263,6 @@ fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
     Ok(ids)
 }
 
-/// A queue that nothing has happened to, as its rules say.
-fn look(id: QueueId, rules: &Rules) -> Look<'static> {
-    Look::Unused(Box::new(Queue::new(id, rules.clone())))
+fn build_unused(id: QueueId, rules: &Rules) -> QueueRef<'static> {
+    QueueRef::Unused(Box::new(Queue::new(id, rules.clone())))
 }

@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 use millrace_model::Timestamp;
 
 use super::runs::Runs;
-use super::time_index::{End, Ends};
+use super::time_index::{TimeIndex, TimeKey};
 
-/// Delayed entries: which they are, and which are ready next.
+/// The delayed entries, by sequence and by due time.
 ///
-/// Invariants: both lists hold the same entries, and so do the rows of delays from the queue's head
-/// on.
+/// Invariant: both hold the same entries as the delay rows from the queue's head on.
 #[derive(Debug, Default)]
 pub(crate) struct Delays {
     entries: Runs,
-    pub(super) ends: Ends,
+    pub(super) ends: TimeIndex,
 }
 
 impl Delays {
@@ -37,24 +36,22 @@ impl Delays {
         self.entries.first()
     }
 
-    /// The first sequence from `from` on that is not delayed: what lies between need not be read.
-    pub(crate) fn past(&self, from: u64) -> u64 {
-        self.entries.past(from)
+    /// Returns the first sequence from `from` on that is not delayed, so that scans can skip to it.
+    pub(crate) fn next_absent(&self, from: u64) -> u64 {
+        self.entries.next_absent(from)
     }
 
-    /// Sequences from `from` on.
     pub(crate) fn sequences(&self, from: u64) -> impl Iterator<Item = u64> {
-        self.entries.from(from)
+        self.entries.iter_from(from)
     }
 
     pub(crate) fn len(&self) -> u64 {
         self.entries.len()
     }
 
-    /// Whether memory has what the rows have.
-    pub(crate) fn agree(&self, rows: &BTreeSet<End>) -> bool {
+    pub(crate) fn is_consistent(&self, rows: &BTreeSet<TimeKey>) -> bool {
         self.len() == rows.len() as u64
             && rows.iter().all(|(_, sequence)| self.contains(*sequence))
-            && self.ends.agree(rows)
+            && self.ends.is_consistent(rows)
     }
 }

@@ -7,7 +7,7 @@ use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
 use super::Queue;
 use super::entry::Entry;
-use super::settle::{Dead, Retry};
+use super::settle::{DeadEntry, Retry};
 use crate::storage::keys;
 use crate::storage::scan::each_row;
 
@@ -19,12 +19,12 @@ impl Queue {
         tables: &mut dyn Tables,
         at: Timestamp,
         budget: usize,
-    ) -> Result<(usize, Vec<Dead>), Fault> {
+    ) -> Result<(usize, Vec<DeadEntry>), Fault> {
         self.reopen(at);
         let mut dead = Vec::new();
         let mut work = self.end_leases(tables, at, budget, &mut dead)?;
         work += self.end_delays(tables, at, budget - work)?;
-        work += self.end_lives(tables, at, budget - work, &mut dead)?;
+        work += self.expire_entries(tables, at, budget - work, &mut dead)?;
         work += self.end_retention(tables, at, budget - work)?;
         work += self.end_acked(tables, at, budget - work)?;
         work += self.trim(tables, at, budget - work)?;
@@ -33,7 +33,7 @@ impl Queue {
         Ok((work, dead))
     }
 
-    /// How many entries have passed their retention or expiry time at `at`.
+    /// Counts the entries that have passed their retention or expiry time at `at`.
     pub(crate) fn count_overdue(&self, tables: &dyn Tables, at: Timestamp) -> Result<u64, Fault> {
         let [from, until] = [self.row.head, self.row.tail].map(|it| keys::entry(self.id, it));
         let mut count = 0;
@@ -50,12 +50,12 @@ impl Queue {
     }
 
     /// Ends leases of zero length right after their receive. Returns the dead letters.
-    pub(crate) fn end_at_once(
+    pub(crate) fn end_zero_leases(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         sequences: impl Iterator<Item = u64>,
-    ) -> Result<Vec<Dead>, Fault> {
+    ) -> Result<Vec<DeadEntry>, Fault> {
         let mut dead = Vec::new();
         for sequence in sequences {
             dead.extend(self.end_lease(tables, at, sequence, Retry::NOW)?);
@@ -68,7 +68,7 @@ impl Queue {
         tables: &mut dyn Tables,
         at: Timestamp,
         budget: usize,
-        dead: &mut Vec<Dead>,
+        dead: &mut Vec<DeadEntry>,
     ) -> Result<usize, Fault> {
         let mut work = 0;
         while let Some((end, sequence)) = self.leases.first_end()
@@ -81,7 +81,7 @@ impl Queue {
         Ok(work)
     }
 
-    /// The row of an entry whose delay ends stays as it is: the list of delays decides.
+    /// Makes delayed entries ready. Their rows stay unchanged, since only the delays are consulted.
     fn end_delays(
         &mut self,
         tables: &mut dyn Tables,
@@ -94,12 +94,12 @@ impl Queue {
             && work < budget
         {
             self.end_delay(tables, sequence, due);
-            self.read_delays(tables)?;
+            self.refill_delays(tables)?;
             self.row.delayed_from = due;
             if self.rules.kind.has_lanes() {
                 let entry = self.read(tables, sequence)?;
-                self.end_rest(tables, sequence, &entry)?;
-                self.give_back(tables, (sequence, entry.lane))?;
+                self.end_retry_delay(tables, sequence, &entry)?;
+                self.make_ready(tables, sequence, entry.lane)?;
             } else if sequence < self.window.covered() {
                 // An entry past the window is read when the window gets there.
                 self.list_returned(sequence);
@@ -111,45 +111,51 @@ impl Queue {
 
     /// Drops expired entries, or makes dead letters of them. While a queue moves here, they stay
     /// until all entries have arrived.
-    fn end_lives(
+    fn expire_entries(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         budget: usize,
-        dead: &mut Vec<Dead>,
+        dead: &mut Vec<DeadEntry>,
     ) -> Result<usize, Fault> {
         if !self.expires_entries() {
             return Ok(0);
         }
         let rule = self.rules.dead_letter;
-        let are_kept = rule.is_some_and(|rule| rule.takes_expired);
-        self.read_expiring(tables)?;
+        let dead_letters_expired = rule.is_some_and(|rule| rule.takes_expired);
+        self.refill_expiring(tables)?;
         let mut work = 0;
         while let Some((expires_at, sequence)) = self.expiring.first()
             && expires_at <= at
             && work < budget
         {
             let entry = self.read(tables, sequence)?;
-            if are_kept {
-                self.take_out(tables, (sequence, &entry), Exit::DeadLettered)?;
-                dead.extend(self.dead(at, (sequence, &entry), (DeadLetterReason::Expired, None)));
+            if dead_letters_expired {
+                self.take_out(tables, sequence, &entry, Exit::DeadLettered)?;
+                dead.extend(self.to_dead_letter(
+                    at,
+                    sequence,
+                    &entry,
+                    DeadLetterReason::Expired,
+                    None,
+                ));
             } else {
-                self.drop_entry(tables, (sequence, &entry), Exit::Expired)?;
+                self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
             }
             work += 1;
         }
         Ok(work)
     }
 
-    /// A delay in a FIFO queue ends: after a receive, later entries of the lane waited for it.
-    fn end_rest(
+    /// Unlocks the FIFO lane of an entry whose retry delay has ended.
+    fn end_retry_delay(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,
         entry: &Entry,
     ) -> Result<(), Fault> {
-        let rested = entry.receive_count > 0 && self.rules.is_fifo();
-        match entry.lane.filter(|_| rested) {
+        let was_retry = entry.receive_count > 0 && self.rules.is_fifo();
+        match entry.lane.filter(|_| was_retry) {
             Some(lane) => self.release(tables, lane, sequence),
             None => Ok(()),
         }
@@ -157,12 +163,12 @@ impl Queue {
 
     fn end_delay(&mut self, tables: &mut dyn Tables, sequence: u64, due: Timestamp) {
         self.delays.remove(sequence, due);
-        self.delayed_behind -= u64::from(self.is_behind(sequence));
+        self.delayed_behind -= u64::from(self.is_behind_gap(sequence));
         tables.remove(&keys::timed(keys::DELAY, self.id, (due, sequence)));
     }
 
-    /// Drops entries that are too old, whatever their state: late ones by their time, all others in
-    /// their order. `oldest` is no later than the first entry; when they differ, this finds out.
+    /// Drops entries that are past the retention, in any state: late arrivals by their index, and
+    /// all others from the head. `row.oldest` is only a lower bound, and is corrected here.
     fn end_retention(
         &mut self,
         tables: &mut dyn Tables,
@@ -172,7 +178,7 @@ impl Queue {
         let Some(retention_ms) = self.rules.retention_ms.filter(|_| self.expires_entries()) else {
             return Ok(0);
         };
-        self.read_late(tables)?;
+        self.refill_late(tables)?;
         let has_ended = |accepted_at: Timestamp| accepted_at.plus_ms(retention_ms) <= at;
         let mut work = 0;
         while work < budget && self.row.entries > 0 {
@@ -189,39 +195,40 @@ impl Queue {
                     if !has_ended(entry.enqueued_at) {
                         break;
                     }
-                    self.drop_first(tables, (sequence, &entry), Exit::Expired)?;
+                    self.drop_first(tables, sequence, &entry, Exit::Expired)?;
                     work += 1;
                     continue;
                 }
                 None => break,
             };
-            self.drop_entry(tables, (sequence, &entry), Exit::Expired)?;
+            self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
             work += 1;
         }
         Ok(work)
     }
 
-    /// Drops the entry of the smallest sequence.
+    /// Drops the entry with the lowest sequence.
     pub(super) fn drop_first(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, entry): (u64, &Entry),
-        how: Exit,
+        sequence: u64,
+        entry: &Entry,
+        exit: Exit,
     ) -> Result<(), Fault> {
-        // Nothing lives below: the fresh entries begin behind it at the earliest.
+        // No earlier entry is left, so the fresh entries start after this one.
         if !self.rules.kind.has_lanes() {
             self.row.fresh = self.row.fresh.max(sequence + 1);
         }
-        self.drop_entry(tables, (sequence, entry), how)
+        self.drop_entry(tables, sequence, entry, exit)
     }
 
-    /// The entry of the smallest sequence. There must be one.
+    /// Returns the entry with the lowest sequence. The queue must not be empty.
     pub(super) fn first_entry(&mut self, tables: &dyn Tables) -> Result<(u64, Entry), Fault> {
         if self.rules.kind.has_lanes() {
             self.find_head(tables)?;
             return Ok((self.row.head, self.read(tables, self.row.head)?));
         }
-        self.fill(tables)?;
+        self.fill_window(tables)?;
         let fresh = self.window.front();
         let lists = [
             self.leases.first_sequence(),
@@ -237,7 +244,7 @@ impl Queue {
         }
     }
 
-    /// Deletes an entry, and returns whether it was there. Refused if a move hides the entry, or if
+    /// Deletes an entry, and returns whether it existed. Refuses if a move hides the entry, or if
     /// it is leased and `with_lease` is false.
     pub(crate) fn cancel(
         &mut self,
@@ -253,21 +260,22 @@ impl Queue {
         if !with_lease && entry.lease.is_some() {
             return Ok(Err(Refusal::MessageLeased(sequence)));
         }
-        self.drop_entry(tables, (sequence, &entry), Exit::Deleted)?;
+        self.drop_entry(tables, sequence, &entry, Exit::Deleted)?;
         Ok(Ok(true))
     }
 
-    /// An entry as it stands, if it is there; refused where a move keeps it from being found.
+    /// Reads an entry, if it exists. Refuses if a move hides it.
     pub(crate) fn find(
         &self,
         tables: &dyn Tables,
         sequence: u64,
     ) -> Result<Result<Option<Entry>, Refusal>, Fault> {
-        let value = match (self.row.head..self.row.tail).contains(&sequence) {
-            true => tables.get(&keys::entry(self.id, sequence))?,
-            false => None,
+        let value = if (self.row.head..self.row.tail).contains(&sequence) {
+            tables.get(&keys::entry(self.id, sequence))?
+        } else {
+            None
         };
-        if self.is_behind(sequence) || (value.is_none() && self.is_missing(sequence)) {
+        if self.is_behind_gap(sequence) || (value.is_none() && self.may_be_in_transit(sequence)) {
             return Ok(Err(Refusal::QueueMoving(self.id.into())));
         }
         let entry = value.map(|value| Entry::decode(&value)).transpose()?;
@@ -277,42 +285,45 @@ impl Queue {
     pub(super) fn drop_entry(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, entry): (u64, &Entry),
-        how: Exit,
+        sequence: u64,
+        entry: &Entry,
+        exit: Exit,
     ) -> Result<(), Fault> {
-        self.take_out(tables, (sequence, entry), how)?;
+        self.take_out(tables, sequence, entry, exit)?;
         tables.release(entry.payload, 1);
         Ok(())
     }
 
-    /// Takes an entry out of the queue, in whatever state. The caller then owns its reference.
+    /// Removes an entry in any state. The caller then owns its payload reference.
     fn take_out(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, entry): (u64, &Entry),
-        how: Exit,
+        sequence: u64,
+        entry: &Entry,
+        exit: Exit,
     ) -> Result<(), Fault> {
-        self.detach(tables, (sequence, entry))?;
-        self.forget(tables, (sequence, entry), how);
-        self.read_expiring(tables)?;
-        self.read_late(tables)
+        self.detach(tables, sequence, entry)?;
+        self.delete_row(tables, sequence, entry, exit);
+        self.refill_expiring(tables)?;
+        self.refill_late(tables)
     }
 
-    /// Takes an entry off the list of its state. The caller must remove it or list it again.
+    /// Removes an entry from the index of its state. The caller must delete it or index it again.
     pub(crate) fn detach(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, entry): (u64, &Entry),
+        sequence: u64,
+        entry: &Entry,
     ) -> Result<(), Fault> {
         let delayed = entry.due.filter(|_| self.delays.contains(sequence));
         if let Some(due) = delayed {
             self.end_delay(tables, sequence, due);
-            self.read_delays(tables)?;
+            self.refill_delays(tables)?;
         }
         let was_leased = self.leases.remove(sequence).is_some();
         match entry.lane {
             Some(lane) if was_leased => self.release(tables, lane, sequence)?,
-            Some(_) if delayed.is_some() => self.end_rest(tables, sequence, entry)?,
+            Some(_) if delayed.is_some() => self.end_retry_delay(tables, sequence, entry)?,
             Some(lane) => self.leave_lane(tables, lane, sequence)?,
             None => {
                 self.unlist_returned(sequence);

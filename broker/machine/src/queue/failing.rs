@@ -1,7 +1,7 @@
-//! Entries that keep failing, in a queue that promises no order.
+//! Lets other entries pass those that keep failing, in a queue that promises no order.
 //!
-//! A receive takes such an entry as if it had joined the queue when it last became ready. It so
-//! waits for the entries that were there by then, and for no later one: neither side can starve.
+//! A receive treats a failing entry as if it had been appended when it last became ready. It waits
+//! for the entries that were there by then, and for no later one, so neither side starves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const FAILING_RECEIVES: u32 = 3;
 /// The position of a failing entry among the others. The count rotates those that became ready in
 /// the same millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Position {
     ready_at: Timestamp,
     receive_count: u32,
     sequence: u64,
@@ -24,22 +24,22 @@ struct Place {
 
 /// The first ready entries of a lane, or of a queue without lanes.
 ///
-/// Invariant: each ready entry below `until` is in `places` and `failing`, or in `others`.
+/// Invariant: each ready entry below `until` is in `positions` and `failing`, or in `others`.
 #[derive(Debug, Default)]
 struct Front {
     until: u64,
-    failing: BTreeSet<Place>,
-    places: BTreeMap<u64, Place>,
+    failing: BTreeSet<Position>,
+    positions: BTreeMap<u64, Position>,
     /// Not failing, or not examined yet.
     others: BTreeSet<u64>,
 }
 
-/// The failing entries that receives have found, so that each is read once. This is a cache: what a
-/// receive takes does not depend on it.
+/// The failing entries that receives have found, so that each is read once. This is only a cache:
+/// no outcome depends on it.
 #[derive(Debug, Default)]
-pub(super) struct Failing(BTreeMap<Option<Lane>, Front>);
+pub(super) struct FailingCache(BTreeMap<Option<Lane>, Front>);
 
-impl Failing {
+impl FailingCache {
     pub(super) fn has(&self, lane: Lane) -> bool {
         self.0.contains_key(&Some(lane))
     }
@@ -57,20 +57,20 @@ impl Failing {
             return;
         };
         front.others.remove(&sequence);
-        if let Some(place) = front.places.remove(&sequence) {
-            front.failing.remove(&place);
+        if let Some(position) = front.positions.remove(&sequence) {
+            front.failing.remove(&position);
         }
         if front.failing.is_empty() {
             self.0.remove(&lane);
         }
     }
 
-    fn add(&mut self, lane: Option<Lane>, place: Place) {
+    fn add(&mut self, lane: Option<Lane>, position: Position) {
         let front = self.0.entry(lane).or_default();
-        front.until = front.until.max(place.sequence + 1);
-        front.others.remove(&place.sequence);
-        front.failing.insert(place);
-        front.places.insert(place.sequence, place);
+        front.until = front.until.max(position.sequence + 1);
+        front.others.remove(&position.sequence);
+        front.failing.insert(position);
+        front.positions.insert(position.sequence, position);
     }
 }
 
@@ -79,7 +79,7 @@ impl Queue {
         entry.receive_count >= FAILING_RECEIVES && self.rules.reorders_failing()
     }
 
-    /// The ready entry of `lane` that a receive takes next. None waits in front of `from`.
+    /// Returns the ready entry of `lane` that a receive takes next. No entry waits below `from`.
     pub(super) fn next_to_receive(
         &mut self,
         tables: &dyn Tables,
@@ -89,35 +89,35 @@ impl Queue {
         let other = loop {
             match self.first_other(tables, lane, from)? {
                 Some((sequence, entry)) if self.is_failing(&entry) => {
-                    let place = Place {
+                    let position = Position {
                         ready_at: self.ready_at(&entry),
                         receive_count: entry.receive_count,
                         sequence,
                     };
-                    self.failing.add(lane, place);
+                    self.failing.add(lane, position);
                 }
                 other => break other,
             }
         };
-        let reach = self.reach();
+        let receivable_end = self.receivable_end();
         let Some(front) = self.failing.0.get_mut(&lane) else {
             return Ok(other);
         };
         let (before, joined_at) = match &other {
             Some((sequence, entry)) => (*sequence, entry.enqueued_at),
-            None => (reach, Timestamp::MAX),
+            None => (receivable_end, Timestamp::MAX),
         };
         front.until = front.until.max(before);
-        // Only those in front of the other entry are sure to have been found.
+        // Only the failing entries before `other` are sure to have been found.
         let earlier = front.failing.iter();
         let mut earlier = earlier.take_while(|it| it.ready_at < joined_at);
         match earlier.find(|it| it.sequence < before).copied() {
-            Some(Place { sequence, .. }) => Ok(Some((sequence, self.read(tables, sequence)?))),
+            Some(Position { sequence, .. }) => Ok(Some((sequence, self.read(tables, sequence)?))),
             None => Ok(other),
         }
     }
 
-    /// The first ready entry of `lane` that is not known to be failing.
+    /// Returns the first ready entry of `lane` that is not known to be failing.
     fn first_other(
         &mut self,
         tables: &dyn Tables,
@@ -131,7 +131,7 @@ impl Queue {
             Some(_) if known.is_some() => known,
             Some(lane) => {
                 let first = self.waiting(tables, lane, from, 1)?.pop();
-                first.filter(|it| *it < self.reach())
+                first.filter(|it| *it < self.receivable_end())
             }
             None => match self.next_ready(tables, from)? {
                 Some(next) if known.is_none_or(|it| next.0 < it) => return Ok(Some(next)),
@@ -142,13 +142,13 @@ impl Queue {
         Ok(first.zip(entry))
     }
 
-    /// Records a ready entry behind the read-ahead window, in a queue without lanes.
+    /// Adds a ready entry that the window has already passed, in a queue without lanes.
     pub(super) fn list_returned(&mut self, sequence: u64) {
         self.returned.insert(sequence);
         self.failing.note_ready(None, sequence);
     }
 
-    /// Returns whether the entry was listed.
+    /// Removes an entry from `returned`, and returns whether it was there.
     pub(super) fn unlist_returned(&mut self, sequence: u64) -> bool {
         self.failing.note_gone(None, sequence);
         self.returned.remove(&sequence)

@@ -1,61 +1,56 @@
-//! A queue that moves to this group, while its entries are still arriving from the old group.
+//! Serves a queue in the target of a move, while its entries are still arriving.
 
 mod urgent;
 
-use millrace_model::base::row as form;
+use millrace_model::base::row as codec;
 use millrace_model::log::command::{Moved, QueueDeparture};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
-use super::entry::{Entry, Term};
+use super::entry::{Entry, LeaseTerm};
 use super::row::QueueRow;
 use super::rules::Rules;
 use crate::storage::keys;
 use urgent::Positions;
 
-/// The part of a moving queue that has not arrived yet.
+/// The part of an incoming queue that has not arrived yet.
 ///
-/// Invariants: `next <= until`, and only urgent entries from `next` to before `until` have come;
-/// the counts are 0 when the two are equal. Entries from `until` on joined the queue here: they are
-/// not received before earlier ready ones have come, so that the order stays.
+/// The sequences `next..until` are the *gap*. Only urgent entries in it may have arrived. The
+/// counts describe the entries in transit, and are 0 when the gap is empty. Entries from `until` on
+/// were appended here. To keep the order, they cannot be received before all earlier ready entries
+/// have arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Coming {
+pub(crate) struct Incoming {
     /// The revision that began the move.
     pub(crate) revision: Revision,
-    /// All entries below have come.
+    /// All entries below this sequence have arrived.
     pub(crate) next: u64,
-    /// The entries that come end before this sequence.
+    /// The queue's tail when it was frozen.
     pub(crate) until: u64,
-    /// How many of those to come are ready.
     pub(super) ready: u64,
-    /// How many are leased.
     pub(super) leased: u64,
-    /// How many are delayed.
     pub(super) delayed: u64,
-    /// The sum of their sizes, in bytes.
     pub(super) bytes: u64,
-    /// The last key of the remembered requests that came.
+    /// The key of the last idempotency record that has arrived.
     keys_after: Option<[u8; 16]>,
     /// Never set at format 1, and not written when unset.
     #[serde(skip_serializing_if = "Positions::is_unset")]
     pub(super) positions: Positions,
 }
 
-/// Entries that arrive in one command.
+/// The entries of one part of a move, which covers the sequences `from..until`.
 pub(crate) struct Chunk<'a> {
-    /// The chunk has every entry from this sequence …
     pub(crate) from: u64,
-    /// … to before this one.
     pub(crate) until: u64,
     pub(crate) entries: &'a [Moved],
-    /// Their events, stored here.
-    pub(crate) places: &'a [PayloadRef],
+    /// The locations of their payloads in this group's log.
+    pub(crate) payloads: &'a [PayloadRef],
 }
 
-impl Coming {
-    /// How many entries are to come.
+impl Incoming {
+    /// Returns the number of entries in transit.
     pub(super) fn entries(&self) -> u64 {
         self.ready + self.leased + self.delayed
     }
@@ -64,13 +59,13 @@ impl Coming {
         self.positions.urgent.is_some()
     }
 
-    /// Whether it is as the invariants say, in a queue whose next entry is `tail`.
-    pub(super) fn agrees(&self, tail: u64) -> bool {
+    /// Whether the invariants hold in a queue with this `tail`.
+    pub(super) fn is_consistent(&self, tail: u64) -> bool {
         let is_empty = self.next == self.until;
         self.next <= self.until && self.until <= tail && is_empty == (self.entries() == 0)
     }
 
-    /// The same gap, with no entries announced for it.
+    /// Returns the same gap with no entries counted.
     pub(crate) fn without_entries(&self) -> Self {
         Self {
             ready: 0,
@@ -85,7 +80,7 @@ impl Coming {
         }
     }
 
-    /// Announces one more entry.
+    /// Counts another entry as in transit.
     pub(crate) fn add(&mut self, entry: &Moved, payload: PayloadRef) {
         match (entry.lease, entry.due) {
             (Some(_), _) => self.leased += 1,
@@ -103,7 +98,7 @@ impl Coming {
         };
         assert!(
             *count > 0 && self.bytes >= entry.bytes(),
-            "what was announced comes"
+            "only announced entries arrive"
         );
         *count -= 1;
         self.bytes -= entry.bytes();
@@ -117,8 +112,12 @@ impl Coming {
 }
 
 impl Queue {
-    /// A queue as it stood when it left another group, with all of its entries still to come.
-    pub(crate) fn begin(leaving: &QueueDeparture, rules: Rules, revision: Revision) -> Self {
+    /// Opens a queue with the cursors that it had in the source, and all entries in transit.
+    pub(crate) fn from_departure(
+        leaving: &QueueDeparture,
+        rules: Rules,
+        revision: Revision,
+    ) -> Self {
         let row = QueueRow {
             head: leaving.head,
             fresh: leaving.fresh,
@@ -131,7 +130,7 @@ impl Queue {
         let has_two_passes = rules.format.has(Feature::TwoPassMoves)
             && (rules.kind.has_lanes() || leaving.delayed > 0);
         let mut queue = Self::with_row(leaving.queue, rules, row);
-        queue.coming = Some(Box::new(Coming {
+        queue.incoming = Some(Box::new(Incoming {
             revision,
             next: leaving.head,
             until: leaving.tail,
@@ -149,29 +148,30 @@ impl Queue {
         queue
     }
 
-    /// Waits for other entries than were announced, because the source of the move is lost.
-    pub(crate) fn expect_instead(&mut self, coming: Coming) {
-        self.row.totals.dropped += self.missing().saturating_sub(coming.entries());
+    /// Replaces the expected entries, when the source of the move is lost.
+    pub(crate) fn expect_instead(&mut self, incoming: Incoming) {
+        self.row.totals.dropped += self.in_transit().saturating_sub(incoming.entries());
         // An older copy can bring back entries that had left.
-        self.row.totals.rewound += coming.entries().saturating_sub(self.missing());
-        self.coming = Some(Box::new(coming));
+        self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit());
+        self.incoming = Some(Box::new(incoming));
         self.review_gap();
     }
 
     /// Ends the passes for which no more entries are expected.
     fn review_gap(&mut self) {
-        let may_rest = self.rules.is_fifo();
+        let is_fifo = self.rules.is_fifo();
         let has_lanes = self.rules.kind.has_lanes();
-        if let Some(coming) = &mut self.coming {
-            let may_be_urgent = match has_lanes {
-                true => u64::from(may_rest) * coming.delayed,
-                false => coming.ready,
+        if let Some(incoming) = &mut self.incoming {
+            let may_be_urgent = if has_lanes {
+                u64::from(is_fifo) * incoming.delayed
+            } else {
+                incoming.ready
             };
-            if coming.leased + may_be_urgent == 0 {
-                coming.positions.urgent = coming.positions.urgent.map(|_| coming.until);
+            if incoming.leased + may_be_urgent == 0 {
+                incoming.positions.urgent = incoming.positions.urgent.map(|_| incoming.until);
             }
-            if coming.entries() == 0 {
-                coming.drop_rest();
+            if incoming.entries() == 0 {
+                incoming.drop_rest();
             }
         }
         if self.barrier().is_none() {
@@ -182,8 +182,8 @@ impl Queue {
         }
     }
 
-    /// The cursors and counts with which the queue would be handed over.
-    pub(crate) fn cursors(&self) -> QueueDeparture {
+    /// Returns the cursors and counts that open the queue in the target of a move.
+    pub(crate) fn departure(&self) -> QueueDeparture {
         QueueDeparture {
             queue: self.id,
             head: self.row.head,
@@ -200,57 +200,64 @@ impl Queue {
         }
     }
 
-    pub(crate) fn coming(&self) -> Option<&Coming> {
-        self.coming.as_deref()
+    pub(crate) fn incoming(&self) -> Option<&Incoming> {
+        self.incoming.as_deref()
     }
 
-    /// How much of the queue is here, in the move that `revision` began.
-    pub(crate) fn taken(&self, revision: Revision) -> Taken {
-        match &self.coming {
-            Some(coming) if coming.revision == revision && coming.next < coming.until => {
+    /// Returns the queue's progress in the move that `revision` began.
+    pub(crate) fn move_progress(&self, revision: Revision) -> Taken {
+        match &self.incoming {
+            Some(incoming) if incoming.revision == revision && incoming.next < incoming.until => {
                 match self.urgent_from() {
                     Some(next) => Taken::Urgent { next },
-                    None if coming.has_two_passes() => Taken::Rest { next: coming.next },
-                    None => Taken::Entries { next: coming.next },
+                    None if incoming.has_two_passes() => Taken::Rest {
+                        next: incoming.next,
+                    },
+                    None => Taken::Entries {
+                        next: incoming.next,
+                    },
                 }
             }
-            Some(coming) if coming.revision == revision => match coming.positions.acked_from {
-                Some(next) => Taken::Acked { next },
-                None => Taken::Keys {
-                    after: coming.keys_after,
-                },
-            },
+            Some(incoming) if incoming.revision == revision => {
+                match incoming.positions.acked_from {
+                    Some(next) => Taken::Acked { next },
+                    None => Taken::Keys {
+                        after: incoming.keys_after,
+                    },
+                }
+            }
             _ => Taken::Done,
         }
     }
 
-    /// The state of the move, while entries below `until` are still missing.
-    pub(super) fn gap(&self) -> Option<&Coming> {
-        self.coming().filter(|coming| coming.next < coming.until)
+    /// Returns the state of the move while entries are in transit.
+    pub(super) fn gap(&self) -> Option<&Incoming> {
+        self.incoming()
+            .filter(|incoming| incoming.next < incoming.until)
     }
 
-    /// The end of the entries that may be received now.
-    pub(super) fn reach(&self) -> u64 {
-        let Some(coming) = self.barrier() else {
+    /// Returns the end of the sequences that may be received now.
+    pub(super) fn receivable_end(&self) -> u64 {
+        let Some(incoming) = self.barrier() else {
             return self.row.tail;
         };
         let urgent = self.urgent_from().filter(|_| !self.rules.kind.has_lanes());
-        urgent.unwrap_or(coming.next)
+        urgent.unwrap_or(incoming.next)
     }
 
-    /// The gap, while entries that have joined here must wait for it.
-    fn barrier(&self) -> Option<&Coming> {
+    /// Returns the gap while it blocks the entries that were appended here.
+    fn barrier(&self) -> Option<&Incoming> {
         self.gap()
-            .filter(|_| self.rules.kind.has_lanes() || !self.has_urgent())
+            .filter(|_| self.rules.kind.has_lanes() || !self.is_in_second_pass())
     }
 
-    /// Gives the next entry at least this sequence, unless others wait behind a gap.
+    /// Raises the tail to `sequence`, unless entries were already appended behind a gap.
     pub(super) fn skip_to(&mut self, sequence: u64) {
         let tail = self.row.tail;
         if tail >= sequence || self.gap().is_some_and(|it| it.until < tail) {
             return;
         }
-        if let Some(gap) = self.coming.as_mut().filter(|it| it.next < it.until) {
+        if let Some(gap) = self.incoming.as_mut().filter(|it| it.next < it.until) {
             let urgent = &mut gap.positions.urgent;
             *urgent = urgent.map(|next| if next == tail { sequence } else { next });
             gap.until = sequence;
@@ -258,63 +265,62 @@ impl Queue {
         self.row.tail = sequence;
     }
 
-    /// Ready entries that wait behind those that have not come.
-    pub(super) fn held(&self) -> u64 {
-        self.barrier().map_or(0, |coming| {
-            self.row.tail - coming.until - self.delayed_behind
+    /// Counts the ready entries that the gap blocks.
+    pub(super) fn blocked(&self) -> u64 {
+        self.barrier().map_or(0, |incoming| {
+            self.row.tail - incoming.until - self.delayed_behind
         })
     }
 
-    /// How many entries are still to come.
-    pub(crate) fn missing(&self) -> u64 {
-        self.coming().map_or(0, Coming::entries)
+    pub(crate) fn in_transit(&self) -> u64 {
+        self.incoming().map_or(0, Incoming::entries)
     }
 
-    /// Whether an entry may be yet to come.
-    pub(super) fn is_missing(&self, sequence: u64) -> bool {
+    /// Whether the entry with this sequence may still be in transit.
+    pub(super) fn may_be_in_transit(&self, sequence: u64) -> bool {
         self.gap()
-            .is_some_and(|coming| (coming.next..coming.until).contains(&sequence))
+            .is_some_and(|incoming| (incoming.next..incoming.until).contains(&sequence))
     }
 
-    /// Whether an entry joined behind those that come.
-    pub(super) fn is_behind(&self, sequence: u64) -> bool {
+    /// Whether the gap blocks the entry with this sequence.
+    pub(super) fn is_behind_gap(&self, sequence: u64) -> bool {
         self.barrier()
-            .is_some_and(|coming| sequence >= coming.until)
+            .is_some_and(|incoming| sequence >= incoming.until)
     }
 
-    /// Takes in a chunk of entries. Skips those that arrived before, and ignores a chunk that
-    /// starts after the next expected sequence.
-    pub(crate) fn take_over(
+    /// Stores a chunk of entries. Skips duplicates, and ignores a chunk that starts after the next
+    /// expected sequence.
+    pub(crate) fn store_chunk(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         chunk: &Chunk<'_>,
     ) -> Result<(), Fault> {
-        let Some((next, end)) = self.gap().map(|coming| (coming.next, coming.until)) else {
+        let Some((next, end)) = self.gap().map(|incoming| (incoming.next, incoming.until)) else {
             return Ok(());
         };
         if chunk.from > next {
             return Ok(());
         }
-        assert!(chunk.until <= end, "what comes was there when it began");
-        if let Some(coming) = &mut self.coming {
-            coming.next = next.max(chunk.until);
+        assert!(chunk.until <= end, "a chunk ends within the gap");
+        if let Some(incoming) = &mut self.incoming {
+            incoming.next = next.max(chunk.until);
         }
-        // First, or the lanes of these entries would be dormant.
+        // Wake the lanes first, or those of these entries would stay dormant.
         self.wake_lanes(tables)?;
-        for (moved, payload) in chunk.entries.iter().zip(chunk.places) {
+        for (moved, payload) in chunk.entries.iter().zip(chunk.payloads) {
             if moved.sequence >= next {
-                self.take_one(tables, at, moved, *payload)?;
+                self.store_moved_entry(tables, at, moved, *payload)?;
             }
         }
         self.review_gap();
         if self.gap().is_none() {
-            assert_eq!(self.missing(), 0, "all that was announced has come");
+            assert_eq!(self.in_transit(), 0, "all announced entries have arrived");
         }
         Ok(())
     }
 
-    fn take_one(
+    fn store_moved_entry(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
@@ -331,18 +337,18 @@ impl Queue {
         entry.stamp = moved.marks.stamp;
         entry.lease = moved
             .lease
-            .map(|(nonce, visible_at)| Term { nonce, visible_at });
+            .map(|(nonce, visible_at)| LeaseTerm { nonce, visible_at });
         if moved.is_late {
             entry.is_late = true;
             self.list_late(tables, (entry.enqueued_at, sequence));
         }
         if let Some(due) = moved.due {
             self.delay(tables, sequence, &mut entry, due);
-            // It may have ended while it was on its way.
+            // The delay may have ended in transit.
             self.row.delayed_from = self.row.delayed_from.min(due);
         }
-        if let Some(coming) = &mut self.coming {
-            coming.discount(&entry);
+        if let Some(incoming) = &mut self.incoming {
+            incoming.discount(&entry);
         }
         entry.due = entry.due.or(moved.ready_at);
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
@@ -363,7 +369,7 @@ impl Queue {
         }
     }
 
-    /// Lists an entry that came by its state, in a queue with lanes.
+    /// Indexes a moved entry by its state, in a queue with lanes.
     fn list_in_lane(
         &mut self,
         tables: &mut dyn Tables,
@@ -372,10 +378,10 @@ impl Queue {
         entry: Entry,
     ) -> Result<(), Fault> {
         let (is_leased, is_delayed) = (entry.lease.is_some(), self.is_delayed(sequence));
-        let rests = is_delayed && entry.receive_count > 0 && self.rules.is_fifo();
-        if is_leased || rests {
+        let is_in_retry_delay = is_delayed && entry.receive_count > 0 && self.rules.is_fifo();
+        if is_leased || is_in_retry_delay {
             self.hold(tables, lane, sequence);
-            // Later ones may have joined here.
+            // Later entries of the lane may have been appended here.
             self.review_lane(tables, lane)?;
         } else if !is_delayed {
             self.wait_in_lane(tables, lane, sequence)?;
@@ -386,7 +392,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Lists an entry that came by its state.
+    /// Indexes a moved entry by its state, in a queue without lanes.
     fn list_moved(&mut self, sequence: u64, entry: Entry) {
         let is_ready = entry.lease.is_none() && !self.is_delayed(sequence);
         if entry.lease.is_some() {
@@ -398,86 +404,82 @@ impl Queue {
         }
     }
 
-    /// Notes that remembered requests have arrived up to the key `last`. With `is_last` the move is
-    /// complete.
-    pub(crate) fn keys_came(
+    /// Notes that idempotency records have arrived up to the key `last`. `is_last` completes the
+    /// move.
+    pub(crate) fn note_keys_arrived(
         &mut self,
         tables: &mut dyn Tables,
         last: Option<[u8; 16]>,
         is_last: bool,
     ) {
-        assert!(self.gap().is_none(), "keys come behind the entries");
+        assert!(self.gap().is_none(), "keys arrive after the entries");
         if is_last {
-            self.coming = None;
-            tables.remove(&keys::numbered(keys::COMING, self.id.0));
-        } else if let Some(coming) = &mut self.coming {
-            coming.keys_after = last.or(coming.keys_after);
+            self.incoming = None;
+            tables.remove(&keys::numbered(keys::INCOMING, self.id.0));
+        } else if let Some(incoming) = &mut self.incoming {
+            incoming.keys_after = last.or(incoming.keys_after);
         }
     }
 
-    /// Whether the rows say that something is to come.
-    pub(super) fn comes(&self, tables: &dyn Tables) -> Result<bool, Fault> {
-        let value = tables.get(&keys::numbered(keys::COMING, self.id.0))?;
+    pub(super) fn has_incoming_row(&self, tables: &dyn Tables) -> Result<bool, Fault> {
+        let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
         Ok(value.is_some())
     }
 
-    /// Reads what is to come.
-    pub(super) fn open_coming(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let value = tables.get(&keys::numbered(keys::COMING, self.id.0))?;
-        let coming = value.map(|value| form::decode("a queue that comes", &value));
-        self.coming = coming.transpose()?.map(Box::new);
-        let behind = self.barrier().map(|coming| coming.until);
+    pub(super) fn open_incoming(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+        let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
+        let incoming = value.map(|value| codec::decode("a queue that comes", &value));
+        self.incoming = incoming.transpose()?.map(Box::new);
+        let behind = self.barrier().map(|incoming| incoming.until);
         self.delayed_behind = behind.map_or(0, |from| self.delays.sequences(from).count() as u64);
         Ok(())
     }
 
-    /// Writes what is to come: with the cursors.
-    pub(super) fn write_coming(&self, tables: &mut dyn Tables) {
-        if let Some(coming) = &self.coming {
-            let key = keys::numbered(keys::COMING, self.id.0);
-            tables.put(&key, form::encode(&**coming));
+    pub(super) fn write_incoming(&self, tables: &mut dyn Tables) {
+        if let Some(incoming) = &self.incoming {
+            let key = keys::numbered(keys::INCOMING, self.id.0);
+            tables.put(&key, codec::encode(&**incoming));
         }
     }
 
-    /// Drops the entries that are still to come, and returns how many these are.
-    pub(super) fn purge_coming(&mut self) -> u64 {
-        let missing = self.missing();
-        if let Some(coming) = &mut self.coming {
-            coming.drop_rest();
-            coming.positions.acked_from = None;
+    /// Gives up the entries in transit, and returns their number.
+    pub(super) fn purge_incoming(&mut self) -> u64 {
+        let missing = self.in_transit();
+        if let Some(incoming) = &mut self.incoming {
+            incoming.drop_rest();
+            incoming.positions.acked_from = None;
         }
         self.delayed_behind = 0;
         missing
     }
 
-    /// The queue leaves: it is written as it is, and never changes again.
+    /// Writes the queue for the last time before a move.
     pub(crate) fn freeze(&mut self, tables: &mut dyn Tables) -> Result<(), Fault> {
         assert!(
-            self.coming.is_none(),
-            "queue {} leaves when it is whole",
+            self.incoming.is_none(),
+            "queue {} is frozen only when it is complete",
             self.id
         );
-        // The end of the batch does not see the queue any more, and earlier commands of the batch
-        // may have taken the entry at its head.
-        self.look_ahead(tables)?;
-        self.note_next(tables)?;
+        // The end of the batch no longer sees the queue, and earlier commands of the batch may have
+        // taken the entry at its head.
+        self.refill_indexes(tables)?;
+        self.update_age(tables)?;
         self.write(tables);
         self.touched = false;
         self.listed = None;
         Ok(())
     }
 
-    /// The sequence of the next entry.
+    /// Returns the sequence of the next entry.
     pub(crate) fn tail(&self) -> u64 {
         self.row.tail
     }
 
-    /// Whether an entry is delayed.
     pub(crate) fn is_delayed(&self, sequence: u64) -> bool {
         self.delays.contains(sequence)
     }
 
-    /// How many entries there are.
+    /// Counts the entries in this group, in any state.
     pub(crate) fn entries(&self) -> u64 {
         self.row.entries
     }

@@ -1,35 +1,33 @@
-//! Entries that came late: they were accepted in another group long before others that are in front
-//! of them.
+//! Maintains a queue's time indexes: delays, expiries and late arrivals.
 //!
-//! Entries are in the order in which they came, so the first one is the oldest, and retention looks
-//! at it alone. That is wrong for an entry that was under way while its group had no majority. Such
-//! entries are listed by the time at which they were accepted.
+//! Entries are stored in the order of arrival, so retention normally checks only the first one. A
+//! *late arrival* was accepted long before the entries in front of it, such as when it waited in
+//! the outbox of a group without a quorum. Retention finds those in an index by acceptance time.
 
 use std::collections::BTreeSet;
 
 use millrace_model::{Fault, Tables};
 
 use super::entry::Entry;
-use super::time_index::{End, Ends};
+use super::time_index::{TimeIndex, TimeKey};
 use super::{END, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// Entries that were under way for less are not late: they may outlive the retention by as much.
-/// Between two groups it takes milliseconds, and seconds while a leader is replaced.
+/// An entry that was in transit for less time is not indexed, and may outlive the retention by this
+/// much. A delivery between groups takes milliseconds, or seconds during an election.
 pub(crate) const LATE_MS: u64 = 10_000;
 
-/// Rows that one scan of a list reads.
+/// The rows per scan of an index.
 const SCAN: usize = 1_024;
 
-const _: () = assert!(SCAN <= super::time_index::ENDS_MAX);
+const _: () = assert!(SCAN <= super::time_index::CACHED_KEYS_MAX);
 
 impl Queue {
-    /// Notes how old an entry is that joins at the end. If it is older than others by much, it is
-    /// listed.
+    /// Updates the queue's age bounds for a new entry, or indexes it as a late arrival.
     pub(super) fn note_age(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &mut Entry) {
         let accepted_at = entry.enqueued_at;
-        if self.row.entries + self.missing() == 0 {
+        if self.row.entries + self.in_transit() == 0 {
             (self.row.oldest, self.row.latest) = (accepted_at, accepted_at);
         } else if accepted_at.plus_ms(LATE_MS) < self.row.latest {
             entry.is_late = true;
@@ -40,31 +38,29 @@ impl Queue {
         }
     }
 
-    pub(super) fn list_late(&mut self, tables: &mut dyn Tables, end: End) {
-        self.late.insert(end);
-        tables.insert(&keys::timed(keys::LATE, self.id, end), Vec::new());
+    pub(super) fn list_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
+        self.late.insert(time_key);
+        tables.insert(&keys::timed(keys::LATE, self.id, time_key), Vec::new());
     }
 
-    pub(super) fn unlist_late(&mut self, tables: &mut dyn Tables, end: End) {
-        self.late.remove(end);
-        tables.remove(&keys::timed(keys::LATE, self.id, end));
+    pub(super) fn unlist_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
+        self.late.remove(time_key);
+        tables.remove(&keys::timed(keys::LATE, self.id, time_key));
     }
 
-    /// Refills the lists of delays, expiries and late entries that are empty in memory. In a queue
-    /// with lanes, also finds the head.
-    pub(crate) fn look_ahead(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    /// Refills the empty caches of the time indexes. In a queue with lanes, also finds the head.
+    pub(crate) fn refill_indexes(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if self.rules.kind.has_lanes() {
             self.find_head(tables)?;
         }
-        self.read_delays(tables)?;
-        self.read_expiring(tables)?;
-        self.read_late(tables)
+        self.refill_delays(tables)?;
+        self.refill_expiring(tables)?;
+        self.refill_late(tables)
     }
 
-    /// Reads the next late entries, if none is left in memory.
-    pub(super) fn read_late(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    pub(super) fn refill_late(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let head = self.row.head;
-        self.read_ends(
+        self.refill_index(
             tables,
             keys::LATE,
             |queue| &mut queue.late,
@@ -72,8 +68,8 @@ impl Queue {
         )
     }
 
-    /// Lists an entry by the time at which it expires. A leased one is not listed: if it expired,
-    /// it is dropped when its lease ends.
+    /// Adds an entry to the expiry index. A leased entry is not indexed: if it has expired, it is
+    /// dropped when its lease ends.
     pub(super) fn list_expiry(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
         if let Some(at) = entry.expiry() {
             self.expiring.insert((at, sequence));
@@ -89,10 +85,9 @@ impl Queue {
         }
     }
 
-    /// Reads the next entries that expire, where none is left in memory.
-    pub(super) fn read_expiring(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    pub(super) fn refill_expiring(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let head = self.row.head;
-        self.read_ends(
+        self.refill_index(
             tables,
             keys::EXPIRES,
             |queue| &mut queue.expiring,
@@ -100,30 +95,29 @@ impl Queue {
         )
     }
 
-    /// Reads the next delays, if none is left in memory.
-    pub(super) fn read_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+    pub(super) fn refill_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let is_live = |queue: &Self, sequence| queue.delays.contains(sequence);
-        self.read_ends(tables, keys::DELAY, |queue| &mut queue.delays.ends, is_live)
+        self.refill_index(tables, keys::DELAY, |queue| &mut queue.delays.ends, is_live)
     }
 
-    fn read_ends(
+    fn refill_index(
         &mut self,
         tables: &dyn Tables,
         tag: u8,
-        list: fn(&mut Self) -> &mut Ends,
+        list: fn(&mut Self) -> &mut TimeIndex,
         is_live: impl Fn(&Self, u64) -> bool,
     ) -> Result<(), Fault> {
         let until = keys::timed(tag, self.id, END);
-        while let Some(from) = list(self).unread() {
+        while let Some(from) = list(self).refill_from() {
             let rows = tables.scan(&keys::timed(tag, self.id, from), &until, SCAN)?;
             let ends = rows.iter().map(|(key, _)| keys::time_and_sequence(key));
-            let ends = ends.collect::<Option<BTreeSet<End>>>();
+            let ends = ends.collect::<Option<BTreeSet<TimeKey>>>();
             let mut ends = ends.ok_or_else(|| damaged("an entry by its time"))?;
             let last = ends.last().filter(|_| rows.len() == SCAN);
-            let beyond = last.map(|(at, sequence)| (*at, sequence + 1));
+            let uncached_from = last.map(|(at, sequence)| (*at, sequence + 1));
             // Entries that are not live were purged, and wait to be swept.
             ends.retain(|(_, sequence)| is_live(self, *sequence));
-            list(self).read(ends, beyond);
+            list(self).refill(ends, uncached_from);
         }
         Ok(())
     }

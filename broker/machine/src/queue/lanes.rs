@@ -1,16 +1,15 @@
-//! Lanes: entries with one key, or with one priority, in their order.
+//! Lanes, which keep the entries of one key or priority in order.
 //!
-//! A lane is *open* while it has an entry to give. Open lanes take turns: one that gave entries, or
-//! that was empty, comes behind all others. So a lane with a million entries delays no other one. A
-//! queue with priorities gives from its most urgent lane instead, and now and then by turns.
+//! A lane is *open* while it has a receivable entry. Open lanes are served in turns: a lane that
+//! was just served or opened goes last. So a lane with a million entries delays no other. A
+//! priority queue serves its most urgent lane instead, and only occasionally goes by turns.
 //!
-//! In a FIFO queue an entry is *held* while it is leased, and while it rests after a receive that
-//! was not acked. Until that is over later entries of its lane wait, so that nobody receives them
-//! too early; earlier ones, which came back, may go. An earlier entry that was never received, such
-//! as one whose delay has ended, waits as well (from format 2).
+//! In a FIFO queue, an entry is *held* while it is leased or in its retry delay. It then locks its
+//! lane: later entries wait, but earlier ones that were returned can be received. From format 2, an
+//! earlier entry that was never received, such as one whose delay has ended, waits too.
 //!
-//! Rows tell everything: which entries wait in each lane, which were taken out, and the turns.
-//! Memory has only the lanes with held entries, or in a fair queue with leases, and a cache.
+//! The rows hold the waiting entries, the held entries and the turns. Memory has only a cache, and
+//! the lanes with held entries or, in a fair queue, with leases.
 
 mod after;
 mod age;
@@ -32,14 +31,14 @@ use super::entry::Entry;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 use key_limit::LaneLeases;
-use prefetch::Upcoming;
+use prefetch::Prefetch;
 
-pub(super) use audit::Found;
+pub(super) use audit::ExpectedLanes;
 pub(super) use key_limit::Review;
 
-/// The lanes with held entries.
+/// The state of a queue's lanes in memory.
 ///
-/// Invariants: each lane here has a held entry; `held` counts them all.
+/// Invariant: each lock has a held entry, and `held` counts them all.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     locks: BTreeMap<Lane, Lock>,
@@ -51,21 +50,21 @@ pub(super) struct Lanes {
     /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
     /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
     turns_from: Cell<u64>,
-    upcoming: RefCell<Upcoming>,
+    prefetch: RefCell<Prefetch>,
 }
 
 /// The held entries of one lane.
 #[derive(Debug, Default)]
 struct Lock {
     held: BTreeSet<u64>,
-    /// No entry of the lane waits in front of this one.
+    /// No entry of the lane waits below this sequence.
     waiting_from: u64,
 }
 
 /// The turns of the open lanes.
 ///
-/// Invariant: an open lane has a turn from `first` to before `next`, and rows of earlier turns are
-/// dead.
+/// Invariant: each open lane that is not dormant has a turn in `first..next`. The rows of earlier
+/// turns are dead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Turns {
     pub(super) first: u64,
@@ -76,32 +75,31 @@ pub(crate) struct Turns {
 
 /// The row of an open lane.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Open {
+pub(crate) struct OpenLane {
     pub(crate) turn: u64,
-    /// No entry of the lane waits in front of this one.
+    /// No entry of the lane waits below this sequence.
     from: u64,
 }
 
-impl Open {
+impl OpenLane {
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Fault> {
         row::decode("an open lane", value)
     }
 }
 
 impl Lanes {
-    /// How many entries are held.
     pub(super) fn held(&self) -> u64 {
         self.held
     }
 
-    /// The sequence of the first held entry of a lane. Only earlier entries can be received.
+    /// Returns the sequence of a lane's first held entry. Only earlier entries can be received.
     fn first_held(&self, lane: Lane) -> u64 {
         let lock = self.locks.get(&lane);
         let first = lock.and_then(|lock| lock.held.first().copied());
         first.unwrap_or(u64::MAX)
     }
 
-    /// For a lane that is in memory, the hint that keeps scans off the tombstones of its entries.
+    /// Returns the scan hint of a lane that is in memory, which keeps scans off tombstones.
     fn waiting_from(&mut self, lane: Lane) -> Option<&mut u64> {
         let lock = self.locks.get_mut(&lane).map(|it| &mut it.waiting_from);
         lock.or_else(|| self.leased.get_mut(&lane).map(|it| &mut it.waiting_from))
@@ -129,7 +127,7 @@ impl Lanes {
 }
 
 impl Queue {
-    /// Reads which entries are held.
+    /// Loads the held entries.
     pub(super) fn open_lanes(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if !self.rules.kind.has_lanes() {
             return Ok(());
@@ -145,7 +143,7 @@ impl Queue {
             if self.rules.is_fifo() {
                 self.lanes.hold(lane_of(&entry), sequence);
             }
-            self.take_place(lane_of(&entry));
+            self.count_lease(lane_of(&entry));
             if entry.lease.is_some() {
                 self.leases.insert(sequence, entry);
             }
@@ -162,10 +160,10 @@ impl Queue {
         sequence: u64,
     ) -> Result<(), Fault> {
         tables.insert(&keys::waiting(self.id, lane, sequence), Vec::new());
-        self.lanes.upcoming.get_mut().note_insert(lane, sequence);
+        self.lanes.prefetch.get_mut().note_insert(lane, sequence);
         self.failing.note_ready(Some(lane), sequence);
         if self.row.timers.review.is_some() && self.is_full(lane) {
-            // It may still be open, with a row that would skip this entry.
+            // The lane may still be open, with a row that would skip this entry.
             self.review_lane(tables, lane)?;
         }
         let from = self.lanes.waiting_from(lane).map_or(sequence, |from| {
@@ -181,7 +179,7 @@ impl Queue {
         }
         if let Some(first) = self.first_waiting(tables, lane, from)? {
             self.open_lane(tables, lane, first)?;
-        } else if let Some(open) = self.opened(tables, lane)? {
+        } else if let Some(open) = self.read_open_lane(tables, lane)? {
             self.close_lane(tables, lane, open.turn);
         }
         Ok(())
@@ -189,7 +187,7 @@ impl Queue {
 
     /// Whether a FIFO lane has a ready, leased or delayed entry.
     pub(super) fn is_lane_in_use(&self, tables: &dyn Tables, lane: Lane) -> Result<bool, Fault> {
-        Ok(self.lanes.locks.contains_key(&lane) || self.opened(tables, lane)?.is_some())
+        Ok(self.lanes.locks.contains_key(&lane) || self.read_open_lane(tables, lane)?.is_some())
     }
 
     /// Whether entries of a lane that were never received must wait, because another one is held.
@@ -197,17 +195,17 @@ impl Queue {
         self.lanes.locks.contains_key(&lane) && self.rules.format.has(Feature::ExclusiveKeys)
     }
 
-    /// An entry is leased, or rests: in a FIFO queue later ones of its lane wait for it.
+    /// Marks an entry as out of its lane. In a FIFO queue, this locks the lane.
     pub(super) fn hold(&mut self, tables: &mut dyn Tables, lane: Lane, sequence: u64) {
         let key = keys::sequenced(keys::HELD, self.id.0, sequence);
         tables.insert(&key, Vec::new());
         if self.rules.is_fifo() {
             self.lanes.hold(lane, sequence);
         }
-        self.take_place(lane);
+        self.count_lease(lane);
     }
 
-    /// An entry is leased no longer, and does not rest.
+    /// Undoes [`Queue::hold`], and opens the lane if it has a receivable entry.
     pub(super) fn release(
         &mut self,
         tables: &mut dyn Tables,
@@ -216,7 +214,7 @@ impl Queue {
     ) -> Result<(), Fault> {
         tables.remove(&keys::sequenced(keys::HELD, self.id.0, sequence));
         if !self.rules.is_fifo() {
-            return self.free_place(tables, lane);
+            return self.uncount_lease(tables, lane);
         }
         let waiting_from = self.lanes.release(lane, sequence);
         if let Some(first) = self.first_waiting(tables, lane, waiting_from)? {
@@ -225,7 +223,7 @@ impl Queue {
         Ok(())
     }
 
-    /// The first entry of a lane that can be received, of those from `from` on.
+    /// Returns a lane's first receivable entry from `from` on.
     fn first_waiting(
         &self,
         tables: &dyn Tables,
@@ -242,7 +240,7 @@ impl Queue {
         Ok((!must_wait).then_some(first))
     }
 
-    /// The first entries of a lane that can be received, of those from `from` on.
+    /// Returns up to `limit` of a lane's waiting entries, from `from` to its first held entry.
     pub(super) fn waiting(
         &self,
         tables: &dyn Tables,
@@ -262,14 +260,14 @@ impl Queue {
             let sequences = sequences.collect::<Option<Vec<_>>>();
             sequences.ok_or_else(|| damaged("a waiting entry"))
         };
-        let mut upcoming = self.lanes.upcoming.borrow_mut();
-        if let Some(known) = upcoming.get(lane, from, until, limit) {
+        let mut prefetch = self.lanes.prefetch.borrow_mut();
+        if let Some(known) = prefetch.get(lane, from, until, limit) {
             debug_assert!(scan(limit).map_or(true, |it| it == known), "a stale cache");
             return Ok(known);
         }
-        let mut sequences = scan(upcoming.scan_limit(lane, limit))?;
+        let mut sequences = scan(prefetch.scan_limit(lane, limit))?;
         if sequences.len() > limit {
-            upcoming.set(lane, from, &sequences);
+            prefetch.set(lane, from, &sequences);
             sequences.truncate(limit);
         }
         Ok(sequences)
@@ -277,18 +275,17 @@ impl Queue {
 
     fn stop_waiting(&mut self, tables: &mut dyn Tables, lane: Lane, sequence: u64) {
         tables.remove(&keys::waiting(self.id, lane, sequence));
-        self.lanes.upcoming.get_mut().note_remove(lane, sequence);
+        self.lanes.prefetch.get_mut().note_remove(lane, sequence);
         self.failing.note_gone(Some(lane), sequence);
     }
 
-    /// Gives a lane its turn behind all others, unless it has one. Its first entry that can be
-    /// received is `first`.
+    /// Gives a lane the last turn, unless it has one. `first` is its first receivable entry.
     fn open_lane(&mut self, tables: &mut dyn Tables, lane: Lane, first: u64) -> Result<(), Fault> {
-        let mut open = self.opened(tables, lane)?;
+        let mut open = self.read_open_lane(tables, lane)?;
         let first = open.map_or(first, |it| first.min(it.from));
         let dormant_turn = self.dormant_turn(first);
         let is_outdated =
-            |it: &mut Open| it.turn >= self.row.turns.next && Some(it.turn) != dormant_turn;
+            |it: &mut OpenLane| it.turn >= self.row.turns.next && Some(it.turn) != dormant_turn;
         if let Some(outdated) = open.take_if(is_outdated) {
             self.close_lane(tables, lane, outdated.turn);
         }
@@ -306,15 +303,15 @@ impl Queue {
                 turn
             }
         };
-        let open = Open { turn, from: first };
+        let open = OpenLane { turn, from: first };
         tables.put(&keys::open_lane(self.id, lane), row::encode(&open));
         Ok(())
     }
 
-    /// The row of a lane, if it is open.
-    fn opened(&self, tables: &dyn Tables, lane: Lane) -> Result<Option<Open>, Fault> {
+    /// Reads the row of a lane, if it is open.
+    fn read_open_lane(&self, tables: &dyn Tables, lane: Lane) -> Result<Option<OpenLane>, Fault> {
         let value = tables.get(&keys::open_lane(self.id, lane))?;
-        let open = value.map(|value| Open::decode(&value)).transpose()?;
+        let open = value.map(|value| OpenLane::decode(&value)).transpose()?;
         // A lane with an earlier turn was purged, and its row waits to be swept.
         Ok(open.filter(|open| open.turn >= self.row.turns.first))
     }
@@ -331,7 +328,7 @@ impl Queue {
         }
     }
 
-    /// An entry that waited leaves its lane, which stays open if it has another one to give.
+    /// Removes a waiting entry from its lane, which stays open if it has another receivable one.
     pub(super) fn leave_lane(
         &mut self,
         tables: &mut dyn Tables,
@@ -342,9 +339,9 @@ impl Queue {
         self.review_lane(tables, lane)
     }
 
-    /// Closes a lane if it has no entry to give.
+    /// Closes a lane that has no receivable entry, or else updates its row.
     pub(super) fn review_lane(&mut self, tables: &mut dyn Tables, lane: Lane) -> Result<(), Fault> {
-        let Some(open) = self.opened(tables, lane)? else {
+        let Some(open) = self.read_open_lane(tables, lane)? else {
             return Ok(());
         };
         match self.first_waiting(tables, lane, open.from)? {
@@ -354,7 +351,7 @@ impl Queue {
                 self.open_lane(tables, lane, from)?;
             }
             Some(from) => {
-                let open = Open { from, ..open };
+                let open = OpenLane { from, ..open };
                 tables.put(&keys::open_lane(self.id, lane), row::encode(&open));
             }
             None => {
@@ -371,7 +368,8 @@ impl Queue {
     pub(super) fn has_predecessor(
         &self,
         tables: &dyn Tables,
-        (lane, sequence): (Lane, u64),
+        lane: Lane,
+        sequence: u64,
         from: Option<u64>,
     ) -> Result<bool, Fault> {
         if self.lanes.first_held(lane) < sequence {
@@ -379,25 +377,24 @@ impl Queue {
         }
         let Some(from) = from else { return Ok(false) };
         // The row of the lane keeps the scan off the tombstones of entries that have left.
-        let open = self.opened(tables, lane)?;
+        let open = self.read_open_lane(tables, lane)?;
         let from = open.map_or(from, |open| from.max(open.from));
         let first = self.waiting(tables, lane, from, 1)?.pop();
         Ok(first.is_some_and(|first| first < sequence))
     }
 
-    /// Moves the head to the first entry there is: all below are gone.
+    /// Advances the head to the first existing entry.
     pub(super) fn find_head(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let reach = self.reach();
+        let receivable_end = self.receivable_end();
         let from = keys::entry(self.id, self.row.head);
-        let rows = tables.scan(&from, &keys::entry(self.id, reach), 1)?;
+        let rows = tables.scan(&from, &keys::entry(self.id, receivable_end), 1)?;
         let first = rows.first().map(|(key, _)| keys::sequence(key));
-        let first = first.unwrap_or(Some(reach));
+        let first = first.unwrap_or(Some(receivable_end));
         self.begin_at(first.ok_or_else(|| damaged("an entry"))?);
         Ok(())
     }
 }
 
-/// The lane of an entry in a queue that has lanes.
 fn lane_of(entry: &Entry) -> Lane {
     entry.lane.expect("each entry of the queue has a lane")
 }

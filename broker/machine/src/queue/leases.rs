@@ -7,17 +7,17 @@ use millrace_model::log::command::Receive;
 
 use super::entry::Entry;
 
-/// Leased entries, by sequence and by the end of their leases.
+/// The leased entries, by sequence and by the end of their lease.
 ///
-/// Invariants: both lists hold the same entries; each entry has a lease; no two have the same
-/// sequence; `named` has those whose nonce has [`Receive::AGAIN`].
+/// Invariants: each entry has a lease, and is in `ends`. It is in `repeatable` exactly if its nonce
+/// has [`Receive::AGAIN`].
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     /// Entries are boxed so that a removal shifts pointers instead of whole entries.
     entries: BTreeMap<u64, Box<Entry>>,
     ends: BTreeSet<(Timestamp, u64)>,
     /// The nonces and sequences of the leases that a repeated receive can ask for.
-    named: BTreeSet<(u64, u64)>,
+    repeatable: BTreeSet<(u64, u64)>,
 }
 
 impl Leases {
@@ -27,7 +27,7 @@ impl Leases {
         assert!(before.is_none(), "an entry is leased once");
         self.ends.insert((term.visible_at, sequence));
         if term.nonce & Receive::AGAIN != 0 {
-            self.named.insert((term.nonce, sequence));
+            self.repeatable.insert((term.nonce, sequence));
         }
     }
 
@@ -36,7 +36,7 @@ impl Leases {
         let term = entry.lease.expect("only leased entries are put here");
         let listed = self.ends.remove(&(term.visible_at, sequence));
         assert!(listed, "every lease has its end listed");
-        self.named.remove(&(term.nonce, sequence));
+        self.repeatable.remove(&(term.nonce, sequence));
         Some(*entry)
     }
 
@@ -44,7 +44,7 @@ impl Leases {
         self.entries.get(&sequence).map(Box::as_ref)
     }
 
-    /// Sets the end of a lease anew and gives the entry as it is then.
+    /// Sets the end of a lease, and returns the updated entry.
     pub(crate) fn extend(&mut self, sequence: u64, visible_at: Timestamp) -> Option<&Entry> {
         let entry = self.entries.get_mut(&sequence)?;
         let term = entry
@@ -57,7 +57,7 @@ impl Leases {
         Some(entry)
     }
 
-    /// The lease that ends first.
+    /// Returns the time and sequence of the lease that ends first.
     pub(crate) fn first_end(&self) -> Option<(Timestamp, u64)> {
         self.ends.first().copied()
     }
@@ -68,13 +68,12 @@ impl Leases {
             .map(|(sequence, _)| *sequence)
     }
 
-    /// The leases that one named receive began, in order.
-    pub(crate) fn begun_by(&self, nonce: u64) -> impl Iterator<Item = (u64, &Entry)> {
-        let own = self.named.range((nonce, 0)..=(nonce, u64::MAX));
+    /// Returns the leases of one repeatable receive, in order.
+    pub(crate) fn leases_of(&self, nonce: u64) -> impl Iterator<Item = (u64, &Entry)> {
+        let own = self.repeatable.range((nonce, 0)..=(nonce, u64::MAX));
         own.map(|(_, sequence)| (*sequence, &*self.entries[sequence]))
     }
 
-    /// Sequences from `from` on.
     pub(crate) fn sequences(&self, from: u64) -> impl Iterator<Item = u64> {
         self.entries.range(from..).map(|(sequence, _)| *sequence)
     }
@@ -83,8 +82,7 @@ impl Leases {
         self.entries.len() as u64
     }
 
-    /// Whether the lists hold the same.
-    pub(crate) fn agree(&self) -> bool {
+    pub(crate) fn is_consistent(&self) -> bool {
         let listed = self.entries.iter().all(|(sequence, entry)| {
             entry
                 .lease
@@ -92,7 +90,7 @@ impl Leases {
         });
         let nonces = self.entries.iter();
         let nonces = nonces.filter_map(|(sequence, entry)| Some((entry.lease?.nonce, *sequence)));
-        let named = nonces.filter(|(nonce, _)| nonce & Receive::AGAIN != 0);
-        listed && self.ends.len() == self.entries.len() && self.named == named.collect()
+        let repeatable = nonces.filter(|(nonce, _)| nonce & Receive::AGAIN != 0);
+        listed && self.ends.len() == self.entries.len() && self.repeatable == repeatable.collect()
     }
 }

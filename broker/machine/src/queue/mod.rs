@@ -1,4 +1,7 @@
-//! One queue: its entries, and what is kept of them in memory.
+//! The rules of a single queue, and the [`collection`] of a group's queues.
+//!
+//! Owns the rows of entries and their indexes. [`Queue`] lists the invariants. Uses only `storage`
+//! and `group`, so commands that involve anything else are in `messaging`, `jobs` and `moves`.
 
 mod acked;
 mod age;
@@ -33,65 +36,58 @@ mod window;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millrace_model::base::row as form;
+use millrace_model::base::row as codec;
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit};
 
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
-use acked::Acked;
+use acked::AckedRange;
 use delays::Delays;
-use failing::Failing;
+use failing::FailingCache;
 use lanes::{Lanes, Turns};
 use leases::Leases;
 use row::QueueRow;
-use time_index::{End, Ends};
+use time_index::{TimeIndex, TimeKey};
 use window::Window;
 
 pub(crate) use acked::AckedEntry;
 pub(crate) use append::Arrival;
 pub(crate) use entry::Entry;
-pub(crate) use incoming::{Chunk, Coming};
-pub(crate) use lanes::Open;
+pub(crate) use incoming::{Chunk, Incoming};
+pub(crate) use lanes::OpenLane;
 pub use receivable::Receivable;
 pub(crate) use redrive::Availability;
 pub(crate) use rules::{Conditions, Rules, Settings};
-pub(crate) use settle::Dead;
+pub(crate) use settle::DeadEntry;
 
-/// An upper bound for all keys of entries that are listed by a time.
-const END: End = (Timestamp::MAX, u64::MAX);
+/// An upper bound for all keys of a time index.
+const END: TimeKey = (Timestamp::MAX, u64::MAX);
 
-/// What a purge dropped.
-pub(crate) struct Purged {
-    /// How many entries.
+/// The result of a purge: the number of entries, and the ranges of dead rows to sweep.
+pub(crate) struct PurgeResult {
     pub(crate) entries: u64,
-    /// Where their rows are to be swept.
     pub(crate) rows: Range<u64>,
-    /// The turns of the lanes that were open, to be swept as well.
     pub(crate) turns: Range<u64>,
-    /// The acked entries that could have come back.
     pub(crate) acked: Range<u64>,
 }
 
 /// A queue of a data group.
 ///
-/// A backlog costs rows, not memory: of the entries that were never received only the next few are
-/// held here (the window). Whether a delay or a lease has ended is decided by ticks alone, so that
-/// the state of an entry follows from the batches and not from who looks when.
+/// A backlog costs rows, not memory: only the next few fresh entries are cached, in the window.
+/// Only ticks end delays and leases, so an entry's state depends on the batches alone, and not on
+/// the time of a query.
 ///
 /// Invariants:
-/// - Every entry is in exactly one state: leased (in `leases`), delayed (in `delays`) or ready (all
-///   others).
-/// - A ready entry below the window's cover is in the window or in `returned`, and in one of them
-///   only.
-/// - Receives take the ready entry of the smallest sequence, whichever list holds it, unless it is
-///   [`failing`]. What is in memory never decides what is taken.
-/// - In a queue with lanes the window and `returned` are empty: ready entries wait in lanes.
-/// - Entries are in the order in which they came. One that was carried here from another group was
-///   accepted earlier than it came, so `enqueued_at` may fall from one sequence to the next by that
-///   time. If it falls by much, the entry is in `late`.
-/// - `row.entries` counts all entries, `row.bytes` sums their sizes.
+/// - Each entry is in exactly one state: leased (in `leases`), delayed (in `delays`) or ready.
+/// - A ready entry below `window.covered()` is either in the window or in `returned`.
+/// - A receive takes the ready entry with the lowest sequence, unless it is [`failing`]. The
+///   contents of caches never affect the choice.
+/// - In a queue with lanes, ready entries wait in lanes. The window and `returned` are empty.
+/// - Sequences follow the order of arrival. An entry from another group was accepted before it
+///   arrived, so `enqueued_at` can decrease. If it decreases by much, the entry is in `late`.
+/// - `row.entries` counts all entries, and `row.bytes` sums their sizes.
 #[derive(Debug)]
 pub(crate) struct Queue {
     id: QueueId,
@@ -99,22 +95,22 @@ pub(crate) struct Queue {
     row: QueueRow,
     window: Window,
     returned: BTreeSet<u64>,
-    failing: Failing,
+    failing: FailingCache,
     leases: Leases,
     delays: Delays,
     lanes: Lanes,
     delayed_keys: Option<Box<partition::DelayedKeys>>,
-    /// Entries that came late, by the time at which they were accepted.
-    late: Ends,
-    /// Entries that expire, by that time; those that are leased are not here.
-    expiring: Ends,
-    /// What is still to come, of a queue that moves here.
-    coming: Option<Box<Coming>>,
-    /// Delayed entries that joined behind those that are to come.
+    /// The late arrivals, by acceptance time.
+    late: TimeIndex,
+    /// The entries that expire and are not leased, by expiry time.
+    expiring: TimeIndex,
+    /// Set while the queue is moving here.
+    incoming: Option<Box<Incoming>>,
+    /// The number of delayed entries behind the gap of a move.
     delayed_behind: u64,
-    /// Since when the longest-waiting entry has been ready, as of the last batch.
+    /// When the longest-waiting entry became ready, as of the last batch.
     waiting_since: Option<Timestamp>,
-    /// An entry that has been ready since its acceptance, with that time. It saves reads.
+    /// Caches the sequence and acceptance time of a head entry that has always been ready.
     untouched: Option<(u64, Timestamp)>,
     /// Whether a command of this batch may have changed the queue.
     pub(crate) touched: bool,
@@ -123,7 +119,6 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// A new queue.
     pub(crate) fn new(id: QueueId, rules: Rules) -> Self {
         let row = partition::first_row(&rules);
         Self::with_row(id, rules, row)
@@ -136,14 +131,14 @@ impl Queue {
             window: Window::new(row.fresh),
             row,
             returned: BTreeSet::new(),
-            failing: Failing::default(),
+            failing: FailingCache::default(),
             leases: Leases::default(),
             delays: Delays::default(),
             lanes: Lanes::default(),
             delayed_keys: None,
-            late: Ends::default(),
-            expiring: Ends::default(),
-            coming: None,
+            late: TimeIndex::default(),
+            expiring: TimeIndex::default(),
+            incoming: None,
             delayed_behind: 0,
             waiting_since: None,
             untouched: None,
@@ -152,27 +147,26 @@ impl Queue {
         }
     }
 
-    /// Whether nothing has happened to the queue yet: then [`Queue::new`] makes the same.
+    /// Whether the queue is still in its initial state, so that [`Queue::new`] can recreate it.
     pub(crate) fn is_unused(&self) -> bool {
-        self.row == QueueRow::default() && self.coming.is_none()
+        self.row == QueueRow::default() && self.incoming.is_none()
     }
 
     pub(crate) fn unused_row() -> Vec<u8> {
-        form::encode(&QueueRow::default())
+        codec::encode(&QueueRow::default())
     }
 
     pub(crate) fn into_rules(self) -> Rules {
         self.rules
     }
 
-    /// Reads a queue from its rows: the cursors, the delays, and of the entries only those that
-    /// were received.
+    /// Loads a queue: its cursors, its delays, and only those entries that were received.
     pub(crate) fn open(tables: &dyn Tables, id: QueueId, rules: Rules) -> Result<Self, Fault> {
         let value = tables.get(&keys::numbered(keys::QUEUE, id.0))?;
         let value = value.ok_or_else(|| damaged("a queue"))?;
-        let mut queue = Self::with_row(id, rules, form::decode("a queue", &value)?);
-        // An empty queue has no other rows, unless more is to come.
-        if queue.row.entries > 0 || queue.comes(tables)? {
+        let mut queue = Self::with_row(id, rules, codec::decode("a queue", &value)?);
+        // An empty queue has no other rows, unless it is incoming.
+        if queue.row.entries > 0 || queue.has_incoming_row(tables)? {
             queue.open_entries(tables)?;
         }
         Ok(queue)
@@ -180,13 +174,13 @@ impl Queue {
 
     fn open_entries(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         self.open_delays(tables)?;
-        (self.late, self.expiring) = (Ends::of_rows(), Ends::of_rows());
-        self.read_late(tables)?;
-        self.read_expiring(tables)?;
-        self.open_coming(tables)?;
+        (self.late, self.expiring) = (TimeIndex::unread(), TimeIndex::unread());
+        self.refill_late(tables)?;
+        self.refill_expiring(tables)?;
+        self.open_incoming(tables)?;
         self.open_received(tables)?;
         self.open_lanes(tables)?;
-        self.note_waiting(tables)
+        self.update_waiting_since(tables)
     }
 
     fn open_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
@@ -217,7 +211,7 @@ impl Queue {
         })
     }
 
-    /// Writes the cursors: once a batch.
+    /// Writes the queue's row, once per batch.
     pub(crate) fn write(&mut self, tables: &mut dyn Tables) {
         let head = self.lowest_received();
         assert!(
@@ -228,11 +222,11 @@ impl Queue {
         self.row.head = head;
         self.check();
         let key = keys::numbered(keys::QUEUE, self.id.0);
-        tables.put(&key, form::encode(&self.row));
-        self.write_coming(tables);
+        tables.put(&key, codec::encode(&self.row));
+        self.write_incoming(tables);
     }
 
-    /// Asserts what can be told of cursors, counts and sums without looking at entries.
+    /// Asserts the invariants that can be checked without reading entries.
     fn check(&self) {
         let (row, covered) = (&self.row, self.window.covered());
         let listed = self.leases.len() + self.delays.len() + self.returned.len() as u64;
@@ -269,31 +263,29 @@ impl Queue {
         }
     }
 
-    /// The smallest sequence that an entry can have: the lowest of those received or delayed, or
-    /// where the fresh ones begin, or those that are to come.
+    /// Returns the lowest sequence that an entry can have: received, delayed, fresh or in transit.
     fn lowest_received(&self) -> u64 {
         let lists = [
             self.leases.first_sequence(),
             self.returned.first().copied(),
             self.delays.first_sequence(),
-            self.gap().map(|coming| coming.next),
+            self.gap().map(|incoming| incoming.next),
         ];
         let lowest = lists.into_iter().flatten().min();
         lowest.map_or(self.row.fresh, |lowest| lowest.min(self.row.fresh))
     }
 
-    /// Takes on another configuration.
     pub(crate) fn configure(&mut self, rules: Rules) {
         if self.rules.partition != rules.partition {
             self.delayed_keys = None;
         }
         if !rules.reorders_failing() {
-            self.failing = Failing::default();
+            self.failing = FailingCache::default();
         }
         self.rules = rules;
     }
 
-    /// When somebody received last. Only temporary queues know it.
+    /// Returns the time of the last receive. Only temporary queues track it.
     pub(crate) fn used_at(&self) -> Timestamp {
         self.row.used_at
     }
@@ -302,7 +294,7 @@ impl Queue {
         &self.rules
     }
 
-    /// How many entries are neither leased nor delayed, nor wait behind others that have not come.
+    /// Counts the entries that are not leased, delayed, or blocked by the gap of a move.
     pub(crate) fn ready(&self) -> u64 {
         let held = self.leases.len() + self.delays.len();
         assert!(
@@ -310,46 +302,46 @@ impl Queue {
             "queue {} holds more than it counts",
             self.id
         );
-        self.row.entries - held - self.held()
+        self.row.entries - held - self.blocked()
     }
 
-    /// How far it is below its limits. A closed queue takes nothing.
+    /// Returns the remaining capacity. A closed queue has none.
     pub(crate) fn vacancy(&self) -> Vacancy {
-        match self.is_closed_to_entries() {
-            true => Vacancy::default(),
-            false => self.vacancy_if_open(),
+        if self.is_closed_to_entries() {
+            Vacancy::default()
+        } else {
+            self.vacancy_if_open()
         }
     }
 
     pub(crate) fn vacancy_if_open(&self) -> Vacancy {
-        let left = |most: Option<u64>, used| most.unwrap_or(u64::MAX).saturating_sub(used);
-        let coming = self
-            .coming()
+        let left = |max: Option<u64>, used| max.unwrap_or(u64::MAX).saturating_sub(used);
+        let incoming = self
+            .incoming()
             .filter(|_| self.rules.format.has(Feature::SafeRepairs));
-        let entries = self.row.entries + self.missing();
+        let entries = self.row.entries + self.in_transit();
         Vacancy {
             entries: left(self.rules.entries_max, entries),
             bytes: left(
                 self.rules.bytes_max,
-                self.row.bytes + coming.map_or(0, |it| it.bytes),
+                self.row.bytes + incoming.map_or(0, |it| it.bytes),
             ),
             is_empty: entries == 0,
             drops_oldest: self.rules.drops_oldest,
         }
     }
 
-    /// Whether ticks drop entries for their age. The oldest one may still be moving here.
+    /// Whether ticks drop entries for their age. They do not during a hold, or while the oldest
+    /// entry may be in transit.
     fn expires_entries(&self) -> bool {
         self.gap().is_none() && !self.rules.is_held
     }
 
-    /// The refusal for an event that does not fit.
-    pub(crate) fn full(&self) -> Refusal {
+    pub(crate) fn full_refusal(&self) -> Refusal {
         Refusal::QueueFull(self.rules.name.to_string())
     }
 
-    /// When a tick next has work here: a lease or delay ends, or an entry may expire or pass its
-    /// retention.
+    /// Returns when a tick next has work in this queue.
     pub(crate) fn due(&self) -> Option<Timestamp> {
         let has_oldest = self.row.entries > 0 && self.expires_entries();
         let retention = self.rules.retention_ms.filter(|_| has_oldest);
@@ -368,12 +360,12 @@ impl Queue {
         lists.into_iter().flatten().min()
     }
 
-    /// Drops everything at once.
-    pub(crate) fn purge(&mut self) -> Purged {
+    /// Drops all entries at once. The caller must schedule the sweep of their rows.
+    pub(crate) fn purge(&mut self) -> PurgeResult {
         self.wake_all_lanes();
         let (turns, acked) = (self.row.turns, self.row.acked);
-        // See `commands/purged_ids.rs`.
-        let is_exact = self.rules.format.has(Feature::ExactPurge) && self.coming.is_none();
+        // See `deduplication/purged_ids.rs`.
+        let is_exact = self.rules.format.has(Feature::ExactPurge) && self.incoming.is_none();
         if !is_exact {
             self.row.purged_to = self.row.tail;
         }
@@ -382,9 +374,9 @@ impl Queue {
         } else {
             self.row.tail
         };
-        let purged = Purged {
+        let purged = PurgeResult {
             acked: first..self.row.tail,
-            entries: self.row.entries + self.purge_coming(),
+            entries: self.row.entries + self.purge_incoming(),
             rows: self.row.head..self.row.tail,
             turns: turns.first..turns.next,
         };
@@ -400,22 +392,22 @@ impl Queue {
                 next: turns.next,
                 open: 0,
             },
-            acked: Acked::default(),
+            acked: AckedRange::default(),
             ..self.row
         };
         self.window = Window::new(self.row.tail);
         self.returned = BTreeSet::new();
-        self.failing = Failing::default();
+        self.failing = FailingCache::default();
         self.leases = Leases::default();
         self.delays = Delays::default();
         self.lanes = Lanes::default();
-        self.late = Ends::default();
-        self.expiring = Ends::default();
+        self.late = TimeIndex::default();
+        self.expiring = TimeIndex::default();
         assert_eq!(self.ready(), 0, "nothing is left after a purge");
         purged
     }
 
-    /// The deduplication ids of all entries before this one are forgotten.
+    /// Returns the sequence below which all deduplication ids are released.
     pub(crate) fn purged_to(&self) -> u64 {
         self.row.purged_to
     }
@@ -426,8 +418,9 @@ impl Queue {
         self.window = Window::new(sequence);
     }
 
-    /// An entry leaves: its row goes, and it is counted no more. Its reference is the caller's.
-    fn forget(&mut self, tables: &mut dyn Tables, (sequence, entry): (u64, &Entry), how: Exit) {
+    /// Deletes the row of a detached entry, and updates the counts. The caller then owns its
+    /// payload reference.
+    fn delete_row(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry, exit: Exit) {
         tables.remove(&keys::entry(self.id, sequence));
         self.unlist_expiry(tables, sequence, entry);
         if entry.is_late {
@@ -439,7 +432,7 @@ impl Queue {
             "queue {} sums its entries",
             self.id
         );
-        self.row.totals.leave(how);
+        self.row.totals.leave(exit);
         self.row.entries -= 1;
         self.row.bytes -= entry.bytes();
     }

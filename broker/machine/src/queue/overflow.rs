@@ -5,14 +5,14 @@ use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
 
 use super::Queue;
 
-/// Entries that an arrival drops while ticks trim the queue. With more than one, arrivals cannot
-/// outrun the trimming; with few, a large batch stays cheap.
+/// The entries that an arrival drops while ticks trim the queue. More than one, so that arrivals
+/// cannot outrun the trimming, but few, so that a large batch stays cheap.
 const DROPS_WHILE_TRIMMING: usize = 2;
 
 impl Queue {
     /// Drops the oldest entries so that a new one of `bytes` fits, and leaves a large excess to
-    /// ticks. While a queue moves here its oldest entry is unknown, so all stay.
-    pub(super) fn make_room(
+    /// ticks. Drops nothing while the oldest entry may be in transit.
+    pub(super) fn drop_to_fit(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
@@ -59,8 +59,8 @@ impl Queue {
     }
 
     fn exceeds_limits(&self, entries: u64, bytes: u64) -> bool {
-        self.rules.entries_max.is_some_and(|most| entries > most)
-            || self.rules.bytes_max.is_some_and(|most| bytes > most)
+        self.rules.entries_max.is_some_and(|max| entries > max)
+            || self.rules.bytes_max.is_some_and(|max| bytes > max)
     }
 
     fn drop_oldest(
@@ -72,7 +72,7 @@ impl Queue {
         let mut dropped = 0;
         while dropped < budget && is_needed(self) {
             let (sequence, entry) = self.first_entry(tables)?;
-            self.drop_first(tables, (sequence, &entry), Exit::Dropped)?;
+            self.drop_first(tables, sequence, &entry, Exit::Dropped)?;
             dropped += 1;
         }
         Ok(dropped)
@@ -86,7 +86,7 @@ impl Queue {
             if sequence > upto {
                 break;
             }
-            self.drop_first(tables, (sequence, &entry), Exit::Deleted)?;
+            self.drop_first(tables, sequence, &entry, Exit::Deleted)?;
         }
         Ok(before - self.row.entries)
     }

@@ -1,7 +1,7 @@
-//! A queue as a partition, and the keys that it hands over after a raise.
+//! Decides which FIFO keys a partition hands over after the number of partitions was raised.
 //!
-//! A FIFO key stays in its old partition as long as that has an entry of it. Afterwards every event
-//! of the key is passed on, so the key never returns, and is never in two partitions at once.
+//! A key stays in its old partition as long as that has an entry with the key. Afterwards, all of
+//! its events are passed on. So the key never returns, and is never in two partitions at once.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(super) fn first_row(rules: &Rules) -> QueueRow {
 }
 
 impl Queue {
-    /// The partition that must get a new event with this routing key instead of this one.
+    /// Returns the partition that must get a new event with this routing key, if it is another one.
     pub(crate) fn passes_to(
         &mut self,
         tables: &dyn Tables,

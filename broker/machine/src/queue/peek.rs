@@ -1,4 +1,4 @@
-//! Looking at a queue without changing it.
+//! Reads a queue's counters and entries without changing it.
 
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::limit::PAGE_ITEMS_MAX;
@@ -11,13 +11,13 @@ use super::window::WINDOW_SCAN;
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// Fewest rows that one step of a peek reads: some of them may be delayed.
+/// The minimum rows per scan, since some entries may be delayed.
 const PEEK_SCAN_MIN: usize = 16;
 
 const _: () = assert!(PEEK_SCAN_MIN <= WINDOW_SCAN);
 
 impl Queue {
-    /// The counters, at the time of the last batch.
+    /// Returns the counters as of the last batch.
     pub(crate) fn counters(
         &self,
         tables: &dyn Tables,
@@ -25,7 +25,7 @@ impl Queue {
     ) -> Result<QueueCounters, Fault> {
         let since = self.first_waiting_since(tables)?;
         let age = since.map(|since| at.since(since) / 1_000);
-        let state = self.figures().state;
+        let state = self.stats().state;
         Ok(QueueCounters {
             ready: state.ready,
             leased: state.leased,
@@ -36,7 +36,7 @@ impl Queue {
         })
     }
 
-    /// The first entries in any of `states` behind `after`.
+    /// Returns the first entries in any of `states` after the sequence `after`.
     pub(crate) fn peek(
         &self,
         tables: &dyn Tables,
@@ -65,14 +65,14 @@ impl Queue {
         }
         found.sort_unstable();
         found.truncate(limit);
-        let shown = found.into_iter().map(|(sequence, state)| {
+        let peeked = found.into_iter().map(|(sequence, state)| {
             let entry = self.read(tables, sequence)?;
-            Ok(self.shown(sequence, state, entry))
+            Ok(self.to_peeked(sequence, state, entry))
         });
-        shown.collect()
+        peeked.collect()
     }
 
-    fn shown(&self, sequence: u64, state: EntryState, entry: Entry) -> Peeked {
+    fn to_peeked(&self, sequence: u64, state: EntryState, entry: Entry) -> Peeked {
         let visible_at = match state {
             EntryState::Ready => self.ready_again_at(&entry),
             EntryState::Delayed => entry.due,
@@ -91,8 +91,8 @@ impl Queue {
         }
     }
 
-    /// Sequences of the first `limit` ready entries from `from` on: from memory, then from the rows
-    /// that memory does not cover.
+    /// Returns the sequences of the first `limit` ready entries from `from` on. Reads rows only
+    /// beyond the window.
     pub(super) fn ready_from(
         &self,
         tables: &dyn Tables,
@@ -112,7 +112,7 @@ impl Queue {
         Ok(ready)
     }
 
-    /// One step of reading ready entries; gives where the next one begins.
+    /// Adds the ready entries of one scan to `ready`, and returns where the next scan starts.
     fn read_ready(
         &self,
         tables: &dyn Tables,
@@ -120,7 +120,7 @@ impl Queue {
         limit: usize,
         ready: &mut Vec<u64>,
     ) -> Result<u64, Fault> {
-        let from = keys::entry(self.id, self.delays.past(from));
+        let from = keys::entry(self.id, self.delays.next_absent(from));
         let until = keys::entry(self.id, self.row.tail);
         let step = limit.clamp(PEEK_SCAN_MIN, WINDOW_SCAN);
         let rows = tables.scan(&from, &until, step)?;

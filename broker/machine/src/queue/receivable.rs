@@ -1,4 +1,4 @@
-//! How much receives may take from a queue, given its leases and their limits.
+//! Computes how much can be received from a queue, given its leases and their limits.
 
 use millrace_model::{Feature, limit};
 
@@ -7,17 +7,17 @@ use super::Queue;
 /// What can be received from a queue now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receivable {
-    /// So many entries.
+    /// This many entries.
     Entries(u64),
-    /// Entries of so many keys, in a FIFO queue or one with a limit for each key: at least one of
-    /// each, and a receive may take several of one key.
+    /// At least one entry for each of this many keys, in a FIFO queue or one with a limit per key.
+    /// A receive may take several entries of one key.
     Keys(u64),
     /// Nothing, whatever arrives: the queue is paused, or has reached its `max_leased`.
     AtLimit,
 }
 
 impl Receivable {
-    /// The number of entries or keys.
+    /// Returns the number of entries or keys.
     #[must_use]
     pub const fn count(self) -> u64 {
         match self {
@@ -28,8 +28,7 @@ impl Receivable {
 }
 
 impl Queue {
-    /// What receives can lease now. This alone wakes receivers, and says how many of them can be
-    /// satisfied.
+    /// Returns how much can be leased now. This alone decides how many waiting receivers wake up.
     pub(crate) fn receivable(&self) -> Receivable {
         if self.configured_leases_left() == 0 {
             return Receivable::AtLimit;
@@ -47,28 +46,28 @@ impl Queue {
         }
     }
 
-    /// How many more entries may be leased. Leases that are still to come with a move count as
-    /// well: nothing can end them before they are here.
+    /// Returns how many more entries may be leased. Leases in transit count too, because nothing
+    /// can end them before they arrive.
     pub(super) fn leases_left(&self) -> u64 {
         let held_max = if self.rules.format.has(Feature::RestingLimit) {
             limit::QUEUE_HELD_MAX
         } else {
             limit::QUEUE_LEASED_MAX
         };
-        let held = self.lanes.held() + self.coming().map_or(0, |coming| coming.leased);
+        let held = self.lanes.held() + self.incoming().map_or(0, |incoming| incoming.leased);
         let left = limit::QUEUE_LEASED_MAX.saturating_sub(self.leased());
         left.min(held_max.saturating_sub(held))
             .min(self.configured_leases_left())
     }
 
-    /// Lowering the limit ends no lease, so the queue can be above it.
+    /// Saturates at 0, because lowering the limit ends no lease.
     fn configured_leases_left(&self) -> u64 {
-        let most = self.rules.leased_max.map_or(u64::MAX, u64::from);
-        most.saturating_sub(self.leased())
+        let max = self.rules.leased_max.map_or(u64::MAX, u64::from);
+        max.saturating_sub(self.leased())
     }
 
-    /// How many entries are leased, with those that are still to come.
+    /// Counts the leases, including those in transit.
     pub(super) fn leased(&self) -> u64 {
-        self.leases.len() + self.coming().map_or(0, |coming| coming.leased)
+        self.leases.len() + self.incoming().map_or(0, |incoming| incoming.leased)
     }
 }

@@ -1,4 +1,4 @@
-//! A receive: ready entries are leased, those of the smallest sequence first.
+//! Leases ready entries, lowest sequence first.
 
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
@@ -7,37 +7,37 @@ use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
 
 use super::Queue;
-use super::entry::{Entry, Term};
-use super::settle::Dead;
+use super::entry::{Entry, LeaseTerm};
+use super::settle::DeadEntry;
 use super::window::WINDOW_SCAN;
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// The leases of one receive.
-pub(super) struct Handful {
+/// The leases that one receive has collected so far.
+pub(super) struct ReceiveBatch {
     pub(super) at: Timestamp,
     /// The most leases that the receive may take.
-    most: u64,
-    /// The sum of their sizes.
+    max: u64,
+    /// The total size of the leased events.
     bytes: u64,
     pub(super) leases: Vec<Lease>,
-    /// How many expired entries the receive has taken out of the queue, and full lanes closed.
+    /// The number of expired entries removed, plus the number of full lanes closed.
     pub(super) skipped: usize,
     /// The expired entries that become dead letters.
-    dead: Vec<Dead>,
+    dead: Vec<DeadEntry>,
 }
 
-impl Handful {
-    /// How many more leases the receive may take; none once it has dropped all that it may.
-    pub(super) fn room(&self) -> usize {
+impl ReceiveBatch {
+    /// Returns how many more leases the receive may take. That is 0 once it has skipped its limit.
+    pub(super) fn remaining(&self) -> usize {
         if self.skipped == limit::RECEIVE_EXPIRED_MAX {
             return 0;
         }
-        usize::try_from(self.most).unwrap_or(usize::MAX) - self.leases.len()
+        usize::try_from(self.max).unwrap_or(usize::MAX) - self.leases.len()
     }
 
-    /// Adds the size of an entry, and returns whether the answer stays within its limit of bytes.
-    /// The first entry always fits.
+    /// Adds the size of an entry, and returns whether the response stays within its byte limit. The
+    /// first entry always fits.
     fn fits(&mut self, entry: &Entry) -> bool {
         self.bytes += entry.bytes();
         self.bytes <= limit::RECEIVE_BYTES_MAX || self.leases.is_empty()
@@ -45,31 +45,30 @@ impl Handful {
 }
 
 impl Queue {
-    /// Leases ready entries: at most what was asked for, what one answer may hold, and what one
-    /// queue may have leased. With `after`, only entries behind that sequence. Also returns the
-    /// expired entries that become dead letters.
+    /// Leases ready entries, within the limits of the request, the response and the queue. With
+    /// `after`, only takes entries after that sequence.
     pub(crate) fn receive(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         receive: &Receive,
         after: Option<u64>,
-    ) -> Result<(Vec<Lease>, Vec<Dead>), Fault> {
+    ) -> Result<(Vec<Lease>, Vec<DeadEntry>), Fault> {
         if self.rules.is_temporary {
             self.row.used_at = at;
         }
-        let most = u64::from(receive.max.min(limit::RECEIVE_MESSAGES_MAX));
+        let max = u64::from(receive.max.min(limit::RECEIVE_MESSAGES_MAX));
         let visibility_ms = receive.visibility_ms.unwrap_or(self.rules.visibility_ms);
-        let term = Term {
+        let term = LeaseTerm {
             nonce: receive.nonce,
             visible_at: at.plus_ms(visibility_ms),
         };
         if receive.is_again() && self.extend_leases_of(tables, receive.nonce, term.visible_at) {
             return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
-        let mut handful = Handful {
+        let mut batch = ReceiveBatch {
             at,
-            most: most.min(self.leases_left()),
+            max: max.min(self.leases_left()),
             bytes: 0,
             leases: Vec::new(),
             skipped: 0,
@@ -77,59 +76,60 @@ impl Queue {
         };
         if self.rules.kind.has_lanes() {
             match after {
-                Some(after) => self.receive_lanes_after(tables, &mut handful, (term, after))?,
-                None => self.receive_lanes(tables, &mut handful, (term, receive))?,
+                Some(after) => self.receive_lanes_after(tables, &mut batch, term, after)?,
+                None => self.receive_lanes(tables, &mut batch, term, receive)?,
             }
-            return Ok((handful.leases, handful.dead));
+            return Ok((batch.leases, batch.dead));
         }
         // Fresh entries are never skipped: they are taken in order.
         let from = after.map(|after| after.saturating_add(1).min(self.row.fresh));
-        while handful.room() > 0
+        while batch.remaining() > 0
             && let Some((sequence, entry)) = match from {
                 Some(from) => self.next_ready(tables, from)?,
                 None => self.next_to_receive(tables, None, 0)?,
             }
-            && self.can_take(&mut handful, &entry)
+            && self.can_take(&mut batch, &entry)
         {
-            self.take(sequence);
-            self.lease_or_expire(tables, &mut handful, (sequence, entry), term);
+            self.detach_next(sequence);
+            self.lease_or_expire(tables, &mut batch, sequence, entry, term);
         }
-        Ok((handful.leases, handful.dead))
+        Ok((batch.leases, batch.dead))
     }
 
-    /// Whether the time or the retention of an entry is over, although no tick has dropped it yet.
+    /// Whether an entry has passed its expiry time or the retention, and awaits a tick.
     pub(super) fn is_overdue(&self, at: Timestamp, entry: &Entry) -> bool {
         self.has_outlived(at, entry)
             && !self.rules.is_held
             && self.rules.format.has(Feature::ExpiryOnReceive)
     }
 
-    /// Whether a receive has the capacity for an entry. One that it drops takes no bytes.
-    pub(super) fn can_take(&self, handful: &mut Handful, entry: &Entry) -> bool {
-        handful.room() > 0 && (self.is_overdue(handful.at, entry) || handful.fits(entry))
+    /// Whether a receive has capacity for an entry. An overdue entry takes no bytes.
+    pub(super) fn can_take(&self, batch: &mut ReceiveBatch, entry: &Entry) -> bool {
+        batch.remaining() > 0 && (self.is_overdue(batch.at, entry) || batch.fits(entry))
     }
 
-    /// Leases an entry that was taken out of the ready ones, or expires it as a tick would.
+    /// Leases a detached entry, or expires it as a tick would.
     pub(super) fn lease_or_expire(
         &mut self,
         tables: &mut dyn Tables,
-        handful: &mut Handful,
-        (sequence, entry): (u64, Entry),
-        term: Term,
+        batch: &mut ReceiveBatch,
+        sequence: u64,
+        entry: Entry,
+        term: LeaseTerm,
     ) {
-        let at = handful.at;
+        let at = batch.at;
         if !self.is_overdue(at, &entry) {
             let lease = self.lease(tables, at, sequence, entry, term);
-            return handful.leases.push(lease);
+            return batch.leases.push(lease);
         }
-        handful.skipped += 1;
+        batch.skipped += 1;
         let rule = self.rules.dead_letter;
         if entry.has_expired(at) && rule.is_some_and(|rule| rule.takes_expired) {
-            self.forget(tables, (sequence, &entry), Exit::DeadLettered);
-            let dead = self.dead(at, (sequence, &entry), (DeadLetterReason::Expired, None));
-            handful.dead.extend(dead);
+            self.delete_row(tables, sequence, &entry, Exit::DeadLettered);
+            let dead = self.to_dead_letter(at, sequence, &entry, DeadLetterReason::Expired, None);
+            batch.dead.extend(dead);
         } else {
-            self.forget(tables, (sequence, &entry), Exit::Expired);
+            self.delete_row(tables, sequence, &entry, Exit::Expired);
             tables.release(entry.payload, 1);
         }
     }
@@ -140,25 +140,25 @@ impl Queue {
         at: Timestamp,
         sequence: u64,
         mut entry: Entry,
-        term: Term,
+        term: LeaseTerm,
     ) -> Lease {
         let is_first = entry.receive_count == 0;
         self.row.totals.receive(is_first, entry.bytes());
         let before = entry.receive_count.max(entry.stamp.earlier_receives());
         entry.receive_count = before.saturating_add(1);
         entry.first_received_at.get_or_insert(at);
-        let lease = self.told(sequence, &entry, term);
+        let lease = self.to_lease(sequence, &entry, term);
         self.begin_lease(tables, sequence, entry, term);
         lease
     }
 
-    /// Lists an entry as leased. It must be neither ready nor delayed any more.
+    /// Marks a detached entry as leased, and writes its row.
     pub(super) fn begin_lease(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,
         mut entry: Entry,
-        term: Term,
+        term: LeaseTerm,
     ) {
         entry.due = None;
         self.untouched.take_if(|(known, _)| *known == sequence);
@@ -171,8 +171,8 @@ impl Queue {
         self.leases.insert(sequence, entry);
     }
 
-    /// A lease as its consumer is told of it.
-    fn told(&self, sequence: u64, entry: &Entry, term: Term) -> Lease {
+    /// Builds the client's lease.
+    fn to_lease(&self, sequence: u64, entry: &Entry, term: LeaseTerm) -> Lease {
         Lease {
             receipt: Receipt {
                 queue: self.id,
@@ -196,7 +196,7 @@ impl Queue {
         nonce: u64,
         visible_at: Timestamp,
     ) -> bool {
-        let own = self.leases.begun_by(nonce).map(|(sequence, _)| sequence);
+        let own = self.leases.leases_of(nonce).map(|(sequence, _)| sequence);
         let own: Vec<_> = own.collect();
         for sequence in &own {
             self.extend(tables, *sequence, visible_at);
@@ -204,17 +204,17 @@ impl Queue {
         !own.is_empty()
     }
 
-    /// The leases of an earlier receive that still hold at `at`.
+    /// Returns the leases of an earlier receive that are still valid at `at`.
     pub(crate) fn leases_of(&self, at: Timestamp, nonce: u64) -> Vec<Lease> {
-        let own = self.leases.begun_by(nonce);
-        let told = own.filter_map(|(sequence, entry)| {
+        let own = self.leases.leases_of(nonce);
+        let leases = own.filter_map(|(sequence, entry)| {
             let term = entry.lease.filter(|term| at < term.visible_at)?;
-            Some(self.told(sequence, entry, term))
+            Some(self.to_lease(sequence, entry, term))
         });
-        told.collect()
+        leases.collect()
     }
 
-    /// The ready entry of the smallest sequence, leaving out returned entries before `from`.
+    /// Returns the ready entry with the lowest sequence, ignoring returned entries below `from`.
     pub(super) fn next_ready(
         &mut self,
         tables: &dyn Tables,
@@ -222,7 +222,7 @@ impl Queue {
     ) -> Result<Option<(u64, Entry)>, Fault> {
         let returned = self.returned.range(from..).next().copied();
         if returned.is_none() {
-            self.fill(tables)?;
+            self.fill_window(tables)?;
         }
         let fresh = self.window.front();
         match (returned, fresh) {
@@ -235,8 +235,8 @@ impl Queue {
         }
     }
 
-    /// Takes the entry that comes next out of the lists of the ready ones.
-    pub(super) fn take(&mut self, sequence: u64) {
+    /// Detaches the next ready entry from the window or from `returned`.
+    pub(super) fn detach_next(&mut self, sequence: u64) {
         if self
             .window
             .front()
@@ -250,8 +250,8 @@ impl Queue {
         self.row.fresh = self.row.fresh.max(sequence + 1);
     }
 
-    /// Takes out the ready entry that comes next, for a move; [`Queue::remove_taken`] or
-    /// [`Queue::give_back`] must follow.
+    /// Detaches the next ready entry for a redrive. [`Queue::remove_redriven`] or
+    /// [`Queue::make_ready`] must follow.
     pub(crate) fn take_ready(
         &mut self,
         tables: &mut dyn Tables,
@@ -261,27 +261,28 @@ impl Queue {
         }
         let next = self.next_ready(tables, 0)?;
         if let Some((sequence, _)) = &next {
-            self.take(*sequence);
+            self.detach_next(*sequence);
         }
         Ok(next)
     }
 
-    /// Removes an entry that was taken out; its reference is the caller's then.
-    pub(crate) fn remove_taken(
+    /// Deletes a detached entry. The caller then owns its payload reference.
+    pub(crate) fn remove_redriven(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,
         entry: &Entry,
     ) -> PayloadRef {
-        self.forget(tables, (sequence, entry), Exit::Redriven);
+        self.delete_row(tables, sequence, entry, Exit::Redriven);
         entry.payload
     }
 
-    /// Puts an entry back that was taken out. Its row stands as it was.
-    pub(crate) fn give_back(
+    /// Makes a detached entry ready, without writing its row.
+    pub(crate) fn make_ready(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, lane): (u64, Option<Lane>),
+        sequence: u64,
+        lane: Option<Lane>,
     ) -> Result<(), Fault> {
         match lane {
             Some(lane) => self.wait_in_lane(tables, lane, sequence)?,
@@ -290,15 +291,18 @@ impl Queue {
         Ok(())
     }
 
-    /// Reads ahead when the window is empty, so that it holds an entry unless none is left to read.
-    pub(super) fn fill(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let reach = self.reach();
-        while self.window.is_empty() && self.window.covered() < reach {
-            let from = self.delays.past(self.window.covered()).min(reach);
+    /// Refills an empty window. It stays empty only if there is no fresh ready entry.
+    pub(super) fn fill_window(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+        let receivable_end = self.receivable_end();
+        while self.window.is_empty() && self.window.covered() < receivable_end {
+            let from = self
+                .delays
+                .next_absent(self.window.covered())
+                .min(receivable_end);
             let from = keys::entry(self.id, from);
-            let until = keys::entry(self.id, reach);
+            let until = keys::entry(self.id, receivable_end);
             let rows = tables.scan(&from, &until, WINDOW_SCAN)?;
-            let mut covered = reach;
+            let mut covered = receivable_end;
             for (key, value) in &rows {
                 let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
                 if !self.delays.contains(sequence) {
@@ -313,7 +317,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Reads an entry that must be there.
+    /// Reads an entry that must exist.
     pub(super) fn read(&self, tables: &dyn Tables, sequence: u64) -> Result<Entry, Fault> {
         let value = tables.get(&keys::entry(self.id, sequence))?;
         Entry::decode(&value.ok_or_else(|| damaged("an entry"))?)

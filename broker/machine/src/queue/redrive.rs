@@ -1,4 +1,4 @@
-//! The view of a redrive on its dead-letter queue: entries in the order of their sequences.
+//! Lets a redrive walk over a dead-letter queue in the order of sequences.
 
 use std::ops::Range;
 
@@ -13,23 +13,26 @@ use crate::storage::scan::damaged;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Availability {
     Ready,
-    /// It is ready, but an earlier entry of its FIFO key must go first.
+    /// Ready, but an earlier entry of its FIFO key must go first.
     Blocked,
-    /// It is leased or resting in a FIFO queue, and holds back later entries of its key.
+    /// Leased or in its retry delay in a FIFO queue, so it blocks later entries of its key.
     Held,
-    /// It is leased, delayed or expired, and holds back nothing.
+    /// Leased, delayed or expired, but it blocks no other entry.
     Unavailable,
 }
 
 impl Queue {
-    /// The first `limit` entries in a range of sequences, in any state. Ends at the gap of a move.
+    /// Returns the first `limit` entries in a range, in any state. Stops at the gap of a move.
     pub(crate) fn entries_in(
         &self,
         tables: &dyn Tables,
         range: Range<u64>,
         limit: usize,
     ) -> Result<Vec<(u64, Entry)>, Fault> {
-        let (from, until) = (range.start.max(self.row.head), range.end.min(self.reach()));
+        let (from, until) = (
+            range.start.max(self.row.head),
+            range.end.min(self.receivable_end()),
+        );
         if from >= until {
             return Ok(Vec::new());
         }
@@ -42,12 +45,14 @@ impl Queue {
         entries.collect()
     }
 
-    /// Ready entries from `retry_from` on were postponed, and must not be overtaken.
+    /// Returns whether a redrive may take an entry. Ready entries from `retry_from` on were
+    /// postponed, and must not be overtaken.
     pub(crate) fn availability(
         &self,
         tables: &dyn Tables,
         at: Timestamp,
-        (sequence, entry): (u64, &Entry),
+        sequence: u64,
+        entry: &Entry,
         retry_from: Option<u64>,
     ) -> Result<Availability, Fault> {
         let lane = entry.lane.filter(|_| self.rules.is_fifo());
@@ -55,7 +60,7 @@ impl Queue {
         Ok(match lane {
             Some(_) if is_out && entry.receive_count > 0 => Availability::Held,
             _ if is_out || self.is_overdue(at, entry) => Availability::Unavailable,
-            Some(lane) if self.has_predecessor(tables, (lane, sequence), retry_from)? => {
+            Some(lane) if self.has_predecessor(tables, lane, sequence, retry_from)? => {
                 Availability::Blocked
             }
             _ => Availability::Ready,
@@ -65,10 +70,10 @@ impl Queue {
     /// Advances the start of the fresh entries past those that have left, so that later scans do
     /// not cross their tombstones.
     pub(crate) fn skip_removed(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let (fresh, reach) = (self.row.fresh, self.reach());
-        if !self.rules.kind.has_lanes() && fresh < reach {
-            let first = self.entries_in(tables, fresh..reach, 1)?.pop();
-            self.row.fresh = first.map_or(reach, |(sequence, _)| sequence);
+        let (fresh, receivable_end) = (self.row.fresh, self.receivable_end());
+        if !self.rules.kind.has_lanes() && fresh < receivable_end {
+            let first = self.entries_in(tables, fresh..receivable_end, 1)?.pop();
+            self.row.fresh = first.map_or(receivable_end, |(sequence, _)| sequence);
             self.window.cover(self.window.covered().max(self.row.fresh));
         }
         Ok(())

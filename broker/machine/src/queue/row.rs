@@ -5,52 +5,46 @@ use millrace_model::log::command::CloseIf;
 use millrace_model::messaging::totals::QueueTotals;
 use serde::{Deserialize, Serialize};
 
-use super::acked::Acked;
+use super::acked::AckedRange;
 use super::lanes::{Review, Turns};
 
-/// One row, written once a batch that touches the queue.
+/// The row of a queue, written once by each batch that touches it.
 ///
-/// Invariants: `head <= fresh <= tail`; the queue's entries have sequences from `head` to before
-/// `tail`, and those from `fresh` on were never received. In a queue with lanes that is not known:
-/// there `fresh` is `head`.
+/// Invariants: `head <= fresh <= tail`, and all entries have sequences in `head..tail`. A queue
+/// with lanes does not track its fresh entries, and has `fresh == head`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueRow {
-    /// No entry of the queue has a smaller sequence; rows below are left-overs of a purge.
+    /// No entry has a lower sequence. Rows below it are dead.
     pub(crate) head: u64,
-    /// Entries from here on were never received: they are read only when their turn comes.
+    /// Entries from this sequence on were never received, and are not read at startup.
     pub(crate) fresh: u64,
     /// The sequence of the next entry.
     pub(crate) tail: u64,
-    /// How many entries there are.
     pub(crate) entries: u64,
-    /// The sum of their sizes, in bytes.
+    /// The total size of the entries.
     pub(crate) bytes: u64,
-    /// No entry came into the queue earlier, but for late ones, which are listed, and those that
-    /// were received since.
+    /// A lower bound for the acceptance time of all entries, except late arrivals.
     pub(crate) oldest: Timestamp,
-    /// No delay ends before this time. Scans start here, to skip the removed rows of earlier
-    /// delays.
+    /// A lower bound for the end of all delays. Scans start here, to skip tombstones.
     pub(crate) delayed_from: Timestamp,
-    /// When the latest entry came into the queue.
+    /// The latest acceptance time of any entry.
     pub(crate) latest: Timestamp,
-    /// The turns of lanes.
     pub(crate) turns: Turns,
-    /// The acked entries that can come back.
-    pub(crate) acked: Acked,
-    /// Whether acked entries have come back, behind others that were accepted later.
+    pub(crate) acked: AckedRange,
+    /// Whether a rewind has appended entries behind others that were accepted later.
     pub(crate) was_rewound: bool,
-    /// When somebody received last, if the queue is deleted when nobody does.
+    /// The time of the last receive, in a queue with `idle_seconds`.
     pub(crate) used_at: Timestamp,
-    /// What has happened to the queue.
     pub(crate) totals: QueueTotals,
-    /// The deduplication ids of all entries before this one are forgotten.
+    /// The deduplication ids of all entries below this sequence are released.
     pub(crate) purged_to: u64,
     /// Never set at format 1, and not written when unset.
     #[serde(skip_serializing_if = "Timers::is_unset")]
     pub(crate) timers: Timers,
 }
 
-/// States of a queue that a tick ends. One field of the row, since only the last may be left out.
+/// Temporary states that a tick ends. They share one field, since only a row's last field may be
+/// omitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timers {
     /// Set while ticks drop the excess of a `drop_oldest` queue: when the next step is due.
@@ -80,7 +74,7 @@ impl Default for QueueRow {
             delayed_from: Timestamp(0),
             latest: Timestamp(0),
             turns: Turns::default(),
-            acked: Acked::default(),
+            acked: AckedRange::default(),
             was_rewound: false,
             used_at: Timestamp(0),
             totals: QueueTotals::default(),

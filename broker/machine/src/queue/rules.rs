@@ -1,4 +1,4 @@
-//! What the configuration of a queue means to the machine.
+//! A queue's stored settings, and the rules that the machine derives from them.
 
 use millrace_model::admin::recovery::Recovery;
 use millrace_model::base::row;
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::group::recovery;
 
-/// The receive whose nack starts the default backoff. Most dead-letter limits are reached before.
+/// The receive whose nack starts the default backoff. Most dead-letter limits are lower.
 const BACKOFF_FROM_RECEIVE: u32 = 5;
 const BACKOFF_FIRST_MS: u64 = 1_000;
-/// Short, so that messages come back soon after an outage of what their handler needs.
+/// Short, so that messages return soon after an outage of the consumer's dependencies.
 const BACKOFF_MAX_MS: u64 = 60_000;
 
 /// The configuration row of a queue: JSON, so that configuration stays extensible.
@@ -68,9 +68,9 @@ pub(crate) struct Rules {
     pub(crate) retention_ms: Option<u64>,
     pub(crate) entries_max: Option<u64>,
     pub(crate) bytes_max: Option<u64>,
-    /// Whether the oldest entries make room for new ones.
+    /// Whether a full queue drops its oldest entries instead of refusing new ones.
     pub(crate) drops_oldest: bool,
-    /// How long an entry without a time of its own can be received.
+    /// The lifetime of an entry that has no expiry time of its own.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) retry_ms: Vec<u64>,
     pub(crate) is_pushed: bool,
@@ -78,7 +78,7 @@ pub(crate) struct Rules {
     pub(crate) leased_max: Option<u32>,
     /// The limit on the leases of each key of a fair queue.
     pub(crate) key_leased_max: Option<u32>,
-    /// Whether the queue is deleted when nobody uses it.
+    /// Whether the queue is deleted when it is idle.
     pub(crate) is_temporary: bool,
     pub(crate) dead_letter: Option<DeadLetterRule>,
     pub(crate) transactions: Option<Transactions>,
@@ -94,17 +94,17 @@ impl Rules {
         self.first_transaction = recovery.first_transaction();
     }
 
-    /// Whether entries with one key come one after the other.
     pub(crate) fn is_fifo(&self) -> bool {
         self.kind == QueueKind::Fifo
     }
 
-    /// Whether entries that keep failing let others pass. A pusher rotates them itself.
+    /// Whether entries that keep failing let others pass. A push queue's sender rotates them
+    /// itself.
     pub(crate) fn reorders_failing(&self) -> bool {
         self.format.has(Feature::FailingMessages) && !self.is_fifo() && !self.is_pushed
     }
 
-    /// The delay after a nack that names none, unless the queue has delays of its own.
+    /// Returns the backoff for a nack without a delay, unless the queue has `retry_seconds`.
     pub(crate) fn backoff_ms(&self, receive_count: u32) -> Option<u64> {
         let doublings = receive_count.checked_sub(BACKOFF_FROM_RECEIVE)?;
         let ms = BACKOFF_FIRST_MS.saturating_mul(2_u64.saturating_pow(doublings));
@@ -112,15 +112,15 @@ impl Rules {
         applies.then_some(ms.min(BACKOFF_MAX_MS))
     }
 
-    /// How long an entry rests after so many receives without an ack.
-    pub(crate) fn rest_ms(&self, receive_count: u32) -> u64 {
-        let place = (receive_count as usize).saturating_sub(1);
-        let rest = self.retry_ms.get(place).or(self.retry_ms.last());
-        rest.copied().unwrap_or(0)
+    /// Returns the configured retry delay after `receive_count` receives.
+    pub(crate) fn retry_delay_ms(&self, receive_count: u32) -> u64 {
+        let index = (receive_count as usize).saturating_sub(1);
+        let delay = self.retry_ms.get(index).or(self.retry_ms.last());
+        delay.copied().unwrap_or(0)
     }
 }
 
-/// When an entry is moved, and where to.
+/// When entries become dead letters, and their target queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeadLetterRule {
     pub(crate) queue: QueueId,

@@ -1,11 +1,10 @@
-//! A set of sequences of which many follow each other.
+//! A run-length encoded set of sequences.
 
 use std::collections::BTreeMap;
 
-/// Sequences, as runs without a gap: a million neighbours take as much memory as one.
+/// A set of sequences, in which a million consecutive ones take as much memory as one.
 ///
-/// Invariants: no run is empty, and between two runs at least one sequence is missing; `len` is the
-/// sum of their lengths.
+/// Invariants: runs are neither empty nor adjacent, and `len` is the sum of their lengths.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runs {
     /// The end of each run, by its first sequence.
@@ -14,7 +13,7 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
-    /// Adds a sequence that is not there.
+    /// Adds a sequence, which must be new.
     pub(crate) fn insert(&mut self, sequence: u64) {
         assert!(!self.contains(sequence), "{sequence} is added once");
         let end = self.runs.remove(&(sequence + 1)).unwrap_or(sequence + 1);
@@ -27,7 +26,7 @@ impl Runs {
         self.len += 1;
     }
 
-    /// Whether the sequence was there.
+    /// Removes a sequence, and returns whether it was in the set.
     pub(crate) fn remove(&mut self, sequence: u64) -> bool {
         let Some((first, end)) = self.run(sequence) else {
             return false;
@@ -56,21 +55,20 @@ impl Runs {
         self.runs.first_key_value().map(|(first, _)| *first)
     }
 
-    /// The first sequence from `from` on that is not there.
-    pub(crate) fn past(&self, from: u64) -> u64 {
+    /// Returns the first sequence from `from` on that is not in the set.
+    pub(crate) fn next_absent(&self, from: u64) -> u64 {
         self.run(from).map_or(from, |(_, end)| end)
     }
 
-    /// The sequences from `from` on.
-    pub(crate) fn from(&self, from: u64) -> impl Iterator<Item = u64> {
+    pub(crate) fn iter_from(&self, from: u64) -> impl Iterator<Item = u64> {
         let open = self.run(from).map(|(_, end)| from..end);
         let rest = self.runs.range(from..).map(|(first, end)| *first..*end);
-        // The run that begins with `from` is found both ways.
+        // A run that starts at `from` is already in `open`.
         let rest = rest.filter(move |run| run.start > from);
         open.into_iter().chain(rest).flatten()
     }
 
-    /// The run that has a sequence.
+    /// Returns the run that contains a sequence.
     fn run(&self, sequence: u64) -> Option<(u64, u64)> {
         let (first, end) = self.runs.range(..=sequence).next_back()?;
         (sequence < *end).then_some((*first, *end))
@@ -99,9 +97,9 @@ mod tests {
                 prop_assert_eq!(runs.len(), set.len() as u64);
                 prop_assert_eq!(runs.first(), set.first().copied());
                 prop_assert_eq!(runs.contains(from), set.contains(&from));
-                prop_assert!(runs.from(from).eq(set.range(from..).copied()));
+                prop_assert!(runs.iter_from(from).eq(set.range(from..).copied()));
                 let past = (from..).find(|sequence| !set.contains(sequence));
-                prop_assert_eq!(Some(runs.past(from)), past);
+                prop_assert_eq!(Some(runs.next_absent(from)), past);
                 let mut ends = runs.runs.values().zip(runs.runs.keys().skip(1));
                 prop_assert!(ends.all(|(end, next)| end < next), "{:?}", runs);
             }

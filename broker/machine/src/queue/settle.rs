@@ -1,4 +1,4 @@
-//! Ack, nack, extend, reject and return: what consumers do with their leases.
+//! Settles leases: ack, nack, extend, reject and return.
 
 use millrace_model::log::command::{Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::Settled;
@@ -11,26 +11,24 @@ use millrace_model::{
 
 use super::Queue;
 use super::entry::Entry;
-use super::settle_late::Lapsed;
+use super::settle_late::LateResult;
 use crate::storage::keys;
 
-/// How long a transaction without a decision rests: nearly for ever.
+/// The delay of a transaction that stays undecided: practically forever.
 const PARKED_MS: u64 = limit::DURATION_SECONDS_MAX * 1_000;
 
-/// An entry on its way to the dead-letter queue. It keeps its reference.
+/// An entry on its way to the dead-letter queue. It still holds its payload reference.
 #[derive(Debug)]
-pub(crate) struct Dead {
-    /// Where it goes.
+pub(crate) struct DeadEntry {
+    /// The dead-letter queue.
     pub(crate) to: QueueId,
-    /// Where it comes from.
     pub(crate) letter: Box<DeadLetterOrigin>,
-    /// The stored event.
     pub(crate) payload: PayloadRef,
-    /// The marks that the entry takes along: its lane, without its expiry time.
+    /// The entry's marks, without its expiry time.
     pub(crate) marks: Marks,
     /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
     pub(crate) nonce: Option<u64>,
-    /// The queue or partition in which it died.
+    /// The source queue or partition.
     pub(crate) from: QueueId,
 }
 
@@ -38,8 +36,8 @@ pub(crate) struct Dead {
 #[derive(Debug, Default)]
 pub(crate) struct SettleResult {
     pub(crate) settled: Settled,
-    /// Dead letters, to be moved.
-    pub(crate) dead: Vec<Dead>,
+    /// The dead letters, which the caller must move.
+    pub(crate) dead: Vec<DeadEntry>,
     /// Late acks of entries that have left the queue, with their ordinals. They count as done.
     pub(crate) gone: Vec<(u32, Receipt)>,
 }
@@ -47,7 +45,7 @@ pub(crate) struct SettleResult {
 /// How a lease ends without an ack.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Retry<'a> {
-    /// How long the entry rests; `None` takes the delay that the queue sets for this receive.
+    /// `None` selects the queue's retry delay.
     delay_ms: Option<u64>,
     /// Why the attempt failed, for the dead letter if it was the last one.
     reason: Option<&'a str>,
@@ -61,7 +59,7 @@ impl Retry<'_> {
 }
 
 impl Queue {
-    /// Settles leases one after the other; one that fails does not stop the others.
+    /// Settles leases in order. A failure does not stop the others.
     pub(crate) fn settle(
         &mut self,
         tables: &mut dyn Tables,
@@ -79,20 +77,20 @@ impl Queue {
             let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
             let item = &Settlement { receipt, verb };
             acks |= verb == SettleVerb::Ack;
-            let mut held = self.holds(at, &item.receipt);
-            if settle.is_late && held == Err(Refusal::ReceiptExpired) {
-                match self.settle_lapsed(tables, at, item)? {
-                    Lapsed::Refused => {}
-                    Lapsed::Leased => held = Ok(()),
-                    lapsed @ (Lapsed::Acked | Lapsed::Gone) => {
-                        let is_gone = lapsed == Lapsed::Gone;
+            let mut validity = self.check_receipt(at, &item.receipt);
+            if settle.is_late && validity == Err(Refusal::ReceiptExpired) {
+                match self.settle_late(tables, at, item)? {
+                    LateResult::Refused => {}
+                    LateResult::Leased => validity = Ok(()),
+                    late @ (LateResult::Acked | LateResult::Gone) => {
+                        let is_gone = late == LateResult::Gone;
                         result.gone.extend(is_gone.then_some((ordinal, receipt)));
                         settled.done += 1;
                         continue;
                     }
                 }
             }
-            match held {
+            match validity {
                 Ok(()) => {
                     let dead = self.settle_one(tables, at, item, settle.reason.as_deref())?;
                     result.dead.extend(dead);
@@ -107,14 +105,14 @@ impl Queue {
         Ok(result)
     }
 
-    /// Settles a lease that holds; gives the entry if it is dead.
+    /// Settles a valid lease. Returns the entry if it becomes a dead letter.
     fn settle_one(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         item: &Settlement,
         reason: Option<&str>,
-    ) -> Result<Option<Dead>, Fault> {
+    ) -> Result<Option<DeadEntry>, Fault> {
         let sequence = item.receipt.sequence;
         match item.verb {
             SettleVerb::Ack => self.ack(tables, sequence)?,
@@ -131,11 +129,13 @@ impl Queue {
                 let entry = self.leases.remove(sequence);
                 let entry = entry.expect("the receipt was checked against its lease");
                 let reason = reason.map(str::to_owned);
-                return self.die(
+                return self.remove_as_dead_letter(
                     tables,
                     at,
-                    (sequence, &entry),
-                    (DeadLetterReason::Rejected, reason),
+                    sequence,
+                    &entry,
+                    DeadLetterReason::Rejected,
+                    reason,
                 );
             }
             SettleVerb::Reject => self.ack(tables, sequence)?,
@@ -154,10 +154,11 @@ impl Queue {
         if entry.receive_count == 0 {
             entry.first_received_at = None;
         }
-        // Written first: a FIFO lane reads the count to decide whether the entry may go.
+        // Write first, because a FIFO lane reads the count to decide whether the entry is
+        // receivable.
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         self.list_expiry(tables, sequence, &entry);
-        self.give_back(tables, (sequence, entry.lane))?;
+        self.make_ready(tables, sequence, entry.lane)?;
         match entry.lane {
             Some(lane) => self.release(tables, lane, sequence),
             None => Ok(()),
@@ -168,17 +169,18 @@ impl Queue {
         let entry = self.leases.remove(sequence);
         let entry = entry.expect("the receipt was checked against its lease");
         self.keep_acked(tables, sequence, &entry);
-        self.finish(tables, (sequence, &entry), Exit::Acked)
+        self.finish(tables, sequence, &entry, Exit::Acked)
     }
 
     /// Deletes an entry whose lease ended.
     fn finish(
         &mut self,
         tables: &mut dyn Tables,
-        (sequence, entry): (u64, &Entry),
-        how: Exit,
+        sequence: u64,
+        entry: &Entry,
+        exit: Exit,
     ) -> Result<(), Fault> {
-        self.forget(tables, (sequence, entry), how);
+        self.delete_row(tables, sequence, entry, exit);
         tables.release(entry.payload, 1);
         match entry.lane {
             Some(lane) => self.release(tables, lane, sequence),
@@ -192,8 +194,8 @@ impl Queue {
         tables.put(&keys::entry(self.id, sequence), entry.encode());
     }
 
-    /// Whether a receipt names a lease that holds.
-    pub(crate) fn holds(&self, at: Timestamp, receipt: &Receipt) -> Result<(), Refusal> {
+    /// Checks that a receipt names a current lease.
+    pub(crate) fn check_receipt(&self, at: Timestamp, receipt: &Receipt) -> Result<(), Refusal> {
         // Clients can make receipts by hand, and no receive gives a count of 0. With such a count a
         // late ack would take an entry that was never received, even from behind the gap of a move.
         if receipt.queue != self.id || receipt.receive_count == 0 {
@@ -208,7 +210,7 @@ impl Queue {
         });
         if holds {
             Ok(())
-        } else if self.is_missing(receipt.sequence) {
+        } else if self.may_be_in_transit(receipt.sequence) {
             Err(Refusal::QueueMoving(self.id.into()))
         } else {
             Err(Refusal::ReceiptExpired)
@@ -224,85 +226,93 @@ impl Queue {
         at: Timestamp,
         sequence: u64,
         Retry { delay_ms, reason }: Retry<'_>,
-    ) -> Result<Option<Dead>, Fault> {
+    ) -> Result<Option<DeadEntry>, Fault> {
         let entry = self.leases.remove(sequence);
         let mut entry = entry.expect("a lease that ends is listed");
         let rule = self.rules.dead_letter;
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
-            return self.die(
+            return self.remove_as_dead_letter(
                 tables,
                 at,
-                (sequence, &entry),
-                (DeadLetterReason::Receives, reason.map(str::to_owned)),
+                sequence,
+                &entry,
+                DeadLetterReason::Receives,
+                reason.map(str::to_owned),
             );
         }
         if entry.has_expired(at) && !self.rules.is_held {
             if rule.is_some_and(|rule| rule.takes_expired) {
-                return self.die(
+                return self.remove_as_dead_letter(
                     tables,
                     at,
-                    (sequence, &entry),
-                    (DeadLetterReason::Expired, None),
+                    sequence,
+                    &entry,
+                    DeadLetterReason::Expired,
+                    None,
                 );
             }
-            self.finish(tables, (sequence, &entry), Exit::Expired)?;
+            self.finish(tables, sequence, &entry, Exit::Expired)?;
             return Ok(None);
         }
-        let silent = self.rules.transactions;
-        let silent = silent.filter(|rule| entry.receive_count >= rule.max_queries);
-        if silent.is_some_and(|rule| rule.on_silence == OnSilence::RollBack) {
-            self.finish(tables, (sequence, &entry), Exit::Deleted)?;
+        let undecided = self.rules.transactions;
+        let undecided = undecided.filter(|rule| entry.receive_count >= rule.max_queries);
+        if undecided.is_some_and(|rule| rule.on_silence == OnSilence::RollBack) {
+            self.finish(tables, sequence, &entry, Exit::Deleted)?;
             return Ok(None);
         }
-        let delay_ms = silent.map(|_| PARKED_MS).or(delay_ms);
+        let delay_ms = undecided.map(|_| PARKED_MS).or(delay_ms);
         // A lease can end long before this command, such as while its entry moves.
         let ended_at = entry.lease.take().map_or(at, |it| it.visible_at.min(at));
         self.list_expiry(tables, sequence, &entry);
-        let rest_ms = delay_ms.unwrap_or_else(|| self.rules.rest_ms(entry.receive_count));
-        // In a FIFO queue later entries of the lane go on waiting for one that rests.
-        let is_held = rest_ms > 0 && self.rules.is_fifo();
+        let retry_delay_ms =
+            delay_ms.unwrap_or_else(|| self.rules.retry_delay_ms(entry.receive_count));
+        // A FIFO lane stays locked during the retry delay.
+        let is_held = retry_delay_ms > 0 && self.rules.is_fifo();
         if let Some(lane) = entry.lane.filter(|_| !is_held) {
             self.release(tables, lane, sequence)?;
         }
-        match rest_ms {
+        match retry_delay_ms {
             0 => {
                 let is_kept = self.rules.format.has(Feature::FailingMessages);
                 entry.due = is_kept.then_some(ended_at);
-                self.give_back(tables, (sequence, entry.lane))?;
+                self.make_ready(tables, sequence, entry.lane)?;
             }
-            _ => self.delay(tables, sequence, &mut entry, at.plus_ms(rest_ms)),
+            _ => self.delay(tables, sequence, &mut entry, at.plus_ms(retry_delay_ms)),
         }
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         Ok(None)
     }
 
-    /// Takes an entry whose lease ended out of the queue, to be moved to the dead-letter queue.
-    /// Without one, nothing happens.
-    fn die(
+    /// Removes an entry whose lease has ended, and returns it as a dead letter. Does nothing
+    /// without a dead-letter queue.
+    fn remove_as_dead_letter(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
-        (sequence, entry): (u64, &Entry),
-        death: (DeadLetterReason, Option<String>),
-    ) -> Result<Option<Dead>, Fault> {
+        sequence: u64,
+        entry: &Entry,
+        death: DeadLetterReason,
+        reason: Option<String>,
+    ) -> Result<Option<DeadEntry>, Fault> {
         if self.rules.dead_letter.is_none() {
             return Ok(None);
         }
-        self.forget(tables, (sequence, entry), Exit::DeadLettered);
+        self.delete_row(tables, sequence, entry, Exit::DeadLettered);
         if let Some(lane) = entry.lane {
             self.release(tables, lane, sequence)?;
         }
-        Ok(self.dead(at, (sequence, entry), death))
+        Ok(self.to_dead_letter(at, sequence, entry, death, reason))
     }
 
-    /// The dead letter that an entry becomes when it was taken out of the queue; `None` without a
-    /// dead-letter queue.
-    pub(super) fn dead(
+    /// Builds the dead letter of a removed entry, if the queue has a dead-letter queue.
+    pub(super) fn to_dead_letter(
         &self,
         at: Timestamp,
-        (sequence, entry): (u64, &Entry),
-        (death, reason): (DeadLetterReason, Option<String>),
-    ) -> Option<Dead> {
+        sequence: u64,
+        entry: &Entry,
+        death: DeadLetterReason,
+        reason: Option<String>,
+    ) -> Option<DeadEntry> {
         let to = self.rules.dead_letter?.queue;
         let lease = entry.lease.filter(|_| death != DeadLetterReason::Rejected);
         let letter = DeadLetterOrigin {
@@ -320,7 +330,7 @@ impl Queue {
             death,
             reason,
         };
-        Some(Dead {
+        Some(DeadEntry {
             from: self.id,
             to,
             letter: Box::new(letter),

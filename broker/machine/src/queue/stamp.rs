@@ -1,4 +1,4 @@
-//! The stamp of a new entry, which makes the id of its message unique.
+//! Chooses the stamp of a new entry, which makes its message id unique.
 
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Feature, Stamp, Timestamp};
@@ -7,15 +7,15 @@ use super::Queue;
 use super::append::Arrival;
 
 impl Queue {
-    /// The stamp of an entry that is appended at `at`. One that comes from another entry keeps it.
+    /// Returns the stamp of an entry appended at `at`. An entry from another queue keeps its own.
     pub(super) fn stamp(&self, at: Timestamp, arrival: &Arrival) -> Stamp {
         // A sender is given the id that its command implies.
-        let is_sent = matches!(arrival.how, Entrance::Sent { .. });
+        let is_sent = matches!(arrival.entrance, Entrance::Sent { .. });
         match arrival.marks.stamp {
             Stamp::None if is_sent || !self.rules.format.has(Feature::UniqueIds) => Stamp::None,
             Stamp::None if arrival.letter.is_some() => Stamp::OldLetter(at),
             Stamp::None | Stamp::OldLetter(_) => Stamp::Appended(at),
-            // The count starts anew for a dead letter, and after a repair.
+            // The receive count restarts for a dead letter, and after a repair.
             Stamp::Received(value, _) if !is_sent => Stamp::Random(value),
             stamp => stamp,
         }

@@ -1,4 +1,4 @@
-//! The figures of a queue, which are published for metrics and history.
+//! The statistics of a queue, for metrics and history.
 
 use millrace_model::observe::metric::{QueueFigures, QueueState};
 
@@ -8,16 +8,16 @@ use super::Queue;
 const FULL: u64 = 1_000_000;
 
 impl Queue {
-    /// The figures, as of the last batch.
-    pub(crate) fn figures(&self) -> QueueFigures {
-        let coming = self.coming();
-        let and = |counted: u64, coming: Option<u64>| counted + coming.unwrap_or(0);
+    /// Returns the statistics as of the last batch, including the entries in transit.
+    pub(crate) fn stats(&self) -> QueueFigures {
+        let incoming = self.incoming();
+        let total = |counted: u64, incoming: Option<u64>| counted + incoming.unwrap_or(0);
         let state = QueueState {
-            ready: and(self.ready() + self.held(), coming.map(|it| it.ready)),
-            leased: and(self.leases.len(), coming.map(|it| it.leased)),
-            delayed: and(self.delays.len(), coming.map(|it| it.delayed)),
+            ready: total(self.ready() + self.blocked(), incoming.map(|it| it.ready)),
+            leased: total(self.leases.len(), incoming.map(|it| it.leased)),
+            delayed: total(self.delays.len(), incoming.map(|it| it.delayed)),
             rewindable: self.row.acked.count,
-            bytes: and(self.row.bytes, coming.map(|it| it.bytes)),
+            bytes: total(self.row.bytes, incoming.map(|it| it.bytes)),
             fill: self.fill_ratio(),
             oldest: self.waiting_since.map_or(0, |it| it.0 / 1_000),
         };
@@ -28,16 +28,16 @@ impl Queue {
         }
     }
 
-    /// How full it is, in millionths.
+    /// Returns how full the queue is, in millionths of its tighter limit.
     fn fill_ratio(&self) -> u64 {
-        let share = |has: u64, most: Option<u64>| {
-            most.map_or(0, |most| has.saturating_mul(FULL) / most.max(1))
+        let share = |used: u64, max: Option<u64>| {
+            max.map_or(0, |max| used.saturating_mul(FULL) / max.max(1))
         };
-        let entries = share(self.row.entries + self.missing(), self.rules.entries_max);
+        let entries = share(self.row.entries + self.in_transit(), self.rules.entries_max);
         entries.max(share(self.row.bytes, self.rules.bytes_max))
     }
 
-    /// Counts a request that sent something.
+    /// Counts a send request that stored at least one message.
     pub(crate) fn note_send(&mut self, is_batch: bool) {
         self.row.totals.send(is_batch);
     }

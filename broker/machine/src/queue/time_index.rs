@@ -1,85 +1,84 @@
-//! Entries of a queue by a time: the next few thousand in memory, all of them in rows.
+//! An index of a queue's entries by time. All of it is in rows, and its start is cached in memory.
 
 use std::collections::BTreeSet;
 
 use millrace_model::Timestamp;
 
-/// Most entries of a list in memory. The next ones are read from their rows when these have passed.
-pub(crate) const ENDS_MAX: usize = 4_096;
+/// The maximum number of cached keys. The next ones are read when the cache is empty.
+pub(crate) const CACHED_KEYS_MAX: usize = 4_096;
 
-/// A time, and the sequence of the entry that it belongs to.
-pub(crate) type End = (Timestamp, u64);
+pub(crate) use crate::storage::keys::TimeKey;
 
-/// The entries whose times come first.
+/// The cached start of a time index.
 ///
-/// Invariants: `near` has every entry of the list before `beyond`, all of them without it, and no
-/// other; at most [`ENDS_MAX`].
+/// Invariant: `cached` holds exactly the keys below `uncached_from`, and at most
+/// [`CACHED_KEYS_MAX`].
 #[derive(Debug, Default)]
-pub(crate) struct Ends {
-    near: BTreeSet<End>,
-    /// Entries from here on are in rows alone.
-    beyond: Option<End>,
+pub(crate) struct TimeIndex {
+    cached: BTreeSet<TimeKey>,
+    /// `None` if the whole index is cached.
+    uncached_from: Option<TimeKey>,
 }
 
-impl Ends {
-    /// A list of which nothing was read yet.
-    pub(crate) fn of_rows() -> Self {
+impl TimeIndex {
+    /// Returns an index whose rows have not been read yet.
+    pub(crate) fn unread() -> Self {
         Self {
-            near: BTreeSet::new(),
-            beyond: Some((Timestamp(0), 0)),
+            cached: BTreeSet::new(),
+            uncached_from: Some((Timestamp(0), 0)),
         }
     }
 
-    /// Adds an entry. Its row is the caller's to write.
-    pub(crate) fn insert(&mut self, end: End) {
-        if self.is_near(end) {
-            let is_new = self.near.insert(end);
-            assert!(is_new, "{end:?} is listed once");
+    /// Adds a key. The caller must write its row.
+    pub(crate) fn insert(&mut self, key: TimeKey) {
+        if self.is_cached(key) {
+            let is_new = self.cached.insert(key);
+            assert!(is_new, "{key:?} is listed once");
         }
-        if self.near.len() > ENDS_MAX {
-            self.beyond = self.near.pop_last();
+        if self.cached.len() > CACHED_KEYS_MAX {
+            self.uncached_from = self.cached.pop_last();
         }
     }
 
-    /// Removes an entry that is in the list. Its row is the caller's to remove.
-    pub(crate) fn remove(&mut self, end: End) {
-        let was_near = self.near.remove(&end);
+    /// Removes an existing key. The caller must remove its row.
+    pub(crate) fn remove(&mut self, key: TimeKey) {
+        let was_cached = self.cached.remove(&key);
         assert_eq!(
-            was_near,
-            self.is_near(end),
-            "{end:?} is listed, or in rows alone"
+            was_cached,
+            self.is_cached(key),
+            "{key:?} is listed, or in rows alone"
         );
     }
 
-    fn is_near(&self, end: End) -> bool {
-        self.beyond.is_none_or(|beyond| end < beyond)
+    fn is_cached(&self, key: TimeKey) -> bool {
+        self.uncached_from
+            .is_none_or(|uncached_from| key < uncached_from)
     }
 
-    /// The first entry, if it is in memory.
-    pub(crate) fn first(&self) -> Option<End> {
-        self.near.first().copied()
+    /// Returns the first key, if it is cached.
+    pub(crate) fn first(&self) -> Option<TimeKey> {
+        self.cached.first().copied()
     }
 
-    /// No entry comes before this time; `None` when there is no entry.
+    /// Returns a lower bound for the first time, or `None` if the index is empty.
     pub(crate) fn next_at(&self) -> Option<Timestamp> {
-        let (at, _) = self.first().or(self.beyond)?;
+        let (at, _) = self.first().or(self.uncached_from)?;
         Some(at)
     }
 
-    /// Where the next entries are to be read, if none is left in memory.
-    pub(crate) fn unread(&self) -> Option<End> {
-        self.beyond.filter(|_| self.near.is_empty())
+    /// Returns the key to read from, if the cache needs a refill.
+    pub(crate) fn refill_from(&self) -> Option<TimeKey> {
+        self.uncached_from.filter(|_| self.cached.is_empty())
     }
 
-    /// Takes in what was read: the rows from [`Ends::unread`] to before `beyond`, or to the end.
-    pub(crate) fn read(&mut self, near: BTreeSet<End>, beyond: Option<End>) {
-        assert!(self.near.is_empty(), "rows are read when nothing is left");
-        (self.near, self.beyond) = (near, beyond);
+    /// Refills the cache with the rows from [`TimeIndex::refill_from`] to `uncached_from`.
+    pub(crate) fn refill(&mut self, cached: BTreeSet<TimeKey>, uncached_from: Option<TimeKey>) {
+        assert!(self.cached.is_empty(), "rows are read when nothing is left");
+        (self.cached, self.uncached_from) = (cached, uncached_from);
     }
 
-    /// Whether memory has what the rows have.
-    pub(crate) fn agree(&self, rows: &BTreeSet<End>) -> bool {
-        let near = rows.iter().filter(|end| self.is_near(**end));
-        near.eq(&self.near) && (rows.is_empty() || !self.near.is_empty())
+    pub(crate) fn is_consistent(&self, rows: &BTreeSet<TimeKey>) -> bool {
+        let cached = rows.iter().filter(|key| self.is_cached(**key));
+        cached.eq(&self.cached) && (rows.is_empty() || !self.cached.is_empty())
     }
 }

@@ -1,4 +1,4 @@
-//! The hot window: the next fresh entries of a queue, in memory.
+//! The window, which caches a queue's next fresh entries.
 
 use std::collections::VecDeque;
 
@@ -7,8 +7,7 @@ use millrace_model::{PayloadRef, Stamp, Timestamp};
 
 use super::entry::Entry;
 
-/// Most entries of a window: what a busy queue needs between two scans, and small when there are
-/// many queues.
+/// Enough for a busy queue between two scans, and small enough for many queues.
 pub(crate) const WINDOW_ENTRIES_MAX: usize = 4_096;
 
 /// Entries that one scan brings into the window.
@@ -16,9 +15,9 @@ pub(crate) const WINDOW_SCAN: usize = 1_024;
 
 const _: () = assert!(WINDOW_SCAN <= WINDOW_ENTRIES_MAX);
 
-/// An entry that was never received, as the window keeps it.
+/// The cached fields of a fresh entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fresh {
+pub(crate) struct FreshEntry {
     pub(crate) sequence: u64,
     pub(crate) payload: PayloadRef,
     pub(crate) enqueued_at: Timestamp,
@@ -32,18 +31,18 @@ pub(crate) struct Fresh {
 /// The next fresh entries.
 ///
 /// Invariants:
-/// - Sequences rise and are below `covered`.
-/// - Every ready entry below `covered` is either here or among the returned ones; a ready entry
-///   from `covered` on is in its row alone.
-/// - At most [`WINDOW_ENTRIES_MAX`] entries.
+/// - The sequences are ascending, and below `covered`.
+/// - Each ready entry below `covered` is either here or in the queue's `returned`. Later ready
+///   entries are only in rows.
+/// - There are at most [`WINDOW_ENTRIES_MAX`] entries.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
-    entries: VecDeque<Fresh>,
+    entries: VecDeque<FreshEntry>,
     covered: u64,
 }
 
 impl Window {
-    /// An empty window that covers everything below `covered`.
+    /// Creates an empty window that starts at `covered`.
     pub(crate) fn new(covered: u64) -> Self {
         Self {
             entries: VecDeque::new(),
@@ -51,12 +50,12 @@ impl Window {
         }
     }
 
-    /// All sequences below are accounted for in memory.
+    /// Returns the sequence below which all entries are tracked in memory.
     pub(crate) fn covered(&self) -> u64 {
         self.covered
     }
 
-    /// Sees an entry join the queue's end. It is taken in if the window reaches there and has room.
+    /// Caches a newly appended entry, if the window reaches the tail and is not full.
     pub(crate) fn appended(&mut self, sequence: u64, entry: &Entry, ready: bool) {
         if self.covered != sequence {
             return;
@@ -69,11 +68,11 @@ impl Window {
         }
     }
 
-    /// Takes in a ready entry that a scan found.
+    /// Caches a ready entry that a scan found.
     pub(crate) fn push(&mut self, sequence: u64, entry: &Entry) {
         assert!(sequence >= self.covered, "the window is filled in order");
         assert_eq!(entry.receive_count, 0, "a fresh entry was never received");
-        self.entries.push_back(Fresh {
+        self.entries.push_back(FreshEntry {
             sequence,
             payload: entry.payload,
             enqueued_at: entry.enqueued_at,
@@ -85,21 +84,21 @@ impl Window {
         });
     }
 
-    /// All ready entries below `covered` have been taken in.
+    /// Declares that all ready entries below `covered` have been cached.
     pub(crate) fn cover(&mut self, covered: u64) {
         assert!(covered >= self.covered, "the window never shrinks");
         self.covered = covered;
     }
 
-    pub(crate) fn front(&self) -> Option<&Fresh> {
+    pub(crate) fn front(&self) -> Option<&FreshEntry> {
         self.entries.front()
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Fresh> {
+    pub(crate) fn pop(&mut self) -> Option<FreshEntry> {
         self.entries.pop_front()
     }
 
-    /// Takes an entry out of the middle, if it is here.
+    /// Removes an entry from any position, if it is cached.
     pub(crate) fn remove(&mut self, sequence: u64) {
         let at = self
             .entries
@@ -124,13 +123,13 @@ impl Window {
         at.is_ok()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Fresh> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &FreshEntry> {
         self.entries.iter()
     }
 }
 
-impl From<Fresh> for Entry {
-    fn from(fresh: Fresh) -> Self {
+impl From<FreshEntry> for Entry {
+    fn from(fresh: FreshEntry) -> Self {
         Self {
             due: fresh.due,
             is_late: fresh.is_late,

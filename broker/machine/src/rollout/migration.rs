@@ -1,5 +1,5 @@
-//! Migration of a plugin's state: the next plugin of a subscription builds its state from the
-//! present one, in a separate space. The log entry with which it takes over swaps the two states.
+//! Migrates a plugin's state. The next plugin of a subscription builds its state from the current
+//! one, in a separate space. The log entry that activates the plugin swaps the two states.
 
 use millrace_model::log::command::Migrate;
 use millrace_model::log::query::EventsWanted;
@@ -9,7 +9,7 @@ use millrace_model::{Fault, Outcome, Refusal, Revision, SubscriptionId, Tables, 
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// A migration begins. Until it ends, nothing changes what the present plugin remembers.
+    /// Starts a migration. The current state is read-only until it ends.
     pub(crate) fn begin_migration(
         &mut self,
         id: SubscriptionId,
@@ -29,7 +29,7 @@ impl Machine<dyn Tables> {
         self.set_cursor(id, cursor)
     }
 
-    /// Stores what the next plugin makes of some keys.
+    /// Stores the next plugin's output for a range of keys.
     pub(crate) fn migrate(&mut self, migrate: &Migrate) -> Result<Outcome, Fault> {
         let id = migrate.subscription;
         let cursor = self.cursors.get(id).filter(|it| it.step == migrate.step);
@@ -37,12 +37,12 @@ impl Machine<dyn Tables> {
         let Some(mut migration) = cursor.migration.take().filter(|it| !it.is_done) else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        self.remember(&mut migration.size, &migrate.writes, Timestamp(0))?;
+        self.write_state(&mut migration.size, &migrate.writes, Timestamp(0))?;
         migration.upto.clone_from(&migrate.upto);
         migration.is_done = migrate.upto.is_none();
         cursor.migration = Some(migration);
         self.set_cursor(id, cursor)?;
-        let cursor = self.cursors.get(id).expect("it was just set");
+        let cursor = self.cursors.get(id).expect("the cursor was stored");
         Ok(Outcome::Cursor(cursor.clone()))
     }
 
@@ -59,11 +59,11 @@ impl Machine<dyn Tables> {
         let Some(migration) = cursor.migration.take() else {
             return Ok(());
         };
-        let mut gone = migration.size;
+        let mut dropped = migration.size;
         if takes_over && migration.is_done {
-            std::mem::swap(&mut gone, &mut cursor.state);
+            std::mem::swap(&mut dropped, &mut cursor.state);
         }
-        self.forget_all(gone);
+        self.drop_space(dropped);
         self.set_cursor(id, cursor)
     }
 }

@@ -1,11 +1,11 @@
-//! Redos: correct the deliveries that a subscription made of past events, step by step.
+//! Redos, which correct the deliveries that a subscription made for past events, in steps.
 
 mod correction;
 pub(crate) mod record;
 
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::jobs::job::JobState;
-use millrace_model::log::command::{Located, Park, Redo, Replanned, StartRedo, StopRedo};
+use millrace_model::log::command::{Delivery, Located, Park, Redo, Replanned, StartRedo, StopRedo};
 use millrace_model::log::delivered::{Difference, Message};
 use millrace_model::log::query::MadeWanted;
 use millrace_model::messaging::decision::Status;
@@ -16,57 +16,57 @@ use millrace_model::{
 
 use crate::Machine;
 use crate::messaging::payloads::take_payloads;
-use crate::messaging::plan::Parted;
+use crate::messaging::plan::{Plan, SplitPlan};
 use crate::storage::keys;
-use correction::{Correction, Fate};
+use correction::{Correction, MessageState};
 use record::LastRedo;
 
 /// The result of one event.
 #[derive(Default)]
-struct Done {
-    /// What the topic keeps of it from now on, if that is something new.
+struct EventOutcome {
+    /// The event's new delivery record, if it has changed.
     decisions: Option<Decisions>,
-    /// Whether the redo has to come back for messages in other groups.
-    is_left: bool,
+    /// Whether the redo must return to the event, for its messages in other groups.
+    needs_revisit: bool,
 }
 
-/// The result of comparing the deliveries of an event with those wanted now.
-enum Judged<'r> {
-    /// Everything is as it should be, or nobody knows of the event any more.
+/// The result of comparing an event's recorded deliveries with its new plan.
+enum Comparison<'r> {
+    /// The deliveries are right, or the event is no longer retained.
     Right,
-    /// The plugin fails on it.
+    /// The plugin fails on the event.
     Fails(&'r Park),
-    /// Nobody can tell what belongs to it.
+    /// The event's deliveries are not fully known.
     PassedOver,
     Wrong(Box<Correction<'r>>),
-    /// A consumer has had a wrong message, and the redo leaves such events unchanged.
+    /// A wrong message was already consumed, and the redo skips such events.
     Consumed(Box<Correction<'r>>),
-    /// It waits for a move of a queue.
-    Waits(Refusal),
+    /// A queue of the event is moving.
+    Blocked(Refusal),
 }
 
-impl Judged<'_> {
-    /// Counts an event that stays as it is.
-    fn count(&self, found: &mut RedoCounts) {
+impl Comparison<'_> {
+    /// Counts an event that stays unchanged.
+    fn count(&self, counts: &mut RedoCounts) {
         match self {
-            Self::Fails(park) => found.fail(Obstacle {
+            Self::Fails(park) => counts.fail(Obstacle {
                 code: park.code.clone(),
                 detail: park.detail.clone(),
                 plugin: park.plugin.clone(),
             }),
-            Self::PassedOver => found.passed_over += 1,
-            Self::Consumed(correction) => correction.count_left_out(found),
-            Self::Right | Self::Wrong(_) | Self::Waits(_) => {}
+            Self::PassedOver => counts.passed_over += 1,
+            Self::Consumed(correction) => correction.count_skipped(counts),
+            Self::Right | Self::Wrong(_) | Self::Blocked(_) => {}
         }
     }
 }
 
 impl Machine<dyn Tables> {
-    /// Begins a redo, unless one of the subscription runs.
+    /// Starts a redo, unless the subscription has a running one.
     pub(crate) fn start_redo(&mut self, start: StartRedo) -> Result<Outcome, Fault> {
         let id = start.subscription;
-        let gone = keys::numbered(keys::GONE, id.0);
-        if self.tables.get(&gone)?.is_some() {
+        let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
+        if self.tables.get(&deleted_key)?.is_some() {
             let refusal = Refusal::SubscriptionNotFound(id.to_string());
             return Ok(Outcome::Refused(refusal));
         }
@@ -88,10 +88,10 @@ impl Machine<dyn Tables> {
             ended_at: None,
             state: JobState::Running,
         };
-        Ok(self.keep_redo(id, task))
+        Ok(self.store_redo(id, task))
     }
 
-    /// Ends a redo.
+    /// Cancels a redo, or marks it as failed.
     pub(crate) fn stop_redo(&mut self, stop: StopRedo) -> Outcome {
         let last = self.redos.get(stop.subscription);
         let task = last.and_then(|last| last.0.clone());
@@ -99,43 +99,48 @@ impl Machine<dyn Tables> {
             return Outcome::Refused(Refusal::RedoNotFound);
         };
         if task.is_running() {
-            let is_cancelled = stop.failure.is_none();
+            let state = if stop.failure.is_none() {
+                JobState::Cancelled
+            } else {
+                JobState::Failed
+            };
             task.obstacle = stop.failure;
-            task.end(
-                self.state.at,
-                match is_cancelled {
-                    true => JobState::Cancelled,
-                    false => JobState::Failed,
-                },
-            );
+            task.end(self.state.at, state);
         }
-        self.keep_redo(stop.subscription, task)
+        self.store_redo(stop.subscription, task)
     }
 
-    /// The last redo of a subscription, or all redos that run.
-    pub(crate) fn last_redos(&self, of: Option<SubscriptionId>) -> Vec<(SubscriptionId, RedoTask)> {
+    /// Returns the last redo of a subscription, or with `None` all running redos.
+    pub(crate) fn last_redos(
+        &self,
+        subscription: Option<SubscriptionId>,
+    ) -> Vec<(SubscriptionId, RedoTask)> {
         let all = self
             .redos
             .iter()
             .filter(|(id, _)| self.topic_moves.phase_of(*id).is_none());
-        let wanted = all.filter_map(|(id, last)| match of {
-            Some(of) => last.0.clone().filter(|_| of == id).map(|task| (id, task)),
+        let tasks = all.filter_map(|(id, last)| match subscription {
+            Some(wanted) => last
+                .0
+                .clone()
+                .filter(|_| wanted == id)
+                .map(|task| (id, task)),
             None => last.running().map(|task| (id, task.clone())),
         });
-        wanted.collect()
+        tasks.collect()
     }
 
-    fn keep_redo(&mut self, id: SubscriptionId, task: RedoTask) -> Outcome {
+    fn store_redo(&mut self, id: SubscriptionId, task: RedoTask) -> Outcome {
         *self.redos.touch(id) = LastRedo(Some(task.clone()));
         Outcome::Redo(Box::new(task))
     }
 
-    /// Corrects the deliveries of the next events, up to the first event that has no room. Later
+    /// Corrects the deliveries of the next events, up to the first event that does not fit. Later
     /// events are handled only if they have messages in other groups. A step that was planned for
-    /// another position of the redo is refused, so nothing happens twice after a change of leader.
-    pub(crate) fn redo(&mut self, redo: &Redo, places: &[PayloadRef]) -> Result<Outcome, Fault> {
+    /// another position is refused, so nothing happens twice after a change of leader.
+    pub(crate) fn redo(&mut self, redo: &Redo, payloads: &[PayloadRef]) -> Result<Outcome, Fault> {
         let deliveries = redo.events.iter().flat_map(|event| &event.deliveries);
-        let stale = self.stale(redo.since..=redo.revision, deliveries, &redo.elsewhere);
+        let stale = self.refusal_if_stale(redo.since..=redo.revision, deliveries, &redo.elsewhere);
         let running = self
             .redos
             .get(redo.subscription)
@@ -144,28 +149,31 @@ impl Machine<dyn Tables> {
         let Some(mut task) = task.filter(|_| stale.is_none()).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        self.topics.write_fresh(&mut self.tables);
+        self.topics.write_pending(&mut self.tables);
         let first = self.topics.first(task.topic);
         let before = (task.next, task.found.clone());
         task.next = redo.upto.clamp(redo.next - 1, task.to) + 1;
         task.found.gone += first.min(task.next).saturating_sub(redo.next);
         task.obstacle.clone_from(&redo.obstacle);
-        for (queue, corrected) in &redo.away {
-            task.found.add(*queue, corrected);
+        for (queue, correction) in &redo.away {
+            task.found.add(*queue, correction);
         }
-        let (mut rest, mut decided, mut left) = (places, Vec::new(), None);
+        let (mut rest, mut decided, mut revisit_from) = (payloads, Vec::new(), None);
         for event in &redo.events {
-            let own = take_payloads(&mut rest, event.payloads)?;
+            let own_payloads = take_payloads(&mut rest, event.payloads)?;
             if !(redo.next..=task.to).contains(&event.sequence) {
                 continue;
             }
-            match self.redo_event((redo, event), own, (&mut task, left.is_some()))? {
-                Ok(Done { decisions, is_left }) => {
+            match self.redo_event(redo, event, own_payloads, &mut task, revisit_from.is_some())? {
+                Ok(EventOutcome {
+                    decisions,
+                    needs_revisit,
+                }) => {
                     decided.extend(decisions.map(|it| (event.sequence, it)));
-                    left = left.or(is_left.then_some(event.sequence));
+                    revisit_from = revisit_from.or(needs_revisit.then_some(event.sequence));
                 }
-                Err(refusal) if left.is_none() => {
-                    left = Some(event.sequence);
+                Err(refusal) if revisit_from.is_none() => {
+                    revisit_from = Some(event.sequence);
                     task.obstacle = Some(Obstacle {
                         code: refusal.code().to_owned(),
                         detail: refusal.to_string(),
@@ -175,81 +183,92 @@ impl Machine<dyn Tables> {
                 Err(_) => {}
             }
         }
-        task.next = left.unwrap_or(task.next);
-        if task.mode.is_dry() && left.is_some() {
-            // Nothing has changed: all that was counted is counted when the step comes again.
+        task.next = revisit_from.unwrap_or(task.next);
+        if task.mode.is_dry() && revisit_from.is_some() {
+            // A dry run repeats the whole step, so its counts must not be added twice.
             (task.next, task.found) = before;
         }
-        let place = (task.topic, self.state.at);
-        self.topics.redrive(&mut self.tables, place, decided)?;
+        self.topics
+            .add_decisions(&mut self.tables, task.topic, self.state.at, decided)?;
         self.parked.advance(&self.tables, redo.subscription)?;
         if task.next > task.to {
             task.end(self.state.at, JobState::Done);
         }
-        Ok(self.keep_redo(redo.subscription, task))
+        Ok(self.store_redo(redo.subscription, task))
     }
 
-    /// Corrects the deliveries of one event, or says why it has to wait. If the redo will come back
-    /// to the event anyway, it is handled now only if it has wrong messages in other groups, so
-    /// that those are not searched for twice.
+    /// Corrects the deliveries of one event, or returns why it must wait. If the redo will return
+    /// to the event anyway (`will_revisit`), it is handled now only if it has wrong messages in
+    /// other groups, so that those are not searched for twice.
     fn redo_event(
         &mut self,
-        (redo, event): (&Redo, &Replanned),
-        own: &[PayloadRef],
-        (task, comes_back): (&mut RedoTask, bool),
-    ) -> Result<Result<Done, Refusal>, Fault> {
-        let corrected = match self.judge((redo, event), task)? {
-            Judged::Wrong(corrected) if corrected.takes_two_steps() || !comes_back => corrected,
-            Judged::Waits(refusal) if !comes_back => return Ok(Err(refusal)),
-            judged => {
-                if !comes_back {
-                    judged.count(&mut task.found);
+        redo: &Redo,
+        event: &Replanned,
+        own_payloads: &[PayloadRef],
+        task: &mut RedoTask,
+        will_revisit: bool,
+    ) -> Result<Result<EventOutcome, Refusal>, Fault> {
+        let correction = match self.compare(redo, event, task)? {
+            Comparison::Wrong(correction) if correction.has_remote_messages() || !will_revisit => {
+                correction
+            }
+            Comparison::Blocked(refusal) if !will_revisit => return Ok(Err(refusal)),
+            comparison => {
+                if !will_revisit {
+                    comparison.count(&mut task.found);
                 }
-                return Ok(Ok(Done::default()));
+                return Ok(Ok(EventOutcome::default()));
             }
         };
-        let is_left = corrected.is_left();
+        let needs_revisit = correction.needs_revisit();
         if task.mode.is_dry() {
-            if !is_left {
-                corrected.count(&mut task.found);
+            if !needs_revisit {
+                correction.count(&mut task.found);
             }
             let decisions = None;
-            return Ok(Ok(Done { decisions, is_left }));
+            return Ok(Ok(EventOutcome {
+                decisions,
+                needs_revisit,
+            }));
         }
-        let room = corrected.needs_room();
-        let places = [&[corrected.payload], own].concat();
-        let room = Parted::new(
-            (&room, &[]),
-            (self.repair(&places), None),
-            &redo.elsewhere,
+        let additional = correction.needing_capacity();
+        let payloads = [&[correction.payload], own_payloads].concat();
+        let split = SplitPlan::new(
+            plan_of(redo, &additional),
+            self.repair_intake(&payloads),
+            None,
             None,
         );
-        if let Err(refusal) = self.fits(&room) {
+        if let Err(refusal) = self.fits(&split) {
             return Ok(Err(refusal));
         }
-        corrected.count(&mut task.found);
-        self.take_back(&corrected)?;
-        let sent = self.send_missing(&corrected, &places)?;
+        correction.count(&mut task.found);
+        self.retract(&correction)?;
+        let sent = self.send_missing(&correction, &payloads)?;
         let plugin = task.pipeline.to_string();
         let digest = redo
             .details
             .as_ref()
             .and_then(|it| it.config_digest.as_ref());
         let plugin = digest.map_or_else(|| plugin.clone(), |digest| format!("{plugin}#{digest}"));
-        let decisions = Some(corrected.decisions(plugin, &sent));
-        Ok(Ok(Done { decisions, is_left }))
+        let decisions = Some(correction.decisions(plugin, &sent));
+        Ok(Ok(EventOutcome {
+            decisions,
+            needs_revisit,
+        }))
     }
 
-    /// Compares what was made of an event with what is wanted now.
-    fn judge<'r>(
+    /// Compares an event's recorded deliveries with its new plan.
+    fn compare<'r>(
         &self,
-        (redo, event): (&'r Redo, &'r Replanned),
+        redo: &'r Redo,
+        event: &'r Replanned,
         task: &RedoTask,
-    ) -> Result<Judged<'r>, Fault> {
+    ) -> Result<Comparison<'r>, Fault> {
         let mut parks = event.parked.iter();
         let failed = parks.find(|park| park.subscription == redo.subscription);
         if let Some(park) = failed {
-            return Ok(Judged::Fails(park));
+            return Ok(Comparison::Fails(park));
         }
         let wanted = MadeWanted {
             topic: task.topic,
@@ -257,47 +276,47 @@ impl Machine<dyn Tables> {
             from: event.sequence,
             limit: 1,
         };
-        let kept = self.topics.made(&self.tables, &wanted)?.events.pop();
-        let kept = kept.filter(|(kept, _)| kept.sequence == event.sequence);
-        let Some(((kept, made), now)) = kept.zip(event.decisions.first()) else {
-            return Ok(Judged::Right);
+        let retained = self.topics.made(&self.tables, &wanted)?.events.pop();
+        let retained = retained.filter(|(retained, _)| retained.sequence == event.sequence);
+        let Some(((retained, made), now)) = retained.zip(event.decisions.first()) else {
+            return Ok(Comparison::Right);
         };
         let is_too_many = event.deliveries.len() > limit::DECISIONS_KEPT_MAX;
         if !made.is_complete() || !now.topics.is_empty() || is_too_many {
-            return Ok(Judged::PassedOver);
+            return Ok(Comparison::PassedOver);
         }
         let (record, wanted) = (made.messages(), now.planned(&event.deliveries));
         let difference = Difference::between(&record, &wanted);
         let wrong = difference.wrong.iter().map(|at| &record[*at]);
-        let fates = match self.fates(wrong, located(redo, event.sequence), task.mode.is_dry())? {
-            Ok(fates) => fates,
-            Err(refusal) => return Ok(Judged::Waits(refusal)),
-        };
+        let states =
+            match self.message_states(wrong, located(redo, event.sequence), task.mode.is_dry())? {
+                Ok(states) => states,
+                Err(refusal) => return Ok(Comparison::Blocked(refusal)),
+            };
         let correction = Correction {
             redo,
             event,
-            payload: kept.payload,
-            parked: self.parked_place(redo.subscription, made.parked)?,
+            payload: retained.payload,
+            parked: self.parked_slot(redo.subscription, made.parked)?,
             made,
             record,
             wanted,
             difference,
-            fates,
+            states,
             keeps_record: self.format.has(Feature::DeliveryRecord),
             mode: task.mode,
         };
         Ok(if !correction.is_needed() {
-            Judged::Right
+            Comparison::Right
         } else if task.mode.options().is_waiting_only && correction.is_consumed() {
-            Judged::Consumed(Box::new(correction))
+            Comparison::Consumed(Box::new(correction))
         } else {
-            Judged::Wrong(Box::new(correction))
+            Comparison::Wrong(Box::new(correction))
         })
     }
 
-    /// The place of an event in the parked list of its subscription, if it still waits there, with
-    /// its payload.
-    fn parked_place(
+    /// Returns the event's slot in the subscription's parked list, if it is still there.
+    fn parked_slot(
         &self,
         subscription: SubscriptionId,
         sequence: Option<u64>,
@@ -309,106 +328,113 @@ impl Machine<dyn Tables> {
         Ok(parked.map(|parked| (sequence, parked.payload)))
     }
 
-    /// What became of the wrong messages of an event; refused while a queue moves here.
-    fn fates<'m>(
+    /// Finds the state of each wrong message of an event. Refuses while a queue is incoming.
+    fn message_states<'m>(
         &self,
         wrong: impl Iterator<Item = &'m Message>,
         mut located: Vec<Located>,
         is_dry: bool,
-    ) -> Result<Result<Vec<Fate>, Refusal>, Fault> {
-        let mut fates = Vec::new();
+    ) -> Result<Result<Vec<MessageState>, Refusal>, Fault> {
+        let mut states = Vec::new();
         for message in wrong {
-            let mut fate = if message.detail.status == Status::Retracting && !is_dry {
-                Ok(Fate::Away)
+            let mut state = if message.detail.status == Status::Retracting && !is_dry {
+                Ok(MessageState::Remote)
             } else if self.format.has(Feature::DeliveryRecord) {
                 let recorded = (message.queue, message.sequence, message.form);
                 let at = located.iter().position(|it| it.recorded == recorded);
-                self.located_fate(message, at.map(|at| located.remove(at)))?
+                self.located_state(message, at.map(|at| located.remove(at)))?
             } else {
-                self.fate_at(message.queue, message.sequence)?
+                self.state_at(message.queue, message.sequence)?
             };
-            // Equal messages may have been taken for each other.
-            if matches!(fate, Ok(fate @ Fate::Waits(..)) if fates.contains(&fate)) {
-                fate = Ok(Fate::Gone);
+            // Two equal messages may have been matched to the same entry.
+            if matches!(state, Ok(state @ MessageState::Waiting(..)) if states.contains(&state)) {
+                state = Ok(MessageState::Gone);
             }
-            match fate {
-                Ok(fate) => fates.push(fate),
+            match state {
+                Ok(state) => states.push(state),
                 Err(refusal) => return Ok(Err(refusal)),
             }
         }
-        Ok(Ok(fates))
+        Ok(Ok(states))
     }
 
-    /// The fate of a message at its recorded place, or else where it was located.
-    fn located_fate(
+    /// Finds the state of a message at its recorded sequence, or else where the service found it.
+    fn located_state(
         &self,
         message: &Message,
         located: Option<Located>,
-    ) -> Result<Result<Fate, Refusal>, Fault> {
-        let recorded = self.fate_at(message.queue, message.sequence)?;
-        if !matches!(recorded, Ok(Fate::Gone | Fate::Away)) {
+    ) -> Result<Result<MessageState, Refusal>, Fault> {
+        let recorded = self.state_at(message.queue, message.sequence)?;
+        if !matches!(recorded, Ok(MessageState::Gone | MessageState::Remote)) {
             return Ok(recorded);
         }
         let Some(located) = located else {
-            return Ok(Ok(Fate::Gone));
+            return Ok(Ok(MessageState::Gone));
         };
         let (queue, sequence) = (located.queue, located.sequence);
         if self.queues.get(queue).is_none() {
-            return Ok(Ok(Fate::WaitsAway(queue, sequence)));
+            return Ok(Ok(MessageState::WaitingRemotely(queue, sequence)));
         }
-        self.fate_at(queue, sequence)
+        self.state_at(queue, sequence)
     }
 
-    fn fate_at(&self, id: QueueId, sequence: u64) -> Result<Result<Fate, Refusal>, Fault> {
-        let has_moved = || self.moves.onward(id).is_some() || self.moves.is_elsewhere(id);
+    fn state_at(&self, id: QueueId, sequence: u64) -> Result<Result<MessageState, Refusal>, Fault> {
+        let has_moved = || self.moves.forward_to(id).is_some() || self.moves.is_elsewhere(id);
         Ok(match self.queues.get(id) {
             Some(queue) if sequence > 0 => {
-                let found = queue.find(&self.tables, sequence)?;
-                found.map(|entry| match entry {
-                    None => Fate::Gone,
-                    Some(entry) if entry.lease.is_some() => Fate::Leased,
-                    Some(_) => Fate::Waits(id, sequence),
-                })
+                queue
+                    .find(&self.tables, sequence)?
+                    .map(|entry| match entry {
+                        None => MessageState::Gone,
+                        Some(entry) if entry.lease.is_some() => MessageState::Leased,
+                        Some(_) => MessageState::Waiting(id, sequence),
+                    })
             }
-            // It was deleted: one that has moved is remembered.
-            None if sequence > 0 && !has_moved() => Ok(Fate::Gone),
-            _ => Ok(Fate::Away),
+            // The queue was deleted, since a queue that has moved leaves a record.
+            None if sequence > 0 && !has_moved() => Ok(MessageState::Gone),
+            _ => Ok(MessageState::Remote),
         })
     }
 
-    /// Deletes the wrong deliveries of an event that still wait in their queues, and takes the
-    /// event out of the parked list.
-    fn take_back(&mut self, corrected: &Correction<'_>) -> Result<(), Fault> {
-        for (id, sequence) in corrected.waiting() {
-            let queue = self.queues.touch(id).expect("it was found");
+    /// Deletes an event's wrong deliveries that are still waiting, and unparks the event.
+    fn retract(&mut self, correction: &Correction<'_>) -> Result<(), Fault> {
+        for (id, sequence) in correction.waiting() {
+            let queue = self.queues.touch(id).expect("the queue is local");
             let taken = queue.cancel(&mut self.tables, sequence, false)?;
             assert_eq!(taken, Ok(true), "entry {sequence} of queue {id} waits");
         }
-        if let Some((sequence, payload)) = corrected.parked {
-            let list = corrected.redo.subscription;
-            self.parked.take_out(&mut self.tables, list, sequence);
+        if let Some((sequence, payload)) = correction.parked {
+            let list = correction.redo.subscription;
+            self.parked.unpark(&mut self.tables, list, sequence);
             self.tables.release(payload, 1);
         }
         Ok(())
     }
 
-    /// Delivers what is missing of an event, and says where that went.
+    /// Makes an event's missing deliveries, and returns their record.
     fn send_missing(
         &mut self,
-        corrected: &Correction<'_>,
-        places: &[PayloadRef],
+        correction: &Correction<'_>,
+        payloads: &[PayloadRef],
     ) -> Result<Decisions, Fault> {
-        let (redo, missing) = (corrected.redo, corrected.missing());
-        let parks: &[Park] = &[];
-        let both = (&missing[..], parks);
-        let plan = Parted::new(both, (self.repair(places), None), &redo.elsewhere, None);
-        let placed = self.carry_out(&plan, both, redo.revision, places)?;
-        let force = (self.state.revision, &redo.elsewhere);
-        Ok(placed.decisions(&corrected.event.decisions, both, force))
+        let (redo, missing) = (correction.redo, correction.missing());
+        let plan = plan_of(redo, &missing);
+        let split = SplitPlan::new(plan, self.repair_intake(payloads), None, None);
+        let placed = self.retain_and_execute(plan, &split, payloads)?;
+        Ok(placed.into_decisions(&correction.event.decisions, plan, self.state.revision))
     }
 }
 
-/// Where the wrong messages of an event were found waiting.
+fn plan_of<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
+    Plan {
+        deliveries,
+        parked: &[],
+        revision: redo.revision,
+        elsewhere: &redo.elsewhere,
+    }
+}
+
+/// Returns where the service found the wrong messages of an event.
 fn located(redo: &Redo, event: u64) -> Vec<Located> {
     let all = redo.details.as_ref().map_or(&[][..], |it| &it.located);
     let own = all[all.partition_point(|it| it.event < event)..].iter();

@@ -1,4 +1,4 @@
-//! Ends the catalog's moves, and adds what only newer data groups know.
+//! Ends the catalog's moves, and recovers changes that only newer data groups have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::queue::Settings;
 use crate::storage::keys;
 use crate::storage::scan::each_tagged;
 
-const META: GroupId = GroupId::CATALOG;
+const CATALOG_GROUP: GroupId = GroupId::CATALOG;
 
 /// Detects resources that left a group and returned, whose stale copy there would look current.
 #[derive(Default)]
@@ -44,15 +44,16 @@ impl Salvage<'_> {
         let newest = self.groups.values().copied().max().unwrap_or_default();
         for (group, mut revision) in self.groups.clone() {
             let mut moves = MissedMoves::default();
-            while revision < self.machine(META).revision() {
-                let mut news = self.machine(META).news(revision, group)?;
-                revision = news.revision;
-                news.changes.iter().for_each(|it| moves.note(group, it));
-                news.changes.retain(changes_plugin_state);
-                self.step(group, |it| {
-                    news.changes
+            while revision < self.machine(CATALOG_GROUP).revision() {
+                let mut updates = self.machine(CATALOG_GROUP).updates(revision, group)?;
+                revision = updates.revision;
+                updates.changes.iter().for_each(|it| moves.note(group, it));
+                updates.changes.retain(changes_plugin_state);
+                self.step(group, |machine| {
+                    updates
+                        .changes
                         .into_iter()
-                        .try_for_each(|change| it.change(change))
+                        .try_for_each(|change| machine.change(change))
                 })?;
             }
             // A lost group is reported as a whole.
@@ -71,20 +72,20 @@ impl Salvage<'_> {
     }
 
     pub(super) fn repair_catalog(&mut self) -> Result<(), Fault> {
-        let known = self.machine(META).state.clone();
+        let known = self.machine(CATALOG_GROUP).state.clone();
         let mut ahead = self.ids();
         ahead.retain(|it| self.groups[it] > known.revision);
         ahead.sort_by_key(|it| self.groups[it]);
         let revision = ahead.last().map_or(known.revision, |it| self.groups[it]);
-        let (mut at, mut to) = (known.at, self.machine(META).format);
+        let (mut at, mut to) = (known.at, self.machine(CATALOG_GROUP).format);
         for group in self.ids() {
             let machine = self.machine(group);
             (at, to) = (at.max(machine.at()), to.max(machine.format));
         }
-        self.step(META, |it| {
-            (it.state.revision, it.state.at) = (revision, at);
-            it.state.write(&mut it.tables);
-            it.reload()
+        self.step(CATALOG_GROUP, |machine| {
+            (machine.state.revision, machine.state.at) = (revision, at);
+            machine.state.write(&mut machine.tables);
+            machine.reload()
         })?;
         self.require(CatalogCommand::RaiseVersion { to })?;
         self.end_moves()?;
@@ -103,19 +104,21 @@ impl Salvage<'_> {
 
             // Rows may still name ids that the lost changes assigned.
             let lost = u32::try_from(lost).map_err(unexpected)?;
-            self.step(META, |it| {
-                it.state.queue += lost * limit::PARTITIONS_MAX;
-                it.state.topic += lost;
-                it.state.subscription += lost;
+            self.step(CATALOG_GROUP, |machine| {
+                machine.state.queue += lost * limit::PARTITIONS_MAX;
+                machine.state.topic += lost;
+                machine.state.subscription += lost;
                 Ok(())
             })?;
         }
-        let upto = self.machine(META).revision();
+        let upto = self.machine(CATALOG_GROUP).revision();
         self.require(CatalogCommand::Forget { upto })
     }
 
     fn attempt(&mut self, command: CatalogCommand) -> Result<Outcome, Fault> {
-        self.step(META, |it| it.run(Command::from(command), &[], &[]))
+        self.step(CATALOG_GROUP, |machine| {
+            machine.run(Command::from(command), &[], &[])
+        })
     }
 
     fn require(&mut self, command: CatalogCommand) -> Result<(), Fault> {
@@ -126,7 +129,7 @@ impl Salvage<'_> {
     }
 
     fn end_moves(&mut self) -> Result<(), Fault> {
-        let catalog = self.machine(META).catalog();
+        let catalog = self.machine(CATALOG_GROUP).catalog();
         let queues = catalog
             .queues
             .values()
@@ -141,7 +144,7 @@ impl Salvage<'_> {
         Ok(())
     }
 
-    /// The newest settings of each queue and partition that these groups know.
+    /// Returns the newest settings of each queue and partition in these groups.
     fn newer_queues(&mut self, ahead: &[GroupId]) -> Result<BTreeMap<QueueId, Settings>, Fault> {
         let mut found = BTreeMap::new();
         for group in ahead {
@@ -169,11 +172,11 @@ impl Salvage<'_> {
         let mut unfinished = BTreeMap::new();
         let mut known = self.newer_queues(ahead)?;
         for (id, settings) in known.split_off(&QueueId(last.0 + 1)) {
-            self.step(META, |it| {
-                it.state.queue = id.0 - 1;
+            self.step(CATALOG_GROUP, |machine| {
+                machine.state.queue = id.0 - 1;
                 Ok(())
             })?;
-            let catalog = self.machine(META).catalog();
+            let catalog = self.machine(CATALOG_GROUP).catalog();
             let whole = settings
                 .partition
                 .as_ref()
@@ -193,8 +196,8 @@ impl Salvage<'_> {
                 partitions: whole.map(|it| it.partition_count() + 1),
                 ..settings.config.clone()
             };
-            let (name, expect) = whole.map_or((&settings.name, Expect::Absent), |it| {
-                (&it.name, Expect::Present)
+            let (name, expect) = whole.map_or((&settings.name, Expect::Absent), |queue| {
+                (&queue.name, Expect::Present)
             });
             if let Outcome::Refused(_) = self.attempt(put_queue(name, plain.clone(), expect))? {
                 let account = name.account().filter(|it| catalog.account(*it).is_some());
@@ -237,7 +240,7 @@ impl Salvage<'_> {
 
     /// Keeps the newer settings of known queues: an older retention or limit would delete messages.
     fn update_queues(&mut self, known: BTreeMap<QueueId, Settings>) -> Result<(), Fault> {
-        let catalog = self.machine(META).catalog();
+        let catalog = self.machine(CATALOG_GROUP).catalog();
         for (id, Settings { name, config, .. }) in known {
             if catalog
                 .queue(id)
@@ -271,7 +274,7 @@ impl Salvage<'_> {
         for group in ahead {
             newer.extend(self.machine(*group).topics.retentions());
         }
-        let catalog = self.machine(META).catalog();
+        let catalog = self.machine(CATALOG_GROUP).catalog();
         let known = BTreeMap::from_iter(catalog.topics.values().map(|it| (it.topic.id, &it.topic)));
         for (id, retention) in newer {
             let put = |name, config| CatalogCommand::PutTopic {
@@ -293,8 +296,8 @@ impl Salvage<'_> {
                 // Refused only if it would retain nothing.
                 self.attempt(put(topic.name.clone(), topic.settings.config.clone()))?;
             } else if id > last {
-                self.step(META, |it| {
-                    it.state.topic = id.0 - 1;
+                self.step(CATALOG_GROUP, |machine| {
+                    machine.state.topic = id.0 - 1;
                     Ok(())
                 })?;
                 let name = recovered_name(id.0);

@@ -6,7 +6,7 @@ use millrace_model::log::command::{CarriedTo, Delivered};
 use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;
-use crate::Cargo;
+use crate::OutboxBatch;
 use crate::messaging::inbox::Inbox;
 
 impl Salvage<'_> {
@@ -19,7 +19,7 @@ impl Salvage<'_> {
             for &to in &groups {
                 let (outbox, upto) = (
                     self.machine(from).outbox(to),
-                    self.machine(to).taken_in(from),
+                    self.machine(to).last_applied(from),
                 );
                 if let count @ 1.. = outbox.first.saturating_sub(upto + 1) {
                     self.report(
@@ -42,7 +42,7 @@ impl Salvage<'_> {
                     );
                 }
                 if upto >= outbox.first {
-                    self.step(from, |it| it.delivered(&Delivered { to, upto }))?;
+                    self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
                 }
             }
         }
@@ -62,10 +62,10 @@ impl Salvage<'_> {
             })
             .collect();
         let mut dropped = 0;
-        while let Some((to, cargo)) = self.next_cargo()? {
-            let (from, upto) = (cargo.deliver.source, cargo.last());
-            dropped += self.unload(catalog, &lists, cargo)?;
-            self.step(from, |it| it.delivered(&Delivered { to, upto }))?;
+        while let Some((to, batch)) = self.next_batch()? {
+            let (from, upto) = (batch.deliver.source, batch.last());
+            dropped += self.apply_batch(catalog, &lists, batch)?;
+            self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
         }
         if dropped > 0 {
             self.report(
@@ -78,12 +78,12 @@ impl Salvage<'_> {
             );
         }
         for group in self.ids() {
-            self.step(group, |it| {
-                for (to, _) in Vec::from_iter(it.outboxes()) {
-                    it.outboxes.remove(&mut it.tables, to);
+            self.step(group, |machine| {
+                for (to, _) in Vec::from_iter(machine.outboxes()) {
+                    machine.outboxes.remove(&mut machine.tables, to);
                 }
-                for (from, _) in Vec::from_iter(it.inboxes()) {
-                    *it.inboxes.touch(from) = Inbox::default();
+                for (from, _) in Vec::from_iter(machine.inboxes()) {
+                    *machine.inboxes.touch(from) = Inbox::default();
                 }
                 Ok(())
             })?;
@@ -91,13 +91,13 @@ impl Salvage<'_> {
         Ok(())
     }
 
-    /// The oldest first, so that a delivery does not overtake those that a move has forwarded.
-    fn next_cargo(&mut self) -> Result<Option<(GroupId, Cargo)>, Fault> {
+    /// Returns the oldest batch, so that no delivery overtakes those that a move has forwarded.
+    fn next_batch(&mut self) -> Result<Option<(GroupId, OutboxBatch)>, Fault> {
         let mut heads = Vec::new();
         for group in self.ids() {
             let machine = self.machine(group);
             for (to, _) in machine.outboxes() {
-                heads.extend(machine.cargo(to, 0)?.map(|it| (to, it)));
+                heads.extend(machine.next_outbox_batch(to, 0)?.map(|it| (to, it)));
             }
         }
         Ok(heads
@@ -105,16 +105,16 @@ impl Salvage<'_> {
             .min_by_key(|(_, it)| it.deliver.items[0].accepted_at))
     }
 
-    /// Takes each delivery to the group that has its destination now. Returns how many have none.
-    fn unload(
+    /// Applies each delivery in the current group of its destination. Returns how many had none.
+    fn apply_batch(
         &mut self,
         catalog: &Catalog,
         lists: &BTreeMap<SubscriptionId, GroupId>,
-        cargo: Cargo,
+        batch: OutboxBatch,
     ) -> Result<u64, Fault> {
         let (from, mut dropped, mut by_group) =
-            (cargo.deliver.source, 0, BTreeMap::<_, Vec<_>>::new());
-        for item in cargo.deliver.items {
+            (batch.deliver.source, 0, BTreeMap::<_, Vec<_>>::new());
+        for item in batch.deliver.items {
             let group = match &item.to {
                 CarriedTo::Queue { queue, .. }
                 | CarriedTo::DeadLetter { queue, .. }
@@ -127,15 +127,15 @@ impl Salvage<'_> {
             }
         }
         for (to, items) in by_group {
-            let places = self.survivors.copy(from, to, &cargo.places)?;
-            self.step(to, |it| {
+            let payloads = self.survivors.copy(from, to, &batch.payloads)?;
+            self.step(to, |machine| {
                 // An inbox marks a group whose entries may have times from another clock.
                 if from != to {
-                    it.inboxes.touch(from);
+                    machine.inboxes.touch(from);
                 }
                 for item in items {
-                    let payload = places[item.payload as usize];
-                    dropped += u64::from(!it.take_in_one(item, payload)?);
+                    let payload = payloads[item.payload as usize];
+                    dropped += u64::from(!machine.apply_delivery(item, payload)?);
                 }
                 Ok(())
             })?;

@@ -1,8 +1,8 @@
-//! Makes groups fit together whose logs end at different moments, for an offline backup.
+//! Reconciles groups whose logs end at different moments, for an offline backup.
 //!
-//! The catalog decides what exists and where. Each queue and topic gets its most advanced copy from
-//! any group, and all moves and deliveries between groups are completed. No log command does this,
-//! so the result is only good for a new cluster.
+//! The catalog decides which resources exist, and where. Each queue and topic gets its max
+//! advanced copy from any group, and all moves and deliveries between groups are completed. No log
+//! command does this, so the result is only good for a new cluster. May use every folder.
 
 mod catalog;
 mod deliveries;
@@ -21,10 +21,10 @@ use crate::Machine;
 
 /// One replica of each group, including group 0. A lost group has an empty machine.
 pub trait Survivors {
-    /// The machine of a group.
+    /// Returns the machine of a group.
     fn machine(&mut self, group: GroupId) -> &mut Machine<dyn Tables>;
 
-    /// Stores payloads of one group in a new log entry of another, and returns their new places.
+    /// Stores payloads of one group in a new log entry of another, and returns their new locations.
     ///
     /// # Errors
     /// A [`Fault`] if they cannot be read or written.
@@ -32,7 +32,7 @@ pub trait Survivors {
         &mut self,
         from: GroupId,
         to: GroupId,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Vec<PayloadRef>, Fault>;
 
     /// Commits the changed rows of a group.
@@ -84,12 +84,12 @@ pub fn reconcile(
     salvage.adopt_state_changes()?;
     salvage.trim_outboxes()?;
     salvage.repair_catalog()?;
-    let meta = salvage.machine(GroupId::CATALOG);
-    let (catalog, at) = (meta.catalog(), meta.at());
+    let catalog_machine = salvage.machine(GroupId::CATALOG);
+    let (catalog, at) = (catalog_machine.catalog(), catalog_machine.at());
     for group in salvage.ids() {
-        salvage.step(group, |it| {
-            (it.state.revision, it.state.at) = (catalog.revision, at);
-            it.change(Change::Format {
+        salvage.step(group, |machine| {
+            (machine.state.revision, machine.state.at) = (catalog.revision, at);
+            machine.change(Change::Format {
                 version: catalog.version,
             })
         })?;
@@ -97,7 +97,7 @@ pub fn reconcile(
     salvage.place_queues(&catalog)?;
     salvage.place_topics(&catalog)?;
     salvage.deliver(&catalog)?;
-    // The copies that lost would take space in the backup.
+    // The discarded copies would take space in the backup.
     for group in salvage.ids() {
         salvage.sweep(group)?;
     }
@@ -130,7 +130,7 @@ impl Salvage<'_> {
     /// Deletes all dead rows, so that their keys can be used again.
     fn sweep(&mut self, group: GroupId) -> Result<(), Fault> {
         while !self.machine(group).sweeps.is_empty() {
-            self.step(group, |it| it.sweep(limit::TICK_WORK_MAX))?;
+            self.step(group, |machine| machine.sweep(limit::TICK_WORK_MAX))?;
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use millrace_model::{Fault, QueueId, Tables, Timestamp, TopicId};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// The number of messages in each queue whose retention or expiry time has passed at `at`.
-    /// Reads all entries.
+    /// Counts the messages of each queue whose retention or expiry time has passed at `at`. Reads
+    /// all entries.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
@@ -18,8 +18,8 @@ impl Machine<dyn Tables> {
         for (id, queue) in self.queues.iter() {
             counts.insert(id, queue.count_overdue(&self.tables, at)?);
         }
-        for (id, away) in self.moves.away() {
-            if let Some(queue) = &away.frozen {
+        for (id, departed) in self.moves.departed() {
+            if let Some(queue) = &departed.frozen {
                 counts.insert(*id, queue.count_overdue(&self.tables, at)?);
             }
         }
@@ -27,7 +27,7 @@ impl Machine<dyn Tables> {
         Ok(counts)
     }
 
-    /// The number of a topic's retained events that were accepted before `time`.
+    /// Counts a topic's retained events that were accepted before `time`.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.

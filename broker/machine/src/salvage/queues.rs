@@ -11,7 +11,7 @@ use super::{Salvage, unexpected};
 use crate::moves::queue::read_settings;
 use crate::queue::{Queue, Settings};
 use crate::storage::keys;
-use crate::{Machine, Portion, catalog};
+use crate::{Machine, MovePart, catalog};
 
 /// One group's copy of a queue. More advanced copies sort last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,13 +26,13 @@ struct Candidate {
     /// The move for which it was frozen.
     frozen_by: Option<Revision>,
     frozen_for: Option<GroupId>,
-    /// How many messages have gone on to other queues.
+    /// The number of messages that it has dead-lettered or redriven.
     passed_on: u64,
 }
 
 impl Salvage<'_> {
     pub(super) fn place_queues(&mut self, catalog: &Catalog) -> Result<(), Fault> {
-        let mut candidates = self.thaw_queues()?;
+        let mut candidates = self.unfreeze_queues()?;
         for whole in catalog.queues.values() {
             for queue in whole.partitions() {
                 let (id, home) = (queue.id, queue.group);
@@ -57,7 +57,7 @@ impl Salvage<'_> {
                                 ),
                             );
                         }
-                        self.step(home, |it| it.set_queue(id, &settings))?;
+                        self.step(home, |machine| machine.set_queue(id, &settings))?;
                     }
                 }
             }
@@ -70,8 +70,8 @@ impl Salvage<'_> {
         Ok(())
     }
 
-    /// Makes all groups forget their moves, and returns the copies of each queue.
-    fn thaw_queues(&mut self) -> Result<BTreeMap<QueueId, Vec<Candidate>>, Fault> {
+    /// Cancels the moves in all groups, and returns the copies of each queue.
+    fn unfreeze_queues(&mut self) -> Result<BTreeMap<QueueId, Vec<Candidate>>, Fault> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for (group, adopted) in self.groups.clone() {
             let frozen: BTreeMap<_, _> = self
@@ -79,9 +79,9 @@ impl Salvage<'_> {
                 .departures()
                 .map(|it| (it.queue, (it.revision, it.to)))
                 .collect();
-            self.step(group, thaw)?;
+            self.step(group, unfreeze)?;
             for (id, queue) in self.machine(group).queues.iter() {
-                let sums = queue.figures().totals;
+                let sums = queue.stats().totals;
                 let (frozen_by, frozen_for) = frozen.get(&id).copied().unzip();
                 all.entry(id).or_default().push(Candidate {
                     tail: queue.tail(),
@@ -97,7 +97,7 @@ impl Salvage<'_> {
                     ]
                     .iter()
                     .sum(),
-                    is_complete: queue.coming().is_none(),
+                    is_complete: queue.incoming().is_none(),
                     is_served: frozen_by.is_none(),
                     adopted,
                     group,
@@ -157,71 +157,83 @@ impl Salvage<'_> {
         Ok(older.map(|it| it.group))
     }
 
-    /// Ends the arrival of a queue. If its real source is lost, returns the messages in transit.
+    /// Completes an incoming queue. If its real source is lost, returns the number of messages that
+    /// were in transit.
     fn complete(
         &mut self,
         id: QueueId,
         group: GroupId,
         source: Option<Candidate>,
     ) -> Result<Option<u64>, Fault> {
-        let queue = self.machine(group).queues.get(id).expect("it was listed");
-        let (missing, mut coming) = (
-            queue.missing(),
-            queue.coming().expect("it is incomplete").without_entries(),
+        let queue = self
+            .machine(group)
+            .queues
+            .get(id)
+            .expect("the queue is local");
+        let (missing, mut incoming) = (
+            queue.in_transit(),
+            queue
+                .incoming()
+                .expect("the copy is incomplete")
+                .without_entries(),
         );
-        let revision = coming.revision;
+        let revision = incoming.revision;
         if let Some(source) = source {
-            self.step(source.group, |it| it.queue_leaves(id, group, revision))?;
+            self.step(source.group, |machine| {
+                machine.freeze_queue(id, group, revision)
+            })?;
             if source.frozen_by == Some(revision) {
                 return self
-                    .copy_queue(id, (source.group, group), revision, false)
+                    .copy_queue(id, source.group, group, revision, false)
                     .map(|()| None);
             }
-            let mut next = coming.next;
+            let mut next = incoming.next;
             while let Some(part) =
-                self.absent_entries(id, (source.group, group), next..coming.until)?
+                self.absent_entries(id, source.group, group, next..incoming.until)?
                 && let Part::Entries { entries, until, .. } = part.take_over.part
                 && until > next
             {
                 entries
                     .iter()
-                    .zip(part.places)
-                    .for_each(|(entry, place)| coming.add(entry, place));
+                    .zip(part.payloads)
+                    .for_each(|(entry, place)| incoming.add(entry, place));
                 next = until;
             }
         }
-        self.step(group, |it| {
-            let queue = it.queues.touch(id).expect("it was listed");
-            queue.expect_instead(coming);
+        self.step(group, |machine| {
+            let queue = machine.queues.touch(id).expect("the queue is local");
+            queue.expect_instead(incoming);
             if source.is_none() {
-                queue.keys_came(&mut it.tables, None, true);
+                queue.note_keys_arrived(&mut machine.tables, None, true);
             }
             Ok(())
         })?;
-        source.map_or(Ok(()), |it| {
-            self.copy_queue(id, (it.group, group), revision, true)
+        source.map_or(Ok(()), |source| {
+            self.copy_queue(id, source.group, group, revision, true)
         })?;
         Ok(Some(missing))
     }
 
-    /// The next entries of a frozen queue within `range`, without those that `to` has already.
+    /// Reads the next entries of a frozen queue within `range`, without those that `to` has
+    /// already.
     fn absent_entries(
         &mut self,
         id: QueueId,
-        (from, to): (GroupId, GroupId),
+        from: GroupId,
+        to: GroupId,
         range: Range<u64>,
-    ) -> Result<Option<Portion>, Fault> {
+    ) -> Result<Option<MovePart>, Fault> {
         let next = range.start;
         let mut part = self.machine(from).next_part(id, Taken::Entries { next })?;
         if let Some(part) = &mut part
             && let Part::Entries { entries, until, .. } = &mut part.take_over.part
         {
             let found = std::mem::take(entries).into_iter();
-            for (entry, place) in found.zip(std::mem::take(&mut part.places)) {
+            for (entry, place) in found.zip(std::mem::take(&mut part.payloads)) {
                 let key = keys::entry(id, entry.sequence);
                 if entry.sequence < range.end && self.machine(to).tables.get(&key)?.is_none() {
                     entries.push(entry);
-                    part.places.push(place);
+                    part.payloads.push(place);
                 }
             }
             *until = range.end.min(*until);
@@ -238,12 +250,12 @@ impl Salvage<'_> {
     ) -> Result<(), Fault> {
         let revision = self.machine(to).revision();
         self.sweep(to)?;
-        self.step(to, |it| {
-            it.queue_awaited(id, settings, from, revision);
+        self.step(to, |machine| {
+            machine.await_queue(id, settings, from, revision);
             Ok(())
         })?;
-        self.step(from, |it| it.queue_leaves(id, to, revision))?;
-        self.copy_queue(id, (from, to), revision, false)?;
+        self.step(from, |machine| machine.freeze_queue(id, to, revision))?;
+        self.copy_queue(id, from, to, revision, false)?;
         self.report(
             "relocated",
             1,
@@ -256,28 +268,30 @@ impl Salvage<'_> {
         self.drop_queue(id, from)
     }
 
-    /// With `is_substitute`, `from` has another copy than the one that began the move.
+    /// Copies the rest of a queue. With `is_substitute`, `from` has a different copy than the one
+    /// that began the move.
     fn copy_queue(
         &mut self,
         id: QueueId,
-        (from, to): (GroupId, GroupId),
+        from: GroupId,
+        to: GroupId,
         revision: Revision,
         is_substitute: bool,
     ) -> Result<(), Fault> {
         let queue = self.machine(to).queues.get(id);
         let end = queue
             .as_deref()
-            .and_then(Queue::coming)
+            .and_then(Queue::incoming)
             .map_or(u64::MAX, |it| it.until);
-        let mut taken = queue.map_or(Taken::Begin, |it| it.taken(revision));
+        let mut taken = queue.map_or(Taken::Begin, |it| it.move_progress(revision));
         while let Some(part) = match taken {
             Taken::Entries { next } | Taken::Rest { next } if is_substitute => {
-                self.absent_entries(id, (from, to), next..end)?
+                self.absent_entries(id, from, to, next..end)?
             }
             _ => self.machine(from).next_part(id, taken)?,
         } {
-            let places = self.survivors.copy(from, to, &part.places)?;
-            taken = match self.step(to, |it| it.take_over(part.take_over, &places))? {
+            let payloads = self.survivors.copy(from, to, &part.payloads)?;
+            taken = match self.step(to, |machine| machine.take_over(part.take_over, &payloads))? {
                 Outcome::TakenOver(next)
                     if next.len() == 1 && ![taken, Taken::Waits].contains(&next[0]) =>
                 {
@@ -290,16 +304,16 @@ impl Salvage<'_> {
     }
 
     fn drop_queue(&mut self, id: QueueId, group: GroupId) -> Result<(), Fault> {
-        self.step(group, |it| it.change(Change::QueueDeleted { id }))
+        self.step(group, |machine| machine.change(Change::QueueDeleted { id }))
     }
 }
 
-fn thaw(machine: &mut Machine<dyn Tables>) -> Result<(), Fault> {
+fn unfreeze(machine: &mut Machine<dyn Tables>) -> Result<(), Fault> {
     for id in Vec::from_iter(machine.moves.awaited().keys().copied()) {
-        machine.queue_stays(id);
+        machine.cancel_awaited(id);
     }
-    for id in Vec::from_iter(machine.moves.away().keys().copied()) {
-        machine.moves.take(&mut machine.tables, id);
+    for id in Vec::from_iter(machine.moves.departed().keys().copied()) {
+        machine.moves.remove_departed(&mut machine.tables, id);
     }
     // Without the row of its move, a frozen queue opens like any other.
     machine.reload()

@@ -12,8 +12,18 @@ use crate::Machine;
 use crate::moves::topic::{Phase, TopicMove};
 use crate::storage::keys;
 
+/// One group's copy of a topic. Better copies sort last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    is_complete: bool,
+    last: u64,
+    is_served: bool,
+    adopted: Revision,
+    group: GroupId,
+}
+
 /// The moves that could not be completed.
-type Broken = BTreeMap<(TopicId, GroupId), TopicMove>;
+type BrokenMoves = BTreeMap<(TopicId, GroupId), TopicMove>;
 
 impl Salvage<'_> {
     pub(super) fn place_topics(&mut self, catalog: &Catalog) -> Result<(), Fault> {
@@ -34,7 +44,9 @@ impl Salvage<'_> {
             }
             if let Some(from) = best.filter(|it| *it != home) {
                 for group in [from, home] {
-                    self.step(group, |it| it.change(leaves(route, home, catalog.revision)))?;
+                    self.step(group, |machine| {
+                        machine.change(leave_change(route, home, catalog.revision))
+                    })?;
                 }
                 self.copy_topic(id, from, home, catalog.revision)?;
                 self.report(
@@ -46,13 +58,13 @@ impl Salvage<'_> {
                     ),
                 );
             }
-            self.step(home, |it| configure(it, route))?;
+            self.step(home, |machine| configure(machine, route))?;
         }
         Ok(())
     }
 
     /// Whether a topic without rows may have lost them in a move, and is not merely unused.
-    fn may_be_lost(&self, route: &TopicRoute, broken: &Broken) -> bool {
+    fn may_be_lost(&self, route: &TopicRoute, broken: &BrokenMoves) -> bool {
         let (id, home) = (route.topic.id, route.topic.group);
         let moves = Vec::from_iter(broken.iter().filter(|((topic, _), _)| *topic == id));
         let has_moved = !route.topic.left.is_empty() || !moves.is_empty();
@@ -64,8 +76,8 @@ impl Salvage<'_> {
     }
 
     /// Completes each move whose source and target both survived, and abandons the rest.
-    fn end_topic_moves(&mut self) -> Result<Broken, Fault> {
-        let mut moves = Broken::new();
+    fn end_topic_moves(&mut self) -> Result<BrokenMoves, Fault> {
+        let mut moves = BrokenMoves::new();
         for group in self.ids() {
             moves.extend(
                 self.machine(group)
@@ -81,8 +93,8 @@ impl Salvage<'_> {
                     ..target
                 };
                 moves.insert((id, from), source.clone());
-                self.step(from, |it| {
-                    it.topic_moves.put(&mut it.tables, id, source);
+                self.step(from, |machine| {
+                    machine.topic_moves.put(&mut machine.tables, id, source);
                     Ok(())
                 })?;
             }
@@ -100,11 +112,11 @@ impl Salvage<'_> {
             }
         }
         for (&(id, group), moving) in &moves {
-            self.step(group, |it| {
+            self.step(group, |machine| {
                 if moving.phase.accepts_events() {
-                    return it.end_topic_move(id);
+                    return machine.end_topic_move(id);
                 }
-                it.topic_moves.remove(&mut it.tables, id);
+                machine.topic_moves.remove(&mut machine.tables, id);
                 Ok(())
             })?;
         }
@@ -156,14 +168,14 @@ impl Salvage<'_> {
             .map(|it| it.stage.clone())
         {
             let part = self.machine(from).topic_part(id, revision, stage.clone())?;
-            let (part, places) = part.ok_or_else(|| unexpected(&stage))?;
-            let places = self.survivors.copy(from, to, &places)?;
-            match self.step(to, |it| it.take_topic(part, &places))? {
+            let (part, payloads) = part.ok_or_else(|| unexpected(&stage))?;
+            let payloads = self.survivors.copy(from, to, &payloads)?;
+            match self.step(to, |machine| machine.apply_topic_move(part, &payloads))? {
                 Outcome::TopicTaken(next) if next != stage => {}
                 other => return Err(unexpected(other)),
             }
         }
-        self.step(from, |it| delete_frozen(it, id))
+        self.step(from, |machine| delete_frozen(machine, id))
     }
 
     /// Deletes the topics and subscriptions that the catalog does not have.
@@ -176,18 +188,18 @@ impl Salvage<'_> {
             .collect();
         let mut parked = 0;
         for group in self.ids() {
-            self.step(group, |it| {
-                let mut held: BTreeSet<_> = it.cursors.iter().map(|(id, _)| id).collect();
-                held.extend(it.parked.iter().map(|(id, _)| id));
-                held.extend(it.redos.iter().map(|(id, _)| id));
+            self.step(group, |machine| {
+                let mut held: BTreeSet<_> = machine.cursors.iter().map(|(id, _)| id).collect();
+                held.extend(machine.parked.iter().map(|(id, _)| id));
+                held.extend(machine.redos.iter().map(|(id, _)| id));
                 for id in &held - &known {
-                    parked += it.parked.count(id);
-                    it.change(Change::SubscriptionDeleted { id })?;
+                    parked += machine.parked.count(id);
+                    machine.change(Change::SubscriptionDeleted { id })?;
                 }
-                let unknown: Vec<_> = it.topics().filter(|id| !topics.contains(id)).collect();
+                let unknown: Vec<_> = machine.topics().filter(|id| !topics.contains(id)).collect();
                 unknown
                     .into_iter()
-                    .try_for_each(|id| it.change(Change::TopicDeleted { id }))
+                    .try_for_each(|id| machine.change(Change::TopicDeleted { id }))
             })?;
         }
         if parked > 0 {
@@ -205,33 +217,44 @@ impl Salvage<'_> {
 
     /// Deletes all copies of a topic but the best, and returns its group. A complete copy beats a
     /// newer one that was still arriving, which may lack all plugin state and older events.
-    fn best_copy(&mut self, route: &TopicRoute, broken: &Broken) -> Result<Option<GroupId>, Fault> {
+    fn best_copy(
+        &mut self,
+        route: &TopicRoute,
+        broken: &BrokenMoves,
+    ) -> Result<Option<GroupId>, Fault> {
         let (id, name, mut copies) = (route.topic.id, &route.topic.name, Vec::new());
         for (group, adopted) in self.groups.clone() {
             let (machine, phase) = (
                 self.machine(group),
                 broken.get(&(id, group)).map(|it| &it.phase),
             );
-            let has_rows = |it| {
-                machine.cursors.get(it).is_some()
-                    || machine.parked.get(it).is_some()
-                    || machine.redos.get(it).is_some()
+            let has_rows = |subscription| {
+                machine.cursors.get(subscription).is_some()
+                    || machine.parked.get(subscription).is_some()
+                    || machine.redos.get(subscription).is_some()
             };
-            if machine.topic_figures(id).is_some() || subscriptions(route).any(has_rows) {
+            if machine.topic_stats(id).is_some() || subscriptions(route).any(has_rows) {
                 let is_complete =
                     !matches!(phase, Some(Phase::Arriving(it)) if it.stage != TopicStage::Finish);
                 let is_served = !matches!(phase, Some(Phase::Leaving(_)));
-                copies.push((
+                let last = machine.topics.last(id);
+                copies.push(Candidate {
                     is_complete,
-                    machine.topics.last(id),
+                    last,
                     is_served,
                     adopted,
                     group,
-                ));
+                });
             }
         }
         copies.sort_unstable();
-        let Some((is_complete, last, .., best)) = copies.pop() else {
+        let Some(Candidate {
+            is_complete,
+            last,
+            group: best,
+            ..
+        }) = copies.pop()
+        else {
             return Ok(None);
         };
         if !is_complete {
@@ -245,7 +268,13 @@ impl Salvage<'_> {
                 ),
             );
         }
-        for (_, newest, _, adopted, group) in copies {
+        for Candidate {
+            last: newest,
+            adopted,
+            group,
+            ..
+        } in copies
+        {
             if newest > last {
                 self.report(
                     "move_incomplete",
@@ -257,9 +286,9 @@ impl Salvage<'_> {
                     ),
                 );
             }
-            self.step(group, |it| {
-                it.change(leaves(route, best, adopted))?;
-                delete_frozen(it, id)
+            self.step(group, |machine| {
+                machine.change(leave_change(route, best, adopted))?;
+                delete_frozen(machine, id)
             })?;
         }
         Ok(Some(best))
@@ -270,7 +299,7 @@ fn subscriptions(route: &TopicRoute) -> impl Iterator<Item = SubscriptionId> {
     route.subscriptions.values().map(|it| it.id)
 }
 
-fn leaves(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
+fn leave_change(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
     Change::TopicLeaves {
         id: route.topic.id,
         subscriptions: subscriptions(route).collect(),
@@ -288,7 +317,7 @@ fn delete_frozen(machine: &mut Machine<dyn Tables>, id: TopicId) -> Result<(), F
 /// Gives a topic the retention, cursors and migrations that the catalog says it has.
 fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<(), Fault> {
     let (topic, retention) = (route.topic.id, route.topic.settings.config.retention());
-    if retention != Retention::default() || machine.topic_figures(topic).is_some() {
+    if retention != Retention::default() || machine.topic_stats(topic).is_some() {
         machine.change(Change::TopicKeeps {
             id: topic,
             retention,
@@ -296,7 +325,7 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
     }
     for subscription in route.subscriptions.values() {
         let (id, settings) = (subscription.id, &subscription.settings);
-        let deleted = keys::numbered(keys::GONE, id.0);
+        let deleted = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
         if machine.tables.get(&deleted)?.is_some() {
             machine.tables.remove(&deleted);
         }

@@ -9,45 +9,48 @@ use millrace_model::base::id::KeyId;
 use millrace_model::tables::{SEQUENCE_KEY_BYTES, SEQUENCES};
 use millrace_model::{Lane, Name, QueueId, Revision, SubscriptionId, Timestamp, TopicId};
 
-/// The state of the group.
 pub(crate) const STATE: &[u8] = &[GROUP_STATE];
 
-/// The components that have not come as a whole.
-pub(crate) const ARRIVING: &[u8] = &[COMPONENT];
+/// The list of incomplete component uploads.
+pub(crate) const UPLOADS: &[u8] = &[COMPONENT];
 
 /// The format version of the cluster, in group 0 only. Without this row it is the first version.
 pub(crate) const VERSION: &[u8] = &[CLUSTER];
 
-/// The row of the cluster's layout.
 pub(crate) const LAYOUT: &[u8] = &[CLUSTER, b'l'];
 
 /// The row of the cluster's restore and hold, in every group.
 pub(crate) const RECOVERY: &[u8] = &[CLUSTER, b'r'];
 
-/// The range of all rows of one kind.
-pub(crate) fn all(tag: u8) -> ([u8; 1], [u8; 1]) {
-    ([tag], [tag + 1])
+/// Returns the key range of all rows of one kind.
+pub(crate) fn tag_range(tag: u8) -> ([u8; 1], [u8; 1]) {
+    ([tag], after_tag(tag))
 }
 
-/// A key of a tag and a number.
+/// Returns the first key after all rows of one kind.
+pub(crate) fn after_tag(tag: u8) -> [u8; 1] {
+    [tag + 1]
+}
+
+/// A time and the sequence of an entry: the sort key of a queue's time indexes.
+pub(crate) type TimeKey = (Timestamp, u64);
+
+/// Builds a key from a tag and an id.
 pub(crate) fn numbered(tag: u8, id: u32) -> [u8; 5] {
     let mut key = [tag; 5];
     key[1..].copy_from_slice(&id.to_be_bytes());
     key
 }
 
-/// The number in a key that begins as those of [`numbered`] do.
+/// Reads the id that follows a key's tag.
 pub(crate) fn number(key: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(*key.get(1..)?.first_chunk()?))
 }
 
-/// A key of a tag, a number and a sequence. [`SEQUENCES`] lists every tag of such keys: tables keep
-/// neighbours together.
+/// Builds a key from a tag, an id and a sequence. The tag must be in [`SEQUENCES`], for which the
+/// tables store neighbouring rows together.
 pub(crate) fn sequenced(tag: u8, id: u32, sequence: u64) -> [u8; SEQUENCE_KEY_BYTES] {
-    debug_assert!(
-        SEQUENCES.contains(&tag),
-        "what is said to be a sequence is one"
-    );
+    debug_assert!(SEQUENCES.contains(&tag), "the tag is listed in SEQUENCES");
     pair(tag, id, sequence)
 }
 
@@ -58,37 +61,31 @@ fn pair(tag: u8, id: u32, number: u64) -> [u8; SEQUENCE_KEY_BYTES] {
     key
 }
 
-/// The sequence in a key that [`sequenced`] or [`timed`] made: its last eight bytes.
+/// Reads the sequence in the last eight bytes of a key.
 pub(crate) fn sequence(key: &[u8]) -> Option<u64> {
     key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes))
 }
 
-/// The key of an entry.
 pub(crate) fn entry(queue: QueueId, sequence: u64) -> [u8; 13] {
     sequenced(ENTRY, queue.0, sequence)
 }
 
-/// The key of a parked event.
 pub(crate) fn parked(subscription: SubscriptionId, sequence: u64) -> [u8; 13] {
     sequenced(PARKED, subscription.0, sequence)
 }
 
-/// A key of a tag and a name.
 pub(crate) fn named(tag: u8, name: &Name) -> Vec<u8> {
     [&[tag], name.as_str().as_bytes()].concat()
 }
 
-/// The key of a key of a user.
 pub(crate) fn key(id: KeyId) -> [u8; 9] {
     wide(KEY, id.0)
 }
 
-/// The key of a record of a change.
-pub(crate) fn record(sequence: u64) -> [u8; 9] {
-    wide(RECORD, sequence)
+pub(crate) fn audit_record(sequence: u64) -> [u8; 9] {
+    wide(AUDIT_RECORD, sequence)
 }
 
-/// The key of a record of an alarm.
 pub(crate) fn alarm_record(number: u64) -> [u8; 9] {
     wide(ALARM_RECORD, number)
 }
@@ -99,13 +96,14 @@ fn wide(tag: u8, number: u64) -> [u8; 9] {
     key
 }
 
-/// The key of events that a topic keeps, the last of which has this sequence.
-pub(crate) fn kept(topic: TopicId, sequence: u64) -> [u8; 13] {
-    sequenced(KEPT, topic.0, sequence)
+/// Builds the key of a row of retained events, from the sequence of its last event.
+pub(crate) fn retained(topic: TopicId, sequence: u64) -> [u8; 13] {
+    sequenced(RETAINED, topic.0, sequence)
 }
 
-/// The key of an entry by a time: `b`, `d`, `r`.
-pub(crate) fn timed(tag: u8, queue: QueueId, (at, sequence): (Timestamp, u64)) -> [u8; 21] {
+/// Builds a key in one of a queue's time indexes: [`DELAY`], [`LATE`] or [`EXPIRES`].
+pub(crate) fn timed(tag: u8, queue: QueueId, time_key: TimeKey) -> [u8; 21] {
+    let (at, sequence) = time_key;
     triple(tag, queue, at.0, sequence)
 }
 
@@ -116,24 +114,21 @@ fn triple(tag: u8, queue: QueueId, number: u64, sequence: u64) -> [u8; 21] {
     key
 }
 
-/// The key of an entry that waits in its lane.
 pub(crate) fn waiting(queue: QueueId, lane: Lane, sequence: u64) -> [u8; 21] {
     triple(WAITING, queue, lane.0, sequence)
 }
 
-/// The key of an open lane.
 pub(crate) fn open_lane(queue: QueueId, lane: Lane) -> [u8; 13] {
     pair(OPEN_LANE, queue.0, lane.0)
 }
 
-/// The time and the sequence in a key that [`timed`] made.
-pub(crate) fn time_and_sequence(key: &[u8]) -> Option<(Timestamp, u64)> {
+/// Reads the time and the sequence from a key of [`timed`].
+pub(crate) fn time_and_sequence(key: &[u8]) -> Option<TimeKey> {
     let bytes = key.get(5..13)?.first_chunk()?;
     let at = Timestamp(u64::from_be_bytes(*bytes));
     Some((at, sequence(key)?))
 }
 
-/// The key of a subscription.
 pub(crate) fn subscription(topic: TopicId, id: SubscriptionId) -> [u8; 9] {
     let mut key = [SUBSCRIPTION; 9];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
@@ -141,22 +136,18 @@ pub(crate) fn subscription(topic: TopicId, id: SubscriptionId) -> [u8; 9] {
     key
 }
 
-/// The topic in a key that [`subscription`] made.
 pub(crate) fn subscription_topic(key: &[u8]) -> Option<TopicId> {
     number(key).map(TopicId)
 }
 
-/// The key of a former subscription.
 pub(crate) fn former(number: u64) -> [u8; 9] {
     wide(FORMER, number)
 }
 
-/// The key of a plugin version.
 pub(crate) fn plugin(name: &str, version: &str) -> Vec<u8> {
     [&[PLUGIN], name.as_bytes(), &[0], version.as_bytes()].concat()
 }
 
-/// The key of one chunk of a component.
 pub(crate) fn component(digest: &str, ordinal: u32) -> Vec<u8> {
     [
         &[COMPONENT],
@@ -167,48 +158,42 @@ pub(crate) fn component(digest: &str, ordinal: u32) -> Vec<u8> {
     .concat()
 }
 
-/// The digest in a key that [`component`] made.
 pub(crate) fn component_digest(key: &[u8]) -> Option<&str> {
     let digest = key.get(1..key.len().checked_sub(5)?)?;
     std::str::from_utf8(digest).ok()
 }
 
-/// The key of news: the `ordinal`th of a revision.
-pub(crate) fn news(revision: Revision, ordinal: u32) -> [u8; 13] {
-    let mut key = [NEWS; 13];
+pub(crate) fn update(revision: Revision, ordinal: u32) -> [u8; 13] {
+    let mut key = [UPDATE; 13];
     key[1..9].copy_from_slice(&revision.0.to_be_bytes());
     key[9..].copy_from_slice(&ordinal.to_be_bytes());
     key
 }
 
-/// The revision of news.
-pub(crate) fn news_revision(key: &[u8]) -> Option<Revision> {
+pub(crate) fn update_revision(key: &[u8]) -> Option<Revision> {
     let bytes = key.get(1..9)?.first_chunk()?;
     Some(Revision(u64::from_be_bytes(*bytes)))
 }
 
-/// The key of a value that a plugin remembers.
 pub(crate) fn value(space: u32, key: &str) -> Vec<u8> {
     [&numbered(VALUE, space), key.as_bytes()].concat()
 }
 
-/// The plugin's own key in a key that [`value`] made.
+/// Reads the plugin's own key from a key of [`value`].
 pub(crate) fn value_key(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(5..)?).ok()
 }
 
-/// The key of a value that expires.
 pub(crate) fn value_expires(space: u32, at: Timestamp, key: &str) -> Vec<u8> {
-    let place = pair(VALUE_EXPIRES, space, at.0);
-    [&place, key.as_bytes()].concat()
+    let prefix = pair(VALUE_EXPIRES, space, at.0);
+    [&prefix, key.as_bytes()].concat()
 }
 
-/// The plugin's own key in a key that [`value_expires`] made.
+/// Reads the plugin's own key from a key of [`value_expires`].
 pub(crate) fn expiring_key(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(SEQUENCE_KEY_BYTES..)?).ok()
 }
 
-/// The key of rows to be swept.
 pub(crate) fn sweep(kind: u8, id: u32) -> [u8; 6] {
     let mut key = [SWEEP; 6];
     key[1] = kind;

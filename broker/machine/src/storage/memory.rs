@@ -6,9 +6,8 @@ use std::ops::Bound;
 use millrace_model::tables::{KEY_BYTES_MAX, Row};
 use millrace_model::{Fault, PayloadRef, Tables};
 
-/// Rows in a map, with the count of references of each log entry. Asserts what [`Tables`] promises
-/// and what it is promised: no key is too long, a row that is inserted is new, and no reference is
-/// dropped that was not taken.
+/// Rows in a map, with a reference count for each log entry. Asserts the contract of [`Tables`]: no
+/// key is too long, an inserted row is new, and only retained references are released.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryTables {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -16,13 +15,13 @@ pub struct MemoryTables {
 }
 
 impl MemoryTables {
-    /// How many references each log entry has; those without any are left out.
+    /// Returns the reference count of each log entry that has references.
     #[must_use]
     pub fn references(&self) -> &BTreeMap<u64, u64> {
         &self.references
     }
 
-    /// All rows.
+    /// Returns all rows, sorted by key.
     #[must_use]
     pub fn rows(&self) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.rows

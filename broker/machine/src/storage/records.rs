@@ -1,4 +1,4 @@
-//! Small rows that a group holds in memory: one for each topic, parked list and other group.
+//! Small rows that are cached in memory, and written at the end of a batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -11,13 +11,12 @@ use serde::de::DeserializeOwned;
 use super::keys;
 use super::scan::{damaged, each_tagged};
 
-/// The row of one thing that has a number. A thing without a row has the default.
+/// A row that is keyed by an id. A missing row means the default value.
 pub(crate) trait Record:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned
 {
-    /// The number.
     type Id: Copy + Debug + Ord + From<u32> + Into<u32>;
-    /// First byte of its key.
+    /// The first byte of the keys.
     const TAG: u8;
     /// Name of the record in the text of a fault.
     const NAME: &str;
@@ -29,7 +28,7 @@ pub(crate) trait Record:
 
 /// All records of a kind.
 ///
-/// Invariant: between two batches the rows are as the list is, and nothing is touched.
+/// Invariant: between batches, the rows match `records`, and `touched` is empty.
 #[derive(Debug, Default)]
 pub(crate) struct Records<R: Record> {
     records: BTreeMap<R::Id, R>,
@@ -62,18 +61,17 @@ impl<R: Record> Records<R> {
         self.records.is_empty()
     }
 
-    /// What this batch has touched so far.
     pub(crate) fn touched(&self) -> impl Iterator<Item = R::Id> {
         self.touched.iter().copied()
     }
 
-    /// The record, to be changed; a new one if there is none.
+    /// Returns a record for a change, and creates it if it is missing.
     pub(crate) fn touch(&mut self, id: R::Id) -> &mut R {
         self.touched.insert(id);
         self.records.entry(id).or_default()
     }
 
-    /// The record, to be changed, if there is one.
+    /// Returns an existing record for a change.
     pub(crate) fn touch_known(&mut self, id: R::Id) -> Option<&mut R> {
         let record = self.records.get_mut(&id)?;
         self.touched.insert(id);
@@ -86,7 +84,7 @@ impl<R: Record> Records<R> {
         self.records.remove(&id)
     }
 
-    /// Ends a batch: checks and writes what it touched.
+    /// Ends a batch: checks and writes the touched records.
     pub(crate) fn finish(&mut self, tables: &mut dyn Tables) {
         for id in std::mem::take(&mut self.touched) {
             let record = &self.records[&id];
@@ -95,7 +93,7 @@ impl<R: Record> Records<R> {
         }
     }
 
-    /// Checks the rows against memory, and adds what is wrong to `violations`.
+    /// Checks the records against their rows.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,

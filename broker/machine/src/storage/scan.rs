@@ -1,4 +1,4 @@
-//! Walks over rows in steps, so that no answer of the tables is without bound.
+//! Scans rows in steps, to bound each read.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 
 use super::keys;
 
-/// Rows of one step.
+/// The rows per read.
 const STEP: usize = 1_024;
 
-/// Rows of one step where each may have [`millrace_model::limit::COMPONENT_CHUNK_BYTES`].
+/// The rows per read, if each may have [`millrace_model::limit::COMPONENT_CHUNK_BYTES`].
 const LARGE_STEP: usize = 16;
 
 /// Calls `each` with every row of `from <= key < until`, in order.
@@ -22,7 +22,7 @@ pub(crate) fn each_row(
     until: &[u8],
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    walk(tables, (from, until), STEP, each)
+    walk(tables, from, until, STEP, each)
 }
 
 /// Calls `each` with every row whose key begins with `tag`, in order.
@@ -31,7 +31,7 @@ pub(crate) fn each_tagged(
     tag: u8,
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let (from, until) = keys::all(tag);
+    let (from, until) = keys::tag_range(tag);
     each_row(tables, &from, &until, each)
 }
 
@@ -51,19 +51,20 @@ pub(crate) fn json_rows<K: Ord + Clone, V: DeserializeOwned>(
     Ok(all)
 }
 
-/// As [`each_row`], for large rows.
+/// Like [`each_row`], for large rows.
 pub(crate) fn each_large_row(
     tables: &dyn Tables,
     from: &[u8],
     until: &[u8],
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    walk(tables, (from, until), LARGE_STEP, each)
+    walk(tables, from, until, LARGE_STEP, each)
 }
 
 fn walk(
     tables: &dyn Tables,
-    (from, until): (&[u8], &[u8]),
+    from: &[u8],
+    until: &[u8],
     step: usize,
     mut each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
@@ -71,7 +72,7 @@ fn walk(
     loop {
         let rows = tables.scan(&from, until, step)?;
         rows.iter().try_for_each(|(key, value)| each(key, value))?;
-        // A short step was the last: another one would walk over what was removed behind it.
+        // A short read was the last. Another one would only walk over tombstones.
         if rows.len() < step {
             return Ok(());
         }
@@ -79,12 +80,12 @@ fn walk(
     }
 }
 
-/// The first key behind `key`.
+/// Returns the smallest key after `key`.
 pub(crate) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-/// The fault of a row whose key or value is not as it was written.
+/// Builds the fault for a damaged or missing row.
 pub(crate) fn damaged(what: &str) -> Fault {
     Fault::new(
         &format!("read the row of {what}"),

@@ -1,10 +1,10 @@
-//! The audit of topics and of the events that they keep.
+//! Checks the invariants of topics and their retained events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::{Fault, SubscriptionId, Tables, TopicId};
 
-use super::{Kept, Topic, Topics};
+use super::{EventRow, Topic, Topics};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
@@ -16,9 +16,9 @@ impl Topics {
     ) -> Result<(), Fault> {
         self.topics.audit(tables, violations)?;
         let topics = self.topics.iter();
-        let due = topics.filter_map(|(id, topic)| Some((topic.due(self.needed(id))?, id)));
-        if due.collect::<BTreeSet<_>>() != self.due || !self.fresh.is_empty() {
-            violations.push("the index of what topics give up is not what they say".to_owned());
+        let due = topics.filter_map(|(id, topic)| Some((topic.due(self.pinned(id))?, id)));
+        if due.collect::<BTreeSet<_>>() != self.due || !self.pending.is_empty() {
+            violations.push("the due index of topics is out of date".to_owned());
         }
         let bytes = self.topics.iter().map(|(_, topic)| topic.bytes);
         if bytes.sum::<u64>() != self.bytes {
@@ -31,9 +31,9 @@ impl Topics {
         Ok(())
     }
 
-    /// The first event that each subscription needs of its topic.
-    pub(crate) fn needs(&self) -> BTreeMap<(TopicId, SubscriptionId), u64> {
-        let topics = self.needed.iter();
+    /// Returns the first event that each subscription pins.
+    pub(crate) fn pins(&self) -> BTreeMap<(TopicId, SubscriptionId), u64> {
+        let topics = self.pinned.iter();
         let all = topics.flat_map(|(topic, all)| {
             let all = all.iter();
             all.map(|(id, first)| ((*topic, *id), *first))
@@ -41,15 +41,14 @@ impl Topics {
         all.collect()
     }
 
-    /// Whether a topic keeps the event of this sequence.
-    pub(crate) fn keeps(&self, id: TopicId, sequence: u64) -> bool {
+    pub(crate) fn retains(&self, id: TopicId, sequence: u64) -> bool {
         let topic = self.topics.get(id);
         topic.is_some_and(|topic| (topic.first..=topic.last).contains(&sequence))
     }
 }
 
 impl Topic {
-    /// The rows hold each kept event once, in order.
+    /// Checks that the rows hold each retained event once, in order.
     fn violation_of_rows(
         &self,
         tables: &dyn Tables,
@@ -57,9 +56,9 @@ impl Topic {
     ) -> Result<Option<&'static str>, Fault> {
         let (mut next, mut bytes, mut at) = (self.first, 0, self.oldest);
         let mut found = None;
-        let (from, until) = (keys::kept(id, self.first), keys::kept(id, u64::MAX));
+        let (from, until) = (keys::retained(id, self.first), keys::retained(id, u64::MAX));
         each_row(tables, &from, &until, |key, value| {
-            let row = Kept::decode(value)?;
+            let row = EventRow::decode(value)?;
             let last = keys::sequence(key).ok_or_else(|| damaged("events of a topic"))?;
             if next + row.len() != last + 1 {
                 found = Some("its rows have a gap");

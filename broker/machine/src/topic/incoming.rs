@@ -4,12 +4,13 @@
 use millrace_model::base::row;
 use millrace_model::{Fault, PayloadRef, Tables, Timestamp, TopicId};
 
-use super::{Kept, Topic, Topics};
+use super::{EventRow, Topic, Topics};
 use crate::storage::keys;
 use crate::storage::records::Record;
 
 impl Topics {
-    /// Continues the topic that another group has stored as `value`, without its events so far.
+    /// Creates an empty topic that continues the sequences of `value`, the topic's row in the
+    /// source.
     pub(crate) fn continue_topic(&mut self, id: TopicId, value: &[u8]) -> Result<(), Fault> {
         let topic: Topic = row::decode(Topic::NAME, value)?;
         *self.topics.touch(id) = Topic {
@@ -20,22 +21,24 @@ impl Topics {
         Ok(())
     }
 
-    /// Adds the row that ends with the event `last`. False if retention has already passed it.
+    /// Adds the row that ends with the event `last`. Returns `false` if retention has passed it.
     pub(crate) fn prepend(
         &mut self,
         tables: &mut dyn Tables,
-        (id, last): (TopicId, u64),
-        (mut row, places): (Kept, &[PayloadRef]),
+        id: TopicId,
+        last: u64,
+        mut row: EventRow,
+        payloads: &[PayloadRef],
         latest: Timestamp,
     ) -> bool {
         let topic = self.topics.touch(id);
         if topic.first != last + 1 || topic.retention.bytes == 0 {
             return false;
         }
-        row.relocate(places);
+        row.relocate(payloads);
         row.at = row.at.min(latest);
-        tables.insert(&keys::kept(id, last), row.encode());
-        places.iter().for_each(|it| tables.retain(*it, 1));
+        tables.insert(&keys::retained(id, last), row.encode());
+        payloads.iter().for_each(|it| tables.retain(*it, 1));
         topic.first -= row.len();
         topic.bytes += row.bytes();
         topic.oldest = row.at;

@@ -1,25 +1,34 @@
-//! Questions about the events that a topic keeps.
+//! Reads and searches the retained events of a topic.
 
 use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
 use millrace_model::{Decisions, Fault, Revision, Tables, Timestamp, TopicId, limit};
 
-use super::row::{EVENTS_MAX, Kept};
+use super::row::{EVENTS_MAX, EventRow};
 use super::{Topic, Topics};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// Most rows that a search by id looks at for one question, a few milliseconds: batches wait
-/// meanwhile.
+/// The maximum rows that one search by id reads. This takes a few milliseconds, during which
+/// batches wait.
 const SEARCHED_ROWS_MAX: usize = 4_096;
 
-/// Sequences that a search looks at in one step.
+/// The sequences per scan of a search.
 const SEARCHED_STEP: u64 = 1_024;
 
-/// A row with the sequence of its first event.
-pub(super) type Numbered = (u64, Kept);
+struct EventPage {
+    events: Vec<KeptEvent>,
+    /// Where the next page starts, unless this is the last one.
+    next: Option<u64>,
+}
+
+/// A row with the sequence of its first event, which the row does not store.
+pub(super) struct NumberedRow {
+    pub(super) first: u64,
+    pub(super) row: EventRow,
+}
 
 impl Topics {
-    /// Some of the events that a topic keeps.
+    /// Returns up to `limit` of the selected events.
     pub(crate) fn page(
         &self,
         tables: &dyn Tables,
@@ -28,7 +37,7 @@ impl Topics {
         limit: usize,
     ) -> Result<KeptEvents, Fault> {
         let topic = self.topics.get(id).cloned().unwrap_or_default();
-        let (events, next) = match wanted {
+        let EventPage { events, next } = match wanted {
             EventsWanted::From(sequence) => topic.events_from(tables, id, sequence, limit)?,
             EventsWanted::Since(at) => {
                 let first = topic.first_since(tables, id, at)?;
@@ -39,7 +48,7 @@ impl Topics {
                 topic.events_from(tables, id, first, limit)?
             }
             EventsWanted::WithId { id_crc, before } => {
-                topic.search(tables, id, (id_crc, before), limit)?
+                topic.search(tables, id, id_crc, before, limit)?
             }
         };
         Ok(KeptEvents {
@@ -49,76 +58,74 @@ impl Topics {
             last: topic.last,
         })
     }
-}
 
-impl Topics {
-    /// What became of an event; `None` when the topic does not keep it.
+    /// Returns all decisions about an event, or `None` if it is not retained.
     pub(crate) fn decisions(
         &self,
         tables: &dyn Tables,
         id: TopicId,
         sequence: u64,
     ) -> Result<Option<Vec<Decisions>>, Fault> {
-        let found = self.row_of(tables, id, sequence)?;
-        Ok(found.map(|(first, row)| row.decisions(place(first, sequence))))
+        let found = self.read_row(tables, id, sequence)?;
+        Ok(found.map(|NumberedRow { first, row }| row.decisions(position(first, sequence))))
     }
 
-    /// What a subscription made of events: of those that it took.
+    /// Returns a subscription's recorded outputs for a range of events, omitting those that it did
+    /// not match.
     pub(crate) fn made(
         &self,
         tables: &dyn Tables,
         wanted: &MadeWanted,
     ) -> Result<MadeEvents, Fault> {
         let topic = self.topics.get(wanted.topic).cloned().unwrap_or_default();
-        let most = wanted.limit.min(limit::PAGE_ITEMS_MAX);
+        let max = wanted.limit.min(limit::PAGE_ITEMS_MAX);
         let from = wanted.from.max(topic.first);
-        let next = from.saturating_add(most.into()).min(topic.last + 1);
+        let next = from.saturating_add(max.into()).min(topic.last + 1);
         let mut events = Vec::new();
-        for row in topic.rows_from(tables, wanted.topic, from, most as usize)? {
-            let kept = kept_events(&row).filter(|event| (from..next).contains(&event.sequence));
-            events.extend(kept.filter_map(|event| {
-                let place = place(row.0, event.sequence);
-                Some((event, row.1.made_by(place, wanted.subscription)?))
+        for numbered in topic.rows_from(tables, wanted.topic, from, max as usize)? {
+            let in_range =
+                events_of(&numbered).filter(|event| (from..next).contains(&event.sequence));
+            events.extend(in_range.filter_map(|event| {
+                let position = position(numbered.first, event.sequence);
+                Some((event, numbered.row.made_by(position, wanted.subscription)?))
             }));
         }
         let next = next.max(from);
         Ok(MadeEvents { events, next })
     }
 
-    /// The row of an event, if the topic keeps it.
-    pub(super) fn row_of(
+    /// Reads the row of an event, if it is retained.
+    pub(super) fn read_row(
         &self,
         tables: &dyn Tables,
         id: TopicId,
         sequence: u64,
-    ) -> Result<Option<Numbered>, Fault> {
+    ) -> Result<Option<NumberedRow>, Fault> {
         let topic = self.topics.get(id);
         let Some(topic) = topic.filter(|it| (it.first..=it.last).contains(&sequence)) else {
             return Ok(None);
         };
-        let found = rows(tables, id, (sequence, topic.last), 1)?
+        let found = read_rows(tables, id, sequence, topic.last, 1)?
             .into_iter()
             .next();
-        let found = found.filter(|(first, _)| *first <= sequence);
+        let found = found.filter(|it| it.first <= sequence);
         found.map(Some).ok_or_else(|| damaged("events of a topic"))
     }
-}
 
-impl Topics {
-    /// The first event of the row that has this one; the event itself if it is still to come.
+    /// Returns the first sequence in the row of an event, or `sequence` if it is not retained.
     pub(crate) fn row_start(
         &self,
         tables: &dyn Tables,
         id: TopicId,
         sequence: u64,
     ) -> Result<u64, Fault> {
-        let found = self.row_of(tables, id, sequence)?;
-        Ok(found.map_or(sequence, |(first, _)| first))
+        let found = self.read_row(tables, id, sequence)?;
+        Ok(found.map_or(sequence, |it| it.first))
     }
 }
 
-/// The place of an event in the row whose first event is `first`.
-pub(super) fn place(first: u64, sequence: u64) -> u32 {
+/// Returns the position of an event in the row that starts at `first`.
+pub(super) fn position(first: u64, sequence: u64) -> u32 {
     u32::try_from(sequence - first).expect("a row has few events")
 }
 
@@ -129,47 +136,51 @@ impl Topic {
         id: TopicId,
         from: u64,
         limit: usize,
-    ) -> Result<(Vec<KeptEvent>, Option<u64>), Fault> {
+    ) -> Result<EventPage, Fault> {
         let from = from.max(self.first);
         let found = self.rows_from(tables, id, from, limit)?;
-        let events = found.iter().flat_map(kept_events);
+        let events = found.iter().flat_map(events_of);
         let events = events.filter(|event| event.sequence >= from).take(limit);
         let events: Vec<_> = events.collect();
         let next = events.last().map_or(from, |event| event.sequence + 1);
-        Ok((events, (next <= self.last).then_some(next)))
+        Ok(EventPage {
+            events,
+            next: (next <= self.last).then_some(next),
+        })
     }
 
-    /// The rows with the events from `from` on, so many of them. The first row may begin earlier,
-    /// and the last one go on.
+    /// Reads the rows that hold `limit` events from `from` on. The first and last may hold others
+    /// too.
     fn rows_from(
         &self,
         tables: &dyn Tables,
         id: TopicId,
         from: u64,
         limit: usize,
-    ) -> Result<Vec<Numbered>, Fault> {
+    ) -> Result<Vec<NumberedRow>, Fault> {
         let (mut next, end) = (from, from.saturating_add(limit as u64).min(self.last + 1));
         let mut found = Vec::new();
         while next < end {
             let left = usize::try_from(end - next).unwrap_or(limit);
-            // The fewest rows that can hold the missing events. Where rows hold few events, each
-            // scan reads as many rows as all scans before it.
-            let few = left.div_ceil(EVENTS_MAX).max(found.len()).min(left);
-            let more = rows(tables, id, (next, self.last), few)?;
+            // Start with the fewest rows that can hold the missing events. If rows turn out to be
+            // small, double the total with each scan.
+            let row_count = left.div_ceil(EVENTS_MAX).max(found.len()).min(left);
+            let more = read_rows(tables, id, next, self.last, row_count)?;
             let last = more.last().ok_or_else(|| damaged("events of a topic"))?;
-            next = last.0 + last.1.len();
+            next = last.first + last.row.len();
             found.extend(more);
         }
         Ok(found)
     }
 
-    /// The first sequence that was accepted at `at` or later; behind the last one if none was.
+    /// Returns the first sequence accepted at or after `at`, or `last + 1`.
     fn first_since(&self, tables: &dyn Tables, id: TopicId, at: Timestamp) -> Result<u64, Fault> {
         let (mut from, mut until) = (self.first, self.last + 1);
         while from < until {
             let middle = from + (until - from) / 2;
-            let found = rows(tables, id, (middle, self.last), 1)?;
-            let (first, row) = found.first().ok_or_else(|| damaged("events of a topic"))?;
+            let found = read_rows(tables, id, middle, self.last, 1)?;
+            let NumberedRow { first, row } =
+                found.first().ok_or_else(|| damaged("events of a topic"))?;
             if row.at < at {
                 from = first + row.len();
             } else {
@@ -179,8 +190,7 @@ impl Topic {
         Ok(from)
     }
 
-    /// The first sequence that was accepted at `revision` of the catalog or a later one; behind the
-    /// last one if none was.
+    /// Returns the first sequence accepted at or after a catalog revision, or `last + 1`.
     fn first_following(
         &self,
         tables: &dyn Tables,
@@ -190,9 +200,10 @@ impl Topic {
         let (mut from, mut until) = (self.first, self.last + 1);
         while from < until {
             let middle = from + (until - from) / 2;
-            let found = rows(tables, id, (middle, self.last), 1)?;
-            let (first, row) = found.first().ok_or_else(|| damaged("events of a topic"))?;
-            match row.before(revision) {
+            let found = read_rows(tables, id, middle, self.last, 1)?;
+            let NumberedRow { first, row } =
+                found.first().ok_or_else(|| damaged("events of a topic"))?;
+            match row.count_before(revision) {
                 0 => until = *first,
                 before if before == row.len() => from = first + before,
                 before => return Ok(first + before),
@@ -201,27 +212,28 @@ impl Topic {
         Ok(from)
     }
 
-    /// Looks for an id from new to old.
+    /// Searches for events with an id's checksum below the sequence `before`, newest first.
     fn search(
         &self,
         tables: &dyn Tables,
         id: TopicId,
-        (id_crc, before): ([u8; 4], u64),
+        id_crc: [u8; 4],
+        before: u64,
         limit: usize,
-    ) -> Result<(Vec<KeptEvent>, Option<u64>), Fault> {
+    ) -> Result<EventPage, Fault> {
         let mut end = before.min(self.last + 1);
-        let (mut events, mut looked_at) = (Vec::new(), 0);
-        while end > self.first && looked_at < SEARCHED_ROWS_MAX {
+        let (mut events, mut rows_read) = (Vec::new(), 0);
+        while end > self.first && rows_read < SEARCHED_ROWS_MAX {
             let from = end.saturating_sub(SEARCHED_STEP).max(self.first);
-            // The row of the last one may end behind it.
+            // The row of the last event may extend beyond it.
             let last = self.last.min(end + EVENTS_MAX as u64);
-            let found = rows(tables, id, (from, last), usize::MAX)?;
-            looked_at += found.len();
-            for row in found.iter().rev() {
-                let ids = row.1.id_crcs().rev();
-                let both = kept_events(row).rev().zip(ids);
-                let here = |event: &KeptEvent| (from..end).contains(&event.sequence);
-                let same = both.filter(|(event, crc)| *crc == id_crc && here(event));
+            let found = read_rows(tables, id, from, last, usize::MAX)?;
+            rows_read += found.len();
+            for numbered in found.iter().rev() {
+                let ids = numbered.row.id_crcs().rev();
+                let with_ids = events_of(numbered).rev().zip(ids);
+                let is_in_range = |event: &KeptEvent| (from..end).contains(&event.sequence);
+                let same = with_ids.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
                 events.extend(same.map(|(event, _)| event));
             }
             end = from;
@@ -231,28 +243,35 @@ impl Topic {
                 break;
             }
         }
-        Ok((events, (end > self.first).then_some(end)))
+        Ok(EventPage {
+            events,
+            next: (end > self.first).then_some(end),
+        })
     }
 }
 
-/// The rows with the events of these sequences, both ends included; at most so many.
-fn rows(
+/// Reads up to `limit` rows that end within `first..=last`.
+fn read_rows(
     tables: &dyn Tables,
     id: TopicId,
-    (first, last): (u64, u64),
+    first: u64,
+    last: u64,
     limit: usize,
-) -> Result<Vec<Numbered>, Fault> {
-    let (from, until) = (keys::kept(id, first), keys::kept(id, last + 1));
+) -> Result<Vec<NumberedRow>, Fault> {
+    let (from, until) = (keys::retained(id, first), keys::retained(id, last + 1));
     let rows = tables.scan(&from, &until, limit)?.into_iter();
     let numbered = rows.map(|(key, value)| {
-        let row = Kept::decode(&value)?;
+        let row = EventRow::decode(&value)?;
         let last = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))?;
-        Ok(((last + 1).saturating_sub(row.len()), row))
+        let first = (last + 1).saturating_sub(row.len());
+        Ok(NumberedRow { first, row })
     });
     numbered.collect()
 }
 
-fn kept_events((first, row): &Numbered) -> impl DoubleEndedIterator<Item = KeptEvent> {
+fn events_of(
+    NumberedRow { first, row }: &NumberedRow,
+) -> impl DoubleEndedIterator<Item = KeptEvent> {
     let payloads = row.payloads().enumerate();
     payloads.map(move |(ordinal, payload)| KeptEvent {
         sequence: first + ordinal as u64,
@@ -271,15 +290,15 @@ mod tests {
     use super::*;
     use crate::MemoryTables;
 
-    /// Counts how often rows are asked for, and how many are given.
+    /// Counts the scans, and the rows that they return.
     #[derive(Default)]
-    struct Counted {
+    struct CountingTables {
         tables: MemoryTables,
         scans: Cell<usize>,
         rows: Cell<usize>,
     }
 
-    impl Tables for Counted {
+    impl Tables for CountingTables {
         fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
             self.tables.get(key)
         }
@@ -312,26 +331,26 @@ mod tests {
         }
     }
 
-    /// A topic of 100,000 events, so many in each row; how often rows are read for a page of 1,000
-    /// from the middle, and how many.
-    fn page_of(events_a_row: u32) -> (usize, usize) {
-        let (id, mut tables) = (TopicId(1), Counted::default());
-        let last = 100_000 / u64::from(events_a_row) * u64::from(events_a_row);
-        for index in 1..=last / u64::from(events_a_row) {
-            let mut row = Kept::new(index, Timestamp(index));
-            for offset in 0..events_a_row {
+    /// Reads 1,000 of a topic's 100,000 events, and returns the numbers of scans and of rows read.
+    fn page_of(events_per_row: u32) -> (usize, usize) {
+        let (id, mut tables) = (TopicId(1), CountingTables::default());
+        let last = 100_000 / u64::from(events_per_row) * u64::from(events_per_row);
+        for index in 1..=last / u64::from(events_per_row) {
+            let mut row = EventRow::new(index, Timestamp(index));
+            for offset in 0..events_per_row {
                 let len = 1;
                 let payload = PayloadRef { index, offset, len };
                 row.push(payload, [0; 4], Decisions::default());
             }
-            let key = keys::kept(id, index * u64::from(events_a_row));
+            let key = keys::retained(id, index * u64::from(events_per_row));
             tables.insert(&key, row.encode());
         }
         let topic = Topic {
             last,
             ..Topic::default()
         };
-        let (events, next) = topic.events_from(&tables, id, 5_001, 1_000).expect("rows");
+        let EventPage { events, next } =
+            topic.events_from(&tables, id, 5_001, 1_000).expect("rows");
         let sequences: Vec<u64> = events.iter().map(|event| event.sequence).collect();
         assert_eq!(sequences, (5_001..=6_000).collect::<Vec<_>>());
         assert_eq!(next, Some(6_001));

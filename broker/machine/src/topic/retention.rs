@@ -1,69 +1,72 @@
-//! Retention of topics: drops events that are too old, too many, or in the way of queues on a full
-//! disk.
+//! Drops retained events that are too old, exceed the size limit, or take disk space that queues
+//! need.
 
 use std::cmp::Reverse;
 
 use millrace_model::config::topic::Retention;
 use millrace_model::{Fault, Tables, Timestamp, TopicId};
 
-use super::row::{EVENTS_MAX, Kept};
+use super::row::{EVENTS_MAX, EventRow};
 use super::{Topic, Topics};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// A topic over its limit of bytes drops a further 1/`PORTION` of the limit. Otherwise every batch
-/// would have to look for the first row.
-const PORTION: u64 = 64;
+/// A topic over its size limit drops a further 1/`SLACK_DIVISOR` of the limit. Otherwise every
+/// batch would have to read the first row.
+const SLACK_DIVISOR: u64 = 64;
 
-/// Events that take as long to drop as one entry of a queue.
+/// Dropping this many events costs as much as dropping one queue entry.
 const EVENTS_PER_WORK: usize = 8;
 
-/// Most work of one row.
+/// The maximum work to drop one row.
 pub(crate) const ROW_WORK_MAX: usize = 1 + EVENTS_MAX / EVENTS_PER_WORK;
 
-/// Rows that are read at once.
+/// The rows per scan.
 const ROWS: usize = 64;
 
 /// The longest time, in milliseconds, that expired events wait to be dropped together. A tick for
 /// each event would cost a log entry each.
-const TOGETHER_MS_MAX: u64 = 60_000;
+const BATCH_DELAY_MS_MAX: u64 = 60_000;
 
 impl Topic {
-    /// When a tick has work here.
-    pub(super) fn due(&self, needed: Option<u64>) -> Option<Timestamp> {
+    /// Returns when a tick next has work in this topic.
+    pub(super) fn due(&self, pinned: Option<u64>) -> Option<Timestamp> {
         if self.is_empty() {
             return None;
         }
-        if self.is_over(needed) {
+        if self.is_over_limit(pinned) {
             return Some(Timestamp(0));
         }
-        let ms = self.allowed(needed).ms?;
-        let together = (ms / PORTION).clamp(1, TOGETHER_MS_MAX);
+        let ms = self.effective_retention(pinned).ms?;
+        let batch_delay_ms = (ms / SLACK_DIVISOR).clamp(1, BATCH_DELAY_MS_MAX);
         let end = self.oldest.plus_ms(ms);
-        let due = end.0.checked_next_multiple_of(together);
+        let due = end.0.checked_next_multiple_of(batch_delay_ms);
         Some(due.map_or(Timestamp::MAX, Timestamp))
     }
 
-    /// Drops rows from the front while `goes` holds, within `budget`. Returns the work done.
+    /// Drops rows from the front while `should_drop` holds, within `budget`. Returns the work done.
     fn drop_first(
         &mut self,
         tables: &mut dyn Tables,
         id: TopicId,
         budget: usize,
-        goes: impl Fn(&Self, &Kept) -> bool,
+        should_drop: impl Fn(&Self, &EventRow) -> bool,
     ) -> Result<usize, Fault> {
         let mut work = 0;
         while !self.is_empty() {
-            let (from, until) = (keys::kept(id, self.first), keys::kept(id, self.last + 1));
+            let (from, until) = (
+                keys::retained(id, self.first),
+                keys::retained(id, self.last + 1),
+            );
             let rows = tables.scan(&from, &until, ROWS)?;
             if rows.is_empty() {
                 return Err(damaged("events of a topic"));
             }
             for (key, value) in rows {
-                let row = Kept::decode(&value)?;
+                let row = EventRow::decode(&value)?;
                 self.oldest = row.at;
                 let more = 1 + row.payloads().len() / EVENTS_PER_WORK;
-                if work + more > budget || !goes(self, &row) {
+                if work + more > budget || !should_drop(self, &row) {
                     return Ok(work);
                 }
                 tables.remove(&key);
@@ -91,9 +94,9 @@ impl Topics {
             && due <= at
         {
             work += self.expire(tables, at, id, budget - work)?;
-            self.list(id);
+            self.update_indexes(id);
             if self.first_due() == Some((due, id)) {
-                // There is more to do than may be done now.
+                // The budget is used up.
                 break;
             }
         }
@@ -101,7 +104,7 @@ impl Topics {
         Ok(work)
     }
 
-    /// Drops the events of one topic that are too old or too many.
+    /// Drops a topic's events that are too old or exceed its size limit.
     pub(super) fn expire(
         &mut self,
         tables: &mut dyn Tables,
@@ -109,38 +112,45 @@ impl Topics {
         id: TopicId,
         budget: usize,
     ) -> Result<usize, Fault> {
-        let needed = self.needed(id);
+        let pinned = self.pinned(id);
         let topic = self.topics.touch_known(id);
-        let topic = topic.expect("what is listed is there");
-        let is_over = topic.is_over(needed);
-        let goes = |topic: &Topic, row: &Kept| {
-            let Retention { ms, bytes } = topic.allowed(needed);
-            let rest = if is_over { bytes / PORTION } else { 0 };
-            topic.bytes > bytes - rest || ms.is_some_and(|ms| row.at.plus_ms(ms) <= at)
+        let topic = topic.expect("the index is up to date");
+        let is_over_limit = topic.is_over_limit(pinned);
+        let should_drop = |topic: &Topic, row: &EventRow| {
+            let Retention { ms, bytes } = topic.effective_retention(pinned);
+            let slack = if is_over_limit {
+                bytes / SLACK_DIVISOR
+            } else {
+                0
+            };
+            topic.bytes > bytes - slack || ms.is_some_and(|ms| row.at.plus_ms(ms) <= at)
         };
-        topic.drop_first(tables, id, budget, goes)
+        topic.drop_first(tables, id, budget, should_drop)
     }
 
-    /// Drops about `bytes` of the oldest events of the topic that keeps most, with at most `budget`
-    /// of work. How much that was: nothing when no topic keeps anything but what subscriptions
-    /// still need.
-    pub(crate) fn give_way(
+    /// Drops about `bytes` of the oldest events of the largest topic, except pinned ones, within
+    /// `budget`. Returns the work done. Queues must not refuse events for lack of disk space while
+    /// topics retain some.
+    pub(crate) fn free_disk_space(
         &mut self,
         tables: &mut dyn Tables,
         bytes: u64,
         budget: usize,
     ) -> Result<usize, Fault> {
         let topics = self.topics.iter();
-        let free = topics.filter(|(id, topic)| !topic.is_needed(self.needed(*id)));
-        let most = free.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
-        let Some((id, kept)) = most.map(|(id, topic)| (id, topic.bytes)) else {
+        let free = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
+        let largest = free.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
+        let Some((id, retained_bytes)) = largest.map(|(id, topic)| (id, topic.bytes)) else {
             return Ok(0);
         };
-        let left = kept.saturating_sub(bytes);
-        let needed = self.needed(id);
-        let topic = self.topics.touch_known(id).expect("it was just looked at");
+        let left = retained_bytes.saturating_sub(bytes);
+        let pinned = self.pinned(id);
+        let topic = self
+            .topics
+            .touch_known(id)
+            .expect("the topic was just selected");
         topic.drop_first(tables, id, budget, |topic, _| {
-            topic.bytes > left && !topic.is_needed(needed)
+            topic.bytes > left && !topic.is_pinned(pinned)
         })
     }
 }

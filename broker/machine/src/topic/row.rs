@@ -1,4 +1,4 @@
-//! The row of kept events.
+//! The row of retained events, with the decisions about them.
 
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{
@@ -8,17 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::run::Run;
 
-/// Most events of one row, which has about 1.5 KiB then.
+/// The maximum events of one row, which then has about 1.5 KiB.
 pub(super) const EVENTS_MAX: usize = 128;
 
-/// A row with so many decisions, deliveries and parks takes no further event. They have about 8
-/// KiB.
+/// A row with this many decisions, deliveries and parks, about 8 KiB, takes no further event.
 const RUN_ITEMS_MAX: usize = 1_024;
 
-/// Events that one log entry brought to a topic, in order.
+/// Consecutive events of a topic from one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Kept {
-    /// The log entry.
+pub(crate) struct EventRow {
+    /// The index of the log entry.
     index: u64,
     /// When they were accepted.
     pub(super) at: Timestamp,
@@ -26,12 +25,12 @@ pub(crate) struct Kept {
     events: Vec<Event>,
     /// The decisions about the events when they were published.
     runs: Vec<Run>,
-    /// What a subscription decided about one of them later, from its parked list or as it ran over
-    /// the events, with the place of the event. That subscription's decision is the first one.
-    redriven: Vec<(u32, Decisions)>,
+    /// Later decisions from redrives, cursors and redos, each with the position of its event. The
+    /// first decision of each belongs to the subscription that made it.
+    later: Vec<(u32, Decisions)>,
 }
 
-/// An event: where its payload lies in the body of the log entry, and the CRC-32C of its id.
+/// The location of an event's payload in the log entry's body, and the CRC-32C of its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Event {
     offset: u32,
@@ -39,21 +38,21 @@ struct Event {
     id_crc: [u8; 4],
 }
 
-impl Kept {
+impl EventRow {
     pub(super) fn new(index: u64, at: Timestamp) -> Self {
         Self {
             index,
             at,
             events: Vec::new(),
             runs: Vec::new(),
-            redriven: Vec::new(),
+            later: Vec::new(),
         }
     }
 
     /// Points the row to copies of its events, which are in one log entry.
-    pub(super) fn relocate(&mut self, places: &[PayloadRef]) {
-        for (event, place) in self.events.iter_mut().zip(places) {
-            (self.index, event.offset) = (place.index, place.offset);
+    pub(super) fn relocate(&mut self, payloads: &[PayloadRef]) {
+        for (event, position) in self.events.iter_mut().zip(payloads) {
+            (self.index, event.offset) = (position.index, position.offset);
         }
     }
 
@@ -80,62 +79,73 @@ impl Kept {
         }
     }
 
-    /// What became of the event at `place`, from 0 on: first the decisions about its publish.
-    pub(super) fn decisions(&self, place: u32) -> Vec<Decisions> {
+    /// Returns all decisions about the event at `position`, those of its publish first.
+    pub(super) fn decisions(&self, position: u32) -> Vec<Decisions> {
         let mut first = 0;
         let run = self.runs.iter().find_map(|run| {
-            let own = (first..first + run.events).contains(&place);
-            let decisions = own.then(|| run.at(place - first));
+            let own = (first..first + run.events).contains(&position);
+            let decisions = own.then(|| run.at(position - first));
             first += run.events;
             decisions
         });
-        let later = self.redriven.iter().filter(|(at, _)| *at == place);
+        let later = self.later.iter().filter(|(at, _)| *at == position);
         let later = later.map(|(_, decisions)| decisions.clone());
         run.into_iter().chain(later).collect()
     }
 
-    /// What a subscription made of the event at `place`, if it took it: the last time counts.
-    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<EventOutputs> {
-        let mut later = self.redriven.iter().rev().filter(|(at, _)| *at == place);
+    /// Returns a subscription's latest output for the event at `position`, if it matched the event.
+    pub(super) fn made_by(
+        &self,
+        position: u32,
+        subscription: SubscriptionId,
+    ) -> Option<EventOutputs> {
+        let mut later = self.later.iter().rev().filter(|(at, _)| *at == position);
         let later = later.find_map(|(_, decisions)| decisions.made_by(subscription));
         later.or_else(|| {
             let mut first = 0;
             let run = self.runs.iter().find(|run| {
                 first += run.events;
-                place < first
+                position < first
             })?;
-            run.made_by(place + run.events - first, subscription)
+            run.made_by(position + run.events - first, subscription)
         })
     }
 
-    /// How many events were accepted before the group adopted this revision of the catalog.
-    pub(super) fn before(&self, revision: Revision) -> u64 {
+    /// Counts the events that were accepted before the group adopted `revision`.
+    pub(super) fn count_before(&self, revision: Revision) -> u64 {
         let earlier = self.runs.iter().take_while(|run| run.revision() < revision);
         earlier.map(|run| u64::from(run.events)).sum()
     }
 
-    /// Notes what one subscription decided about events behind their publish, with their places in
-    /// order: the last time counts.
-    pub(super) fn redrive(&mut self, decided: Vec<(u32, Decisions)>) {
-        let by = |decisions: &Decisions| decisions.made.first().map(|made| made.subscription);
-        let same = decided.first().and_then(|(_, decisions)| by(decisions));
-        let is_anew = |place| decided.binary_search_by_key(&place, |(at, _)| *at).is_ok();
-        self.redriven
-            .retain(|(at, before)| by(before) != same || !is_anew(*at));
-        self.redriven.extend(decided);
+    /// Stores later decisions of one subscription, sorted by position. They replace its earlier
+    /// ones.
+    pub(super) fn add_decisions(&mut self, decided: Vec<(u32, Decisions)>) {
+        let subscription_of =
+            |decisions: &Decisions| decisions.made.first().map(|made| made.subscription);
+        let subscription = decided
+            .first()
+            .and_then(|(_, decisions)| subscription_of(decisions));
+        let is_replaced = |position| {
+            decided
+                .binary_search_by_key(&position, |(at, _)| *at)
+                .is_ok()
+        };
+        self.later
+            .retain(|(at, before)| subscription_of(before) != subscription || !is_replaced(*at));
+        self.later.extend(decided);
     }
 
-    /// What does not hold of the decisions.
+    /// Returns the invariant that the decisions violate, if any.
     pub(super) fn violation(&self) -> Option<&'static str> {
         let events = self.runs.iter().map(|run| u64::from(run.events));
         if events.sum::<u64>() != self.len() {
             return Some("a row has decisions about more or fewer events than it has");
         }
-        let redriven = self
-            .redriven
+        let later = self
+            .later
             .iter()
             .map(|(_, decisions)| decisions.violation());
-        let mut found = self.runs.iter().map(Run::violation).chain(redriven);
+        let mut found = self.runs.iter().map(Run::violation).chain(later);
         found.find_map(|violation| violation)
     }
 
@@ -151,12 +161,10 @@ impl Kept {
         self.events.len() as u64
     }
 
-    /// The sum of the sizes of the events, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.events.iter().map(|event| u64::from(event.len)).sum()
     }
 
-    /// The stored events, in order.
     pub(crate) fn payloads(
         &self,
     ) -> impl DoubleEndedIterator<Item = PayloadRef> + ExactSizeIterator {
@@ -181,7 +189,7 @@ mod tests {
 
     use super::*;
 
-    /// What `subscriptions` decided that each deliver to a queue, which has a million entries.
+    /// Builds the decisions of `subscriptions` that each deliver to a queue with a million entries.
     fn decisions(subscriptions: u32, entry: u64) -> Decisions {
         let decision = |subscription| Decision {
             subscription: SubscriptionId(subscription),
@@ -202,9 +210,9 @@ mod tests {
         }
     }
 
-    /// Bytes of a row of so many events.
+    /// Returns the encoded size of a row with this many events.
     fn bytes(events: u64, decisions: impl Fn(u64) -> Decisions) -> usize {
-        let mut row = Kept::new(10_000_000, Timestamp(1_700_000_000_000));
+        let mut row = EventRow::new(10_000_000, Timestamp(1_700_000_000_000));
         for event in 0..events {
             let payload = PayloadRef {
                 index: 10_000_000,
@@ -223,7 +231,7 @@ mod tests {
         let beside = |events, subscriptions| {
             bytes(events, |event| decisions(subscriptions, event)) - bytes(events, none)
         };
-        // The figures of docs/internals/storage.md.
+        // The numbers in docs/internals/storage.md.
         let found = [(1, 1), (1, 3), (1, 10), (64, 1), (64, 3)]
             .map(|(events, count)| beside(events, count));
         assert_eq!(found, [11, 33, 111, 11, 33]);

@@ -1,4 +1,4 @@
-//! The decisions about events of one row. Neighbours with equal decisions share one copy.
+//! Run-length encodes the decisions about the events of one row.
 
 use millrace_model::messaging::decision::{Decisions, EventOutputs};
 use millrace_model::{Revision, SubscriptionId};
@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// parked list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Run {
-    /// How many events.
     pub(super) events: u32,
     /// The decisions about the first event.
     first: Decisions,
@@ -19,46 +18,53 @@ impl Run {
         Self { events: 1, first }
     }
 
-    /// Whether an event of these decisions belongs to the run, behind its last one.
+    /// Whether an event with the decisions `next` continues the run.
     pub(super) fn is_followed_by(&self, next: &Decisions) -> bool {
         let (first, events) = (&self.first, self.events);
         let entries = first
             .entries
             .iter()
-            .map(|(queue, place)| (*queue, behind(*place, events)));
-        let parked = first.parked.iter().map(|place| behind(*place, events));
+            .map(|(queue, position)| (*queue, advanced(*position, events)));
+        let parked = first
+            .parked
+            .iter()
+            .map(|position| advanced(*position, events));
         first.revision == next.revision
             && first.made == next.made
             && entries.eq(next.entries.iter().copied())
             && parked.eq(next.parked.iter().copied())
     }
 
-    /// The decisions about the event at `place` of the run, from 0 on.
-    pub(super) fn at(&self, place: u32) -> Decisions {
+    /// Returns the decisions about the event at `position` in the run.
+    pub(super) fn at(&self, position: u32) -> Decisions {
         let mut decisions = self.first.clone();
         let entries = decisions.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut decisions.parked) {
-            *sequence = behind(*sequence, place);
+            *sequence = advanced(*sequence, position);
         }
         decisions
     }
 
-    /// What a subscription made of the event at `place` of the run, if it took it.
-    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<EventOutputs> {
+    /// Returns a subscription's output for the event at `position` in the run, if it matched.
+    pub(super) fn made_by(
+        &self,
+        position: u32,
+        subscription: SubscriptionId,
+    ) -> Option<EventOutputs> {
         let mut made = self.first.made_by(subscription)?;
         let entries = made.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut made.parked) {
-            *sequence = behind(*sequence, place);
+            *sequence = advanced(*sequence, position);
         }
         Some(made)
     }
 
-    /// The revision of the catalog that the group stood at.
+    /// Returns the catalog revision at which the events were accepted.
     pub(super) fn revision(&self) -> Revision {
         self.first.revision
     }
 
-    /// How many decisions and places it has, for the size of a row.
+    /// Counts the decisions, deliveries and parks, to estimate the size of a row.
     pub(super) fn items(&self) -> usize {
         let Decisions {
             made,
@@ -69,14 +75,14 @@ impl Run {
         1 + made.len() + entries.len() + parked.len()
     }
 
-    /// The invariant that the run violates, if any.
+    /// Returns the invariant that the run violates, if any.
     pub(super) fn violation(&self) -> Option<&'static str> {
         self.first.violation()
     }
 }
 
 /// Adds `events` to a sequence. The sequence 0 stands for an entry in another group, and stays 0.
-fn behind(sequence: u64, events: u32) -> u64 {
+fn advanced(sequence: u64, events: u32) -> u64 {
     match sequence {
         0 => 0,
         known => known + u64::from(events),
@@ -99,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_goes_on_while_each_event_goes_one_place_behind_the_last() {
+    fn a_run_continues_while_all_sequences_are_consecutive() {
         let mut run = Run::new(decisions(&[7, 0], &[3]));
         assert!(!run.is_followed_by(&decisions(&[7, 0], &[3])));
         assert!(!run.is_followed_by(&decisions(&[8, 0], &[])));

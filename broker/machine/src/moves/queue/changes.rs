@@ -1,19 +1,19 @@
-//! A queue leaves this group, is awaited, or stays: [`crate::moves::queue`] tells the steps of a move.
+//! Applies the catalog updates that begin, cancel and end a queue move.
 
 use millrace_model::log::command::CarriedTo;
 use millrace_model::{
     Fault, Feature, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
 };
 
-use super::{Awaited, Away, Onward};
+use super::{AwaitedQueue, Departed, DepartedRow};
 use crate::Machine;
-use crate::messaging::outbox::Outgoing;
+use crate::messaging::outbox::OutboxRow;
 use crate::queue::{Queue, Settings};
 use crate::storage::keys;
 
 impl Machine<dyn Tables> {
-    /// A queue leaves: from here on it is frozen.
-    pub(crate) fn queue_leaves(
+    /// Freezes a queue in the source group.
+    pub(crate) fn freeze_queue(
         &mut self,
         id: QueueId,
         to: GroupId,
@@ -26,19 +26,19 @@ impl Machine<dyn Tables> {
         if !self.format.has(Feature::CompleteMoves) {
             self.redrives.remove(&mut self.tables, id);
         }
-        let onward = Onward {
+        let record = DepartedRow {
             to,
             revision,
-            leaves: true,
+            is_frozen: true,
         };
         let frozen = Some(queue);
         self.moves
-            .put(&mut self.tables, id, Away { onward, frozen });
+            .insert_departed(&mut self.tables, id, Departed { record, frozen });
         Ok(())
     }
 
-    /// A queue will be handed over to this group, where it may have been before.
-    pub(crate) fn queue_awaited(
+    /// Prepares the target group for a queue, which may have been here before.
+    pub(crate) fn await_queue(
         &mut self,
         id: QueueId,
         settings: &Settings,
@@ -51,83 +51,82 @@ impl Machine<dyn Tables> {
         );
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
-        let awaited = Awaited { from, revision };
-        self.moves.expect(&mut self.tables, id, awaited);
+        let awaited = AwaitedQueue { from, revision };
+        self.moves.insert_awaited(&mut self.tables, id, awaited);
     }
 
-    /// A queue that was awaited stays where it is.
-    pub(crate) fn queue_stays(&mut self, id: QueueId) {
-        if self.moves.arrive(&mut self.tables, id).is_some() {
+    /// Cancels the wait for a queue.
+    pub(crate) fn cancel_awaited(&mut self, id: QueueId) {
+        if self.moves.remove_awaited(&mut self.tables, id).is_some() {
             self.tables
                 .remove(&keys::numbered(keys::QUEUE_CONFIG, id.0));
         }
     }
 
-    /// A queue was handed over: its rows go, and what still comes is sent on.
-    pub(crate) fn queue_left(&mut self, id: QueueId, revision: Revision) {
-        let Some(mut away) = self.moves.take(&mut self.tables, id) else {
+    /// Sweeps the source's rows after a move. Later deliveries are still forwarded.
+    pub(crate) fn finish_departure(&mut self, id: QueueId, revision: Revision) {
+        let Some(mut departed) = self.moves.remove_departed(&mut self.tables, id) else {
             return;
         };
-        if away.onward.revision == revision
-            && let Some(frozen) = away.frozen.take()
+        if departed.record.revision == revision
+            && let Some(frozen) = departed.frozen.take()
         {
             self.sweep_queue(id, frozen);
-            away.onward.leaves = false;
+            departed.record.is_frozen = false;
         }
-        self.moves.put(&mut self.tables, id, away);
+        self.moves.insert_departed(&mut self.tables, id, departed);
     }
 
     /// Cleans up after a deleted queue that has left this group or is awaited here.
-    pub(crate) fn forget_move(&mut self, id: QueueId) {
-        let away = self.moves.take(&mut self.tables, id);
-        if let Some(frozen) = away.and_then(|away| away.frozen) {
+    pub(crate) fn drop_move(&mut self, id: QueueId) {
+        let departed = self.moves.remove_departed(&mut self.tables, id);
+        if let Some(frozen) = departed.and_then(|departed| departed.frozen) {
             self.sweep_queue(id, frozen);
         }
-        self.queue_stays(id);
+        self.cancel_awaited(id);
     }
 
-    /// Lets all rows of a queue be swept.
+    /// Removes a queue's own rows, and schedules the sweep of its entries.
     pub(crate) fn sweep_queue(&mut self, id: QueueId, mut queue: Queue) {
         self.redrives.remove(&mut self.tables, id);
         let purged = queue.purge();
-        self.sweeps.entries(&mut self.tables, id, purged.rows);
-        self.sweeps.turns(&mut self.tables, id, purged.turns);
-        self.sweeps.acked(&mut self.tables, id, purged.acked);
-        for tag in [keys::QUEUE_CONFIG, keys::QUEUE, keys::COMING] {
+        self.sweeps.add_entries(&mut self.tables, id, purged.rows);
+        self.sweeps.add_turns(&mut self.tables, id, purged.turns);
+        self.sweeps.add_acked(&mut self.tables, id, purged.acked);
+        for tag in [keys::QUEUE_CONFIG, keys::QUEUE, keys::INCOMING] {
             self.tables.remove(&keys::numbered(tag, id.0));
         }
     }
 
-    /// The refusal of a command for a queue that does not live here.
-    pub(crate) fn no_queue(&self, id: QueueId) -> Refusal {
-        if self.moves.onward(id).is_some() || self.moves.awaited_from(id).is_some() {
+    /// Returns the refusal for a queue that this group does not serve.
+    pub(crate) fn missing_queue(&self, id: QueueId) -> Refusal {
+        if self.moves.forward_to(id).is_some() || self.moves.awaited_from(id).is_some() {
             Refusal::QueueMoving(id.into())
         } else {
             Refusal::QueueNotFound(id.into())
         }
     }
 
-    /// [`Machine::no_queue`], as the outcome of a command.
+    /// Returns [`Machine::missing_queue`] as the outcome of a command.
     pub(crate) fn refuse_queue(&self, id: QueueId) -> Outcome {
-        Outcome::Refused(self.no_queue(id))
+        Outcome::Refused(self.missing_queue(id))
     }
 
-    /// Sends an event on to the group where its queue is, or comes from. The reference to the
-    /// payload is the caller's to count.
-    pub(crate) fn send_on(
+    /// Puts an event into the outbox for `group`. The caller must retain its payload.
+    pub(crate) fn send_to_group(
         &mut self,
-        to: GroupId,
+        group: GroupId,
         payload: PayloadRef,
         accepted_at: Timestamp,
-        place: CarriedTo,
+        to: CarriedTo,
     ) {
-        let outgoing = Outgoing {
+        let outgoing = OutboxRow {
             payload,
             // The target group must have adopted this revision, so that it knows the queue.
             revision: self.state.revision,
             accepted_at,
-            to: place,
+            to,
         };
-        self.outboxes.push(&mut self.tables, to, &outgoing);
+        self.outboxes.push(&mut self.tables, group, &outgoing);
     }
 }

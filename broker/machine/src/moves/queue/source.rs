@@ -1,4 +1,4 @@
-//! Hands over a queue that leaves: the frozen rows that were not taken over yet, in parts.
+//! The source's side of a queue move: reads the frozen rows in parts.
 
 use millrace_model::log::command::{Moved, Part, QueueDeparture, TakeOver};
 use millrace_model::log::outcome::Taken;
@@ -7,60 +7,63 @@ use millrace_model::{
 };
 
 use crate::Machine;
-use crate::deduplication::Deduplications;
+use crate::deduplication::{Deduplications, RecordPage};
 use crate::queue::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// A queue that leaves the group.
+/// A frozen queue that is being copied to another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// The queue.
+    /// The queue or partition.
     pub queue: QueueId,
-    /// Where it goes.
+    /// The target group.
     pub to: GroupId,
-    /// The revision that began the move; queues of one revision begin together.
+    /// The revision that began the move. Queues with the same revision move together.
     pub revision: Revision,
 }
 
-/// A part of a move that is ready to be taken over.
+/// A part of a queue move, to be proposed in the target group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Portion {
-    /// The command for the other group; its payloads are still to be read.
+pub struct MovePart {
+    /// The command, without its payloads.
     pub take_over: TakeOver,
-    /// Where they are stored here.
-    pub places: Vec<PayloadRef>,
+    /// The locations of the payloads in this group's log.
+    pub payloads: Vec<PayloadRef>,
 }
 
 impl Machine<dyn Tables> {
-    /// The queues that leave, in order of their ids.
+    /// Returns the frozen queues, sorted by id.
     pub fn departures(&self) -> impl Iterator<Item = Departure> {
-        let away = self.moves.away().iter();
-        away.filter(|(_, away)| away.frozen.is_some())
-            .map(|(queue, away)| Departure {
+        let departed = self.moves.departed().iter();
+        departed
+            .filter(|(_, departed)| departed.frozen.is_some())
+            .map(|(queue, departed)| Departure {
                 queue: *queue,
-                to: away.onward.to,
-                revision: away.onward.revision,
+                to: departed.record.to,
+                revision: departed.record.revision,
             })
     }
 
-    /// Asks the other group whether it is ready for queues that are to leave.
+    /// Builds the part that asks the target whether it is ready for these queues.
     #[must_use]
-    pub fn ask_part(&self, revision: Revision, queues: Vec<QueueId>) -> Portion {
+    pub fn ask_part(&self, revision: Revision, queues: Vec<QueueId>) -> MovePart {
         self.part(revision, Part::Ask(queues), vec![])
     }
 
-    /// The beginning of a move: all of its queues that leave.
+    /// Builds the first part of a move, which opens all of its queues in the target.
     #[must_use]
-    pub fn begin_part(&self, revision: Revision) -> Portion {
-        let queues = self.moves.away().iter();
-        let queues = queues.filter(|(_, away)| away.onward.revision == revision);
-        let leaving = queues.filter_map(|(_, away)| Some(self.leaving(away.frozen.as_ref()?)));
+    pub fn begin_part(&self, revision: Revision) -> MovePart {
+        let queues = self.moves.departed().iter();
+        let queues = queues.filter(|(_, departed)| departed.record.revision == revision);
+        let leaving = queues.filter_map(|(_, departed)| {
+            Some(self.departure_with_history(departed.frozen.as_ref()?))
+        });
         self.part(revision, Part::Begin(leaving.collect()), vec![])
     }
 
-    fn leaving(&self, frozen: &Queue) -> QueueDeparture {
-        let mut leaving = frozen.cursors();
+    fn departure_with_history(&self, frozen: &Queue) -> QueueDeparture {
+        let mut leaving = frozen.departure();
         leaving.purged_to = self.purged_to_on_leaving(leaving.queue, leaving.purged_to);
         if self.format.has(Feature::CompleteMoves) {
             let redrives = self.redrives.get(leaving.queue).cloned();
@@ -70,34 +73,37 @@ impl Machine<dyn Tables> {
         leaving
     }
 
-    /// The next part of a queue that leaves; `None` after the last one. Bounded by
+    /// Reads the part that follows `taken`, or returns `None` after the last one. Bounded by
     /// [`limit::CARRY_ROWS_MAX`] and [`limit::CARRY_BYTES_MAX`].
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
-    pub fn next_part(&self, queue: QueueId, taken: Taken) -> Result<Option<Portion>, Fault> {
-        let Some(away) = self.moves.away().get(&queue) else {
+    pub fn next_part(&self, queue: QueueId, taken: Taken) -> Result<Option<MovePart>, Fault> {
+        let Some(departed) = self.moves.departed().get(&queue) else {
             return Ok(None);
         };
-        let revision = away.onward.revision;
-        let Some(frozen) = &away.frozen else {
+        let revision = departed.record.revision;
+        let Some(frozen) = &departed.frozen else {
             return Ok(None);
         };
         Ok(match taken {
             Taken::Begin => Some(self.begin_part(revision)),
             Taken::Entries { next } | Taken::Urgent { next } | Taken::Rest { next } => {
                 let is_urgent = matches!(taken, Taken::Urgent { .. });
-                let pass = (taken != Taken::Entries { next }).then_some(is_urgent);
-                let (part, places) = self.entries_part(queue, frozen, next, pass)?;
-                Some(self.part(revision, part, places))
+                let urgent_pass = (taken != Taken::Entries { next }).then_some(is_urgent);
+                let (part, payloads) = self.entries_part(queue, frozen, next, urgent_pass)?;
+                Some(self.part(revision, part, payloads))
             }
             Taken::Acked { next } => {
-                let (part, places) = frozen.acked_part(&self.tables, next)?;
-                Some(self.part(revision, part, places))
+                let (part, payloads) = frozen.acked_part(&self.tables, next)?;
+                Some(self.part(revision, part, payloads))
             }
             Taken::Keys { after } => {
                 let scope = KeyScope::Queue(queue);
-                let (keys, is_last) = Deduplications::portion(&self.tables, scope, after)?;
+                let RecordPage {
+                    records: keys,
+                    is_last,
+                } = Deduplications::page(&self.tables, scope, after)?;
                 let part = Part::Keys {
                     queue,
                     after,
@@ -110,45 +116,50 @@ impl Machine<dyn Tables> {
         })
     }
 
-    fn part(&self, revision: Revision, part: Part, places: Vec<PayloadRef>) -> Portion {
+    fn part(&self, revision: Revision, part: Part, payloads: Vec<PayloadRef>) -> MovePart {
         let take_over = TakeOver {
             source: self.group,
             revision,
             part,
         };
-        Portion { take_over, places }
+        MovePart {
+            take_over,
+            payloads,
+        }
     }
 
-    /// The entries from `from` on: all, or by `pass` the urgent ones or the others.
+    /// Reads entries from `from` on. `urgent_pass` selects the urgent entries or the others, and
+    /// `None` selects all.
     fn entries_part(
         &self,
         queue: QueueId,
         frozen: &Queue,
         from: u64,
-        pass: Option<bool>,
+        urgent_pass: Option<bool>,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
         let tail = frozen.tail();
-        let first = pass.map_or(Ok(from), |it| frozen.next_of_pass(&self.tables, from, it))?;
+        let first =
+            urgent_pass.map_or(Ok(from), |it| frozen.next_of_pass(&self.tables, from, it))?;
         let [first, end] = [first, tail].map(|it| keys::entry(queue, it));
         let rows = self.tables.scan(&first, &end, limit::CARRY_ROWS_MAX)?;
         let mut is_last = rows.len() < limit::CARRY_ROWS_MAX;
-        let (mut entries, mut places) = (Vec::with_capacity(rows.len()), Vec::new());
+        let (mut entries, mut payloads) = (Vec::with_capacity(rows.len()), Vec::new());
         let (mut until, mut bytes) = (from, 0);
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             let entry = Entry::decode(value)?;
-            if pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry)) {
+            if urgent_pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry)) {
                 bytes += entry.payload.len as usize;
                 if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
                     is_last = false;
                     break;
                 }
-                places.push(entry.payload);
-                entries.push(frozen.moved(sequence, entry));
+                payloads.push(entry.payload);
+                entries.push(frozen.to_moved(sequence, entry));
             }
             until = sequence + 1;
         }
-        let part = match pass {
+        let part = match urgent_pass {
             Some(true) => Part::Urgent {
                 queue,
                 from,
@@ -162,12 +173,12 @@ impl Machine<dyn Tables> {
                 entries,
             },
         };
-        Ok((part, places))
+        Ok((part, payloads))
     }
 }
 
 impl Queue {
-    fn moved(&self, sequence: u64, entry: Entry) -> Moved {
+    fn to_moved(&self, sequence: u64, entry: Entry) -> Moved {
         let (marks, is_delayed) = (entry.marks(), self.is_delayed(sequence));
         Moved {
             sequence,

@@ -1,4 +1,4 @@
-//! A queue that moves here is taken over, each part of it once.
+//! The target's side of a queue move: applies each part once.
 
 use millrace_model::log::command::{MovedAcked, Part, QueueDeparture, StoredResult, TakeOver};
 use millrace_model::log::outcome::Taken;
@@ -11,12 +11,11 @@ use crate::queue::{Chunk, Queue, Rules};
 use crate::storage::keys;
 
 impl Machine<dyn Tables> {
-    /// Takes over one part of a move. Skips what arrived before, and ignores a part that follows a
-    /// gap.
+    /// Applies one part of a move. Skips duplicates, and ignores a part that follows a gap.
     pub(crate) fn take_over(
         &mut self,
         take_over: TakeOver,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let revision = take_over.revision;
         if revision > self.state.revision {
@@ -25,7 +24,7 @@ impl Machine<dyn Tables> {
         let is_urgent = matches!(take_over.part, Part::Urgent { .. });
         let taken = match take_over.part {
             Part::Ask(queues) => {
-                let taken = queues.iter().map(|id| self.taken(revision, *id));
+                let taken = queues.iter().map(|id| self.move_progress(revision, *id));
                 taken.collect()
             }
             Part::Begin(queues) => {
@@ -49,28 +48,27 @@ impl Machine<dyn Tables> {
                     from,
                     until,
                     entries: &entries,
-                    places,
+                    payloads,
                 };
-                vec![self.take_entries(revision, queue, is_urgent, &chunk)?]
+                vec![self.apply_entries(revision, queue, is_urgent, &chunk)?]
             }
             Part::Acked {
                 queue,
                 from,
                 next,
                 entries,
-            } => vec![self.take_acked(revision, queue, (from, next, &entries), places)?],
+            } => vec![self.apply_acked(revision, queue, from, next, &entries, payloads)?],
             Part::Keys {
                 queue,
                 after,
                 keys,
                 is_last,
-            } => vec![self.take_keys(revision, queue, after, (&keys, is_last))?],
+            } => vec![self.apply_keys(revision, queue, after, &keys, is_last)?],
         };
         Ok(Outcome::TakenOver(taken))
     }
 
-    /// All queues of a move begin to live here; not before everything of an earlier stay is
-    /// removed.
+    /// Opens all queues of a move, once the rows of any earlier stay here are swept.
     fn begin_queues(
         &mut self,
         revision: Revision,
@@ -87,20 +85,24 @@ impl Machine<dyn Tables> {
         for leaving in due {
             let id = leaving.queue;
             let settings = read_settings(&self.tables, id)?;
-            self.moves.arrive(&mut self.tables, id);
-            self.moves.take(&mut self.tables, id);
-            let queue = Queue::begin(leaving, Rules::new(&settings, self.conditions()), revision);
+            self.moves.remove_awaited(&mut self.tables, id);
+            self.moves.remove_departed(&mut self.tables, id);
+            let queue =
+                Queue::from_departure(leaving, Rules::new(&settings, self.conditions()), revision);
             self.queues.insert(id, queue);
             let history = leaving.history.as_ref();
             if let Some(redrives) = history.and_then(QueueRedrives::from_history) {
                 *self.redrives.touch(id) = redrives;
             }
         }
-        let taken = queues.iter().map(|it| self.taken(revision, it.queue));
+        let taken = queues
+            .iter()
+            .map(|it| self.move_progress(revision, it.queue));
         Ok(taken.collect())
     }
 
-    /// Whether nothing is left of an earlier stay: entries keep their sequences, and so their keys.
+    /// Whether no rows of an earlier stay remain. Entries keep their sequences, so keys would
+    /// collide.
     fn is_swept(&self, id: QueueId) -> bool {
         let kinds = [keys::ENTRY, keys::TURN, keys::ACKED];
         kinds
@@ -108,80 +110,83 @@ impl Machine<dyn Tables> {
             .all(|kind| self.sweeps.dead(*kind, id.0).is_none())
     }
 
-    /// How far a queue is taken over by this move.
-    fn taken(&self, revision: Revision, id: QueueId) -> Taken {
+    /// Returns the progress of a queue in this move.
+    fn move_progress(&self, revision: Revision, id: QueueId) -> Taken {
         let awaited = self.moves.awaited().get(&id);
         if awaited.is_some_and(|awaited| awaited.revision == revision) {
             let is_ready = self.is_swept(id);
             return if is_ready { Taken::Begin } else { Taken::Waits };
         }
         let queue = self.queues.get(id);
-        queue.map_or(Taken::Done, |queue| queue.taken(revision))
+        queue.map_or(Taken::Done, |queue| queue.move_progress(revision))
     }
 
-    /// Takes the entries of a pass, unless the queue is in the other pass.
-    fn take_entries(
+    /// Applies the entries of one pass, unless the queue is in the other pass.
+    fn apply_entries(
         &mut self,
         revision: Revision,
         id: QueueId,
         is_urgent: bool,
         chunk: &Chunk<'_>,
     ) -> Result<Taken, Fault> {
-        check_payloads(chunk.entries.len(), chunk.places)?;
-        let take = match (is_urgent, self.taken(revision, id)) {
-            (true, Taken::Urgent { .. }) => Queue::take_urgent,
-            (false, Taken::Entries { .. } | Taken::Rest { .. }) => Queue::take_over,
+        check_payloads(chunk.entries.len(), chunk.payloads)?;
+        let take = match (is_urgent, self.move_progress(revision, id)) {
+            (true, Taken::Urgent { .. }) => Queue::store_urgent_chunk,
+            (false, Taken::Entries { .. } | Taken::Rest { .. }) => Queue::store_chunk,
             (_, taken) => return Ok(taken),
         };
         if let Some(queue) = self.queues.touch(id) {
             take(queue, &mut self.tables, self.state.at, chunk)?;
         }
-        Ok(self.taken(revision, id))
+        Ok(self.move_progress(revision, id))
     }
 
-    fn take_acked(
+    fn apply_acked(
         &mut self,
         revision: Revision,
         id: QueueId,
-        (from, next, entries): (u64, Option<u64>, &[MovedAcked]),
-        places: &[PayloadRef],
+        from: u64,
+        next: Option<u64>,
+        entries: &[MovedAcked],
+        payloads: &[PayloadRef],
     ) -> Result<Taken, Fault> {
-        check_payloads(entries.len(), places)?;
-        if self.taken(revision, id) == (Taken::Acked { next: from })
+        check_payloads(entries.len(), payloads)?;
+        if self.move_progress(revision, id) == (Taken::Acked { next: from })
             && let Some(queue) = self.queues.touch(id)
         {
-            queue.take_over_acked(&mut self.tables, entries, places, next);
+            queue.store_moved_acked(&mut self.tables, entries, payloads, next);
         }
-        Ok(self.taken(revision, id))
+        Ok(self.move_progress(revision, id))
     }
 
-    fn take_keys(
+    fn apply_keys(
         &mut self,
         revision: Revision,
         id: QueueId,
         after: Option<[u8; 16]>,
-        (keys, is_last): (&[StoredResult], bool),
+        keys: &[StoredResult],
+        is_last: bool,
     ) -> Result<Taken, Fault> {
-        if self.taken(revision, id) == (Taken::Keys { after })
+        if self.move_progress(revision, id) == (Taken::Keys { after })
             && let Some(queue) = self.queues.touch(id)
         {
-            for kept in keys {
-                self.deduplications.keep(
+            for record in keys {
+                self.deduplications.upsert(
                     &mut self.tables,
                     &self.state,
                     KeyScope::Queue(id),
-                    kept,
+                    record,
                 )?;
             }
-            let last = keys.last().map(|kept| kept.key);
-            queue.keys_came(&mut self.tables, last, is_last);
+            let last = keys.last().map(|record| record.key);
+            queue.note_keys_arrived(&mut self.tables, last, is_last);
         }
-        Ok(self.taken(revision, id))
+        Ok(self.move_progress(revision, id))
     }
 }
 
-fn check_payloads(entries: usize, places: &[PayloadRef]) -> Result<(), Fault> {
-    if places.len() == entries {
+fn check_payloads(entries: usize, payloads: &[PayloadRef]) -> Result<(), Fault> {
+    if payloads.len() == entries {
         return Ok(());
     }
     let reason = "it has not one payload for each entry";

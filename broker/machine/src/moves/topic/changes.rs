@@ -1,4 +1,4 @@
-//! The catalog changes that move a topic. `docs/internals/topic-moves.md` has the protocol.
+//! Applies the catalog updates that move a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +6,12 @@ use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{Change, TopicStage};
 use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, TopicId};
 
-use super::{Arrival, Phase, TopicMove};
+use super::{IncomingTopic, Phase, TopicMove};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
     /// Freezes a topic, or awaits it if this group is `to`.
-    pub(crate) fn topic_leaves(
+    pub(crate) fn begin_topic_move(
         &mut self,
         id: TopicId,
         subscriptions: Vec<SubscriptionId>,
@@ -29,7 +29,7 @@ impl Machine<dyn Tables> {
             }
         }
         let phase = if to == self.group {
-            Phase::Arriving(Arrival {
+            Phase::Arriving(IncomingTopic {
                 stage: TopicStage::Begin,
                 began_at: self.state.at,
                 spaces: BTreeMap::new(),
@@ -51,7 +51,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Deletes the rows of a frozen topic. Its idempotency keys expire by themselves.
-    pub(crate) fn topic_left(&mut self, id: TopicId) {
+    pub(crate) fn finish_topic_departure(&mut self, id: TopicId) {
         let Some(TopicMove {
             subscriptions,
             phase: Phase::Leaving(to),
@@ -64,11 +64,11 @@ impl Machine<dyn Tables> {
             self.drop_cursor(subscription);
             self.redos.remove(&mut self.tables, subscription);
             if let Some(dead) = self.parked.delete(&mut self.tables, subscription) {
-                self.sweeps.parked(&mut self.tables, subscription, dead);
+                self.sweeps.add_parked(&mut self.tables, subscription, dead);
             }
         }
         let dead = self.topics.remove(&mut self.tables, id);
-        self.sweeps.kept(&mut self.tables, id, dead);
+        self.sweeps.add_retained(&mut self.tables, id, dead);
         self.topic_moves
             .set_phase(&mut self.tables, id, Phase::Left(to));
     }
@@ -85,7 +85,7 @@ impl Machine<dyn Tables> {
         match &mut change {
             _ if arrival.stage == TopicStage::Begin => {}
             Change::TopicKeeps { .. } => return self.change(change),
-            // Events that are published from now on are the cursor's, however late it starts.
+            // The cursor must see all events published from now on, however late it is created.
             Change::SubscriptionFollows { start, .. }
                 if start.is_none_or(|it| it.sequence.is_some()) =>
             {
@@ -106,9 +106,9 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Forgets the move of a topic that has arrived or is being deleted.
+    /// Removes the move record of a topic that has arrived or is being deleted.
     pub(crate) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
-        self.topic_left(id);
+        self.finish_topic_departure(id);
         let Some(moving) = self.topic_moves.remove(&mut self.tables, id) else {
             return Ok(());
         };
@@ -119,7 +119,7 @@ impl Machine<dyn Tables> {
                 .for_each(|it| self.drop_parked(it));
             return Ok(());
         };
-        self.pass_dropped(&[id])?;
+        self.skip_dropped_events(&[id])?;
         arrival
             .deferred
             .into_iter()

@@ -71,7 +71,7 @@ impl Machine<dyn Tables> {
                 scope: KeyScope::Topic(id),
                 has_left: true,
                 ..
-            } => moves.phase(*id).and_then(Phase::onward).is_none(),
+            } => moves.phase(*id).and_then(Phase::forward_to).is_none(),
             _ => false,
         }
     }

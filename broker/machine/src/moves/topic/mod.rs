@@ -1,4 +1,5 @@
-//! The topics that arrive in this group, leave it, or have left it.
+//! Moves topics between groups, and tracks the topics that are arriving, leaving or gone.
+//! `docs/internals/topic-moves.md` has the protocol.
 
 mod changes;
 mod gate;
@@ -26,16 +27,16 @@ pub(crate) struct TopicMove {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// The rows are still here, and only retention changes them.
+    /// Frozen. The rows are still here, and only retention changes them.
     Leaving(GroupId),
     Left(GroupId),
-    Arriving(Arrival),
+    Arriving(IncomingTopic),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Arrival {
+pub(crate) struct IncomingTopic {
     pub(crate) stage: TopicStage,
-    /// No copied event is younger, even if the source's clock is ahead.
+    /// An upper bound for the times of copied events, in case the source's clock is ahead.
     pub(crate) began_at: Timestamp,
     /// The owner of each state space of the source, and whether it is the space of a migration.
     pub(crate) spaces: BTreeMap<u32, (SubscriptionId, bool)>,
@@ -47,8 +48,8 @@ pub(crate) struct Arrival {
 }
 
 impl Phase {
-    /// The group that has the topic instead of this one.
-    pub(crate) fn onward(&self) -> Option<GroupId> {
+    /// Returns the target group, if the topic is leaving or has left.
+    pub(crate) fn forward_to(&self) -> Option<GroupId> {
         match self {
             Self::Leaving(to) | Self::Left(to) => Some(*to),
             Self::Arriving(_) => None,
@@ -94,9 +95,14 @@ impl TopicMoves {
         Some(&self.get(id)?.phase)
     }
 
-    /// The phase of a subscription's topic.
+    /// Returns the phase of a subscription's topic.
     pub(crate) fn phase_of(&self, id: SubscriptionId) -> Option<&Phase> {
         self.phase(*self.topics.get(&id)?)
+    }
+
+    /// Returns the group to forward a subscription's parks to, if its topic is leaving or has left.
+    pub(crate) fn forward_to(&self, id: SubscriptionId) -> Option<GroupId> {
+        self.phase_of(id)?.forward_to()
     }
 
     /// Whether rows of a subscription may be missing here so far.
@@ -104,7 +110,7 @@ impl TopicMoves {
         matches!(self.phase_of(id), Some(Phase::Arriving(_)))
     }
 
-    pub(crate) fn arrival(&self, id: TopicId) -> Option<&Arrival> {
+    pub(crate) fn arrival(&self, id: TopicId) -> Option<&IncomingTopic> {
         match self.phase(id)? {
             Phase::Arriving(arrival) => Some(arrival),
             _ => None,

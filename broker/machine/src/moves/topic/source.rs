@@ -1,4 +1,4 @@
-//! Reads a frozen topic in parts.
+//! The source's side of a topic move: reads the frozen rows in parts.
 
 use millrace_model::base::row;
 use millrace_model::log::command::{TakeTopic, TopicStage};
@@ -9,12 +9,12 @@ use millrace_model::{
 
 use super::Phase;
 use crate::Machine;
-use crate::deduplication::Deduplications;
+use crate::deduplication::{Deduplications, RecordPage};
 use crate::references::references;
 use crate::storage::keys::{self, TopicRow};
 use crate::storage::scan::{after, damaged};
 
-/// Rows of one scan. A value of a plugin can have 64 KiB.
+/// The rows per scan. Small, because a plugin's value can have 64 KiB.
 const SCAN_ROWS: usize = 64;
 
 /// The rows of a topic's subscriptions.
@@ -29,30 +29,30 @@ struct SubscriptionRows {
 #[derive(Default)]
 struct Part {
     rows: Vec<Row>,
-    places: Vec<PayloadRef>,
+    payloads: Vec<PayloadRef>,
     bytes: usize,
 }
 
 impl Part {
     /// Adds a row with its payloads, unless the part is full. The first row always fits.
     fn add(&mut self, row: Row) -> Result<bool, Fault> {
-        let mut places = Vec::new();
-        references(&row.0, &row.1, &mut |place| places.push(place))?;
+        let mut payloads = Vec::new();
+        references(&row.0, &row.1, &mut |place| payloads.push(place))?;
         self.bytes += row.0.len() + row.1.len();
-        self.bytes += places.iter().map(|it| it.len as usize).sum::<usize>();
+        self.bytes += payloads.iter().map(|it| it.len as usize).sum::<usize>();
         let fits = self.rows.is_empty()
             || (self.bytes <= limit::CARRY_BYTES_MAX && self.rows.len() < limit::CARRY_ROWS_MAX);
         if fits {
             self.rows.push(row);
-            self.places.extend(places);
+            self.payloads.extend(payloads);
         }
         Ok(fits)
     }
 }
 
 impl Machine<dyn Tables> {
-    /// The part of a move at `stage`, with the places of its payloads. `None` unless the move that
-    /// `revision` began has frozen the topic here.
+    /// Reads the part of a move at `stage`, with the locations of its payloads. Returns `None`
+    /// unless the move that `revision` began has frozen the topic here.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
@@ -75,13 +75,14 @@ impl Machine<dyn Tables> {
                 TopicStage::Keys(None)
             }
             TopicStage::Keys(after) => {
-                let (kept, is_last) =
-                    Deduplications::portion(&self.tables, KeyScope::Topic(topic), *after)?;
+                let RecordPage { records, is_last } =
+                    Deduplications::page(&self.tables, KeyScope::Topic(topic), *after)?;
                 part.rows.extend(
-                    kept.iter()
-                        .map(|it| (vec![keys::REMEMBERED], row::encode(it))),
+                    records
+                        .iter()
+                        .map(|it| (vec![keys::IDEMPOTENCY], row::encode(it))),
                 );
-                match kept.last() {
+                match records.last() {
                     Some(last) if !is_last => TopicStage::Keys(Some(last.key)),
                     _ => TopicStage::Rows(Vec::new()),
                 }
@@ -104,7 +105,7 @@ impl Machine<dyn Tables> {
             next,
             rows: part.rows,
         };
-        Ok(Some((command, part.places)))
+        Ok(Some((command, part.payloads)))
     }
 
     fn headers(&self, topic: TopicId, subscriptions: &[SubscriptionId]) -> Result<Vec<Row>, Fault> {
@@ -165,7 +166,7 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// Returns the key at which the next part starts, if any.
+    /// Adds the subscriptions' rows from the key `from` on. Returns where the next part starts.
     fn add_rows(
         &self,
         part: &mut Part,
@@ -201,8 +202,8 @@ impl Machine<dyn Tables> {
         }
         let from = first.max(before.saturating_sub(limit::CARRY_ROWS_MAX as u64));
         let rows = self.tables.scan(
-            &keys::kept(topic, from),
-            &keys::kept(topic, before),
+            &keys::retained(topic, from),
+            &keys::retained(topic, before),
             limit::CARRY_ROWS_MAX,
         )?;
         if rows.is_empty() {
@@ -213,6 +214,6 @@ impl Machine<dyn Tables> {
                 break;
             }
         }
-        Ok(TopicStage::Events(before - part.places.len() as u64))
+        Ok(TopicStage::Events(before - part.payloads.len() as u64))
     }
 }

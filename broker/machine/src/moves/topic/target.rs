@@ -1,4 +1,4 @@
-//! Stores the parts of a topic that moves here, each once.
+//! The target's side of a topic move: applies each part once.
 
 use millrace_model::base::row;
 use millrace_model::jobs::cursor::Cursor;
@@ -9,23 +9,23 @@ use millrace_model::{
     Fault, KeyScope, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId,
 };
 
-use super::{Arrival, Phase};
+use super::{IncomingTopic, Phase};
 use crate::Machine;
-use crate::messaging::parked::Parked;
+use crate::messaging::parked::ParkedRow;
 use crate::messaging::payloads::take_payloads;
 use crate::plugin_state::timers::TimerSet;
 use crate::plugin_state::values;
 use crate::storage::keys::{self, TopicRow};
 use crate::storage::scan::damaged;
-use crate::topic::Kept;
+use crate::topic::EventRow;
 
-const WHAT: &str = "a moving topic";
+const ROW_NAME: &str = "a moving topic";
 
 impl Machine<dyn Tables> {
-    pub(crate) fn take_topic(
+    pub(crate) fn apply_topic_move(
         &mut self,
         part: TakeTopic,
-        places: &[PayloadRef],
+        payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         if part.needs > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
@@ -49,7 +49,7 @@ impl Machine<dyn Tables> {
         let must_wait =
             part.stage == TopicStage::Begin && !self.is_topic_swept(id, &moving.subscriptions);
         if arrival.stage == part.stage && !must_wait {
-            self.take_part(arrival.clone(), part, places)?;
+            self.apply_topic_part(arrival.clone(), part, payloads)?;
         }
         Ok(Outcome::TopicTaken(
             self.topic_moves
@@ -58,27 +58,28 @@ impl Machine<dyn Tables> {
         ))
     }
 
-    /// Events keep their row keys, so nothing may be left of an earlier stay.
+    /// Whether no rows of an earlier stay remain. Events keep their sequences, so keys would
+    /// collide.
     fn is_topic_swept(&self, id: TopicId, subscriptions: &[SubscriptionId]) -> bool {
-        self.sweeps.dead(keys::KEPT, id.0).is_none()
+        self.sweeps.dead(keys::RETAINED, id.0).is_none()
             && subscriptions
                 .iter()
                 .all(|it| self.sweeps.dead(keys::PARKED, it.0).is_none())
     }
 
-    fn take_part(
+    fn apply_topic_part(
         &mut self,
-        mut arrival: Arrival,
+        mut arrival: IncomingTopic,
         part: TakeTopic,
-        mut places: &[PayloadRef],
+        mut payloads: &[PayloadRef],
     ) -> Result<(), Fault> {
-        self.topics.write_fresh(&mut self.tables);
+        self.topics.write_pending(&mut self.tables);
         if part.stage == TopicStage::Finish {
             return self.end_topic_move(part.topic);
         }
         arrival.stage = part.next;
         for row in &part.rows {
-            self.take_row(part.topic, &mut arrival, row, &mut places)?;
+            self.apply_row(part.topic, &mut arrival, row, &mut payloads)?;
         }
         let mut changes = Vec::new();
         if part.stage == TopicStage::Begin {
@@ -92,94 +93,109 @@ impl Machine<dyn Tables> {
             .try_for_each(|it| self.change_moving_topic(part.topic, it))
     }
 
-    fn take_row(
+    fn apply_row(
         &mut self,
         topic: TopicId,
-        arrival: &mut Arrival,
+        arrival: &mut IncomingTopic,
         (key, value): &Row,
-        places: &mut &[PayloadRef],
+        payloads: &mut &[PayloadRef],
     ) -> Result<(), Fault> {
         let id = || {
             keys::number(key)
                 .map(SubscriptionId)
-                .ok_or_else(|| damaged(WHAT))
+                .ok_or_else(|| damaged(ROW_NAME))
         };
-        let sequence = || keys::sequence(key).ok_or_else(|| damaged(WHAT));
-        match TopicRow::of(key).ok_or_else(|| damaged(WHAT))? {
+        let sequence = || keys::sequence(key).ok_or_else(|| damaged(ROW_NAME));
+        match TopicRow::of(key).ok_or_else(|| damaged(ROW_NAME))? {
             TopicRow::Header => self.topics.continue_topic(topic, value)?,
             TopicRow::ParkedList => self.parked.continue_list(id()?, value)?,
-            TopicRow::Cursor => self.take_cursor(arrival, id()?, row::decode(WHAT, value)?),
+            TopicRow::Cursor => self.apply_cursor(arrival, id()?, row::decode(ROW_NAME, value)?),
             TopicRow::Timers => {
-                let set: TimerSet = row::decode(WHAT, value)?;
+                let set: TimerSet = row::decode(ROW_NAME, value)?;
                 arrival.timer_spaces.insert(set.size.space, id()?);
-                self.take_timers(id()?, set);
+                self.apply_moved_timers(id()?, set);
             }
-            TopicRow::Value => self.take_value(arrival, key, value)?,
-            TopicRow::Redo => *self.redos.touch(id()?) = row::decode(WHAT, value)?,
+            TopicRow::Value => self.apply_value(arrival, key, value)?,
+            TopicRow::Redo => *self.redos.touch(id()?) = row::decode(ROW_NAME, value)?,
             TopicRow::Results => {
-                let kept = row::decode(WHAT, value)?;
-                self.deduplications.keep(
+                let record = row::decode(ROW_NAME, value)?;
+                self.deduplications.upsert(
                     &mut self.tables,
                     &self.state,
                     KeyScope::Topic(topic),
-                    &kept,
+                    &record,
                 )?;
             }
             TopicRow::Parked => {
-                let parked = Parked {
-                    payload: take_payloads(places, 1)?[0],
-                    ..Parked::decode(value)?
+                let parked = ParkedRow {
+                    payload: take_payloads(payloads, 1)?[0],
+                    ..ParkedRow::decode(value)?
                 };
                 self.parked
-                    .take_over(&mut self.tables, id()?, sequence()?, &parked);
+                    .insert_moved(&mut self.tables, id()?, sequence()?, &parked);
             }
             TopicRow::Events => {
-                let row = Kept::decode(value)?;
-                let own = take_payloads(places, row.payloads().len() as u32)?;
+                let row = EventRow::decode(value)?;
+                let own_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
                 if !self.topics.prepend(
                     &mut self.tables,
-                    (topic, sequence()?),
-                    (row, own),
+                    topic,
+                    sequence()?,
+                    row,
+                    own_payloads,
                     arrival.began_at,
                 ) {
                     arrival.stage = TopicStage::Finish;
                 }
             }
-            // `take_value` rebuilds these, so the source sends none.
-            TopicRow::ValueExpiry => return Err(damaged(WHAT)),
+            // `apply_value` rebuilds these, so the source sends none.
+            TopicRow::ValueExpiry => return Err(damaged(ROW_NAME)),
         }
         Ok(())
     }
 
     /// Spaces are numbered per group, so the state gets a new one, which fills as values arrive.
-    fn take_cursor(&mut self, arrival: &mut Arrival, id: SubscriptionId, mut cursor: Cursor) {
+    fn apply_cursor(
+        &mut self,
+        arrival: &mut IncomingTopic,
+        id: SubscriptionId,
+        mut cursor: Cursor,
+    ) {
         let next = cursor.migration.iter_mut().map(|it| (&mut it.size, true));
-        for (size, is_next) in next.chain([(&mut cursor.state, false)]) {
+        for (size, is_migration) in next.chain([(&mut cursor.state, false)]) {
             let old = std::mem::take(size).space;
             if old > 0 {
                 self.state.space += 1;
                 size.space = self.state.space;
-                arrival.spaces.insert(old, (id, is_next));
+                arrival.spaces.insert(old, (id, is_migration));
             }
         }
-        self.topics.need(cursor.topic, id, Some(cursor.needs));
+        self.topics.pin(cursor.topic, id, Some(cursor.needs));
         *self.cursors.touch(id) = cursor;
     }
 
-    fn take_value(&mut self, arrival: &Arrival, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let place = keys::number(key).zip(keys::value_key(key));
-        let (space, key) = place.ok_or_else(|| damaged(WHAT))?;
+    fn apply_value(
+        &mut self,
+        arrival: &IncomingTopic,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), Fault> {
+        let parts = keys::number(key).zip(keys::value_key(key));
+        let (space, key) = parts.ok_or_else(|| damaged(ROW_NAME))?;
         let write = Write {
             key: key.to_owned(),
-            value: Some(row::decode(WHAT, value)?),
+            value: Some(row::decode(ROW_NAME, value)?),
         };
         if let Some(id) = arrival.timer_spaces.get(&space) {
             return self.write_timers(*id, &[write]);
         }
-        let &(id, is_next) = arrival.spaces.get(&space).ok_or_else(|| damaged(WHAT))?;
+        let &(id, is_migration) = arrival
+            .spaces
+            .get(&space)
+            .ok_or_else(|| damaged(ROW_NAME))?;
         let cursor = self.cursors.touch(id);
         let size = match &mut cursor.migration {
-            Some(migration) if is_next => &mut migration.size,
+            Some(migration) if is_migration => &mut migration.size,
             _ => &mut cursor.state,
         };
         values::write(&mut self.tables, &mut self.state_gaps, size, &[write])

@@ -1,9 +1,9 @@
-//! The first of two passes of a move, which brings the *urgent* entries. The second pass brings the
+//! The first of a move's two passes, which copies the *urgent* entries. The second pass copies the
 //! rest in order.
 //!
-//! In a standard queue all entries but the delayed ones are urgent, so that nothing waits for
-//! those. In a queue with lanes the held entries are: once it knows them, it can deliver whatever
-//! the second pass has brought.
+//! In a standard queue, all entries except the delayed ones are urgent, so that receives do not
+//! wait for those. In a queue with lanes, the held entries are urgent: once the target knows which
+//! lanes are locked, it can deliver entries as the second pass brings them.
 
 use millrace_model::{Fault, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -13,14 +13,14 @@ use crate::queue::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// The later fields of [`super::Coming`]. Only the last field of a row may be left out, so they
-/// share one, whose first two variants are encoded as the `Option` that it was at format 2.
+/// The fields that later formats added to [`super::Incoming`]. Only a row's last field may be
+/// omitted, so they share one. Its first two variants are encoded like the `Option` of format 2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Encoded", into = "Encoded")]
 pub(in crate::queue) struct Positions {
-    /// Acked entries from this sequence on are to come.
+    /// The acked entries from this sequence on are in transit.
     pub(in crate::queue) acked_from: Option<u64>,
-    /// All urgent entries below have come; `None` in a move with a single pass.
+    /// All urgent entries below this sequence have arrived. `None` in a move with a single pass.
     pub(super) urgent: Option<u64>,
 }
 
@@ -68,7 +68,7 @@ impl Queue {
         entry.lease.is_some() || (self.rules.is_fifo() && is_delayed && entry.receive_count > 0)
     }
 
-    /// The first sequence from `from` on that may have an entry of one pass.
+    /// Returns the first sequence from `from` on that may belong to the given pass.
     pub(crate) fn next_of_pass(
         &self,
         tables: &dyn Tables,
@@ -76,7 +76,7 @@ impl Queue {
         is_urgent: bool,
     ) -> Result<u64, Fault> {
         let next = match (self.rules.kind.has_lanes(), is_urgent) {
-            (false, true) => Some(self.delays.past(from)),
+            (false, true) => Some(self.delays.next_absent(from)),
             (false, false) => self.delays.sequences(from).next(),
             (true, false) => Some(from),
             (true, true) => {
@@ -90,20 +90,20 @@ impl Queue {
         Ok(next.map_or(self.row.tail, |it| it.min(self.row.tail)))
     }
 
-    /// Where the first pass continues, unless it has ended.
+    /// Returns where the first pass continues, unless it has ended.
     pub(in crate::queue) fn urgent_from(&self) -> Option<u64> {
         let gap = self.gap()?;
         gap.positions.urgent.filter(|next| *next < gap.until)
     }
 
     /// Whether the first pass has ended, and the second has not.
-    pub(in crate::queue) fn has_urgent(&self) -> bool {
+    pub(in crate::queue) fn is_in_second_pass(&self) -> bool {
         let gap = self.gap();
         gap.is_some_and(|it| it.positions.urgent == Some(it.until))
     }
 
-    /// Takes in a chunk of the first pass, if it is the next one.
-    pub(crate) fn take_urgent(
+    /// Stores a chunk of the first pass, if it is the next one.
+    pub(crate) fn store_urgent_chunk(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
@@ -112,11 +112,11 @@ impl Queue {
         if self.urgent_from() != Some(chunk.from) {
             return Ok(());
         }
-        for (moved, payload) in chunk.entries.iter().zip(chunk.places) {
-            self.take_one(tables, at, moved, *payload)?;
+        for (moved, payload) in chunk.entries.iter().zip(chunk.payloads) {
+            self.store_moved_entry(tables, at, moved, *payload)?;
         }
-        if let Some(coming) = &mut self.coming {
-            coming.positions.urgent = Some(chunk.until.min(coming.until));
+        if let Some(incoming) = &mut self.incoming {
+            incoming.positions.urgent = Some(chunk.until.min(incoming.until));
         }
         self.review_gap();
         Ok(())

@@ -1,4 +1,4 @@
-//! A receive from lanes that goes by sequence, and skips the entries up to a given one.
+//! Receives from lanes in the order of sequences, skipping the entries up to a given one.
 
 use std::collections::BTreeSet;
 
@@ -6,34 +6,35 @@ use millrace_model::log::command::ReceiveAfter;
 use millrace_model::{Fault, Lane, Tables};
 
 use super::{Queue, Turns};
-use crate::queue::entry::Term;
-use crate::queue::receive::Handful;
+use crate::queue::entry::LeaseTerm;
+use crate::queue::receive::ReceiveBatch;
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
 impl Queue {
-    /// Leases entries behind `after`, smallest sequence first. Of a FIFO key, only the first entry
+    /// Leases entries after the sequence `after`, lowest first. Only the first entry of a FIFO key
     /// can be leased. Lanes keep their turns.
     pub(in crate::queue) fn receive_lanes_after(
         &mut self,
         tables: &mut dyn Tables,
-        handful: &mut Handful,
-        (term, after): (Term, u64),
+        batch: &mut ReceiveBatch,
+        term: LeaseTerm,
+        after: u64,
     ) -> Result<(), Fault> {
         if self.are_lanes_blocked() {
             return Ok(());
         }
         let mut heads = self.heads_after(tables, after)?;
-        while handful.room() > 0
+        while batch.remaining() > 0
             && let Some((sequence, lane)) = heads.pop_first()
-            && sequence < self.reach()
+            && sequence < self.receivable_end()
         {
             let entry = self.read(tables, sequence)?;
-            if !self.can_take(handful, &entry) {
+            if !self.can_take(batch, &entry) {
                 break;
             }
             self.stop_waiting(tables, lane, sequence);
-            self.lease_or_expire(tables, handful, (sequence, entry), term);
+            self.lease_or_expire(tables, batch, sequence, entry, term);
             if let Some(lock) = self.lanes.locks.get_mut(&lane) {
                 lock.waiting_from = sequence + 1;
             }
@@ -44,7 +45,7 @@ impl Queue {
         Ok(())
     }
 
-    /// The first receivable entry behind `after` of each lane whose turn is near.
+    /// Returns the first receivable entry after `after` of each lane with one of the next turns.
     fn heads_after(&self, tables: &dyn Tables, after: u64) -> Result<BTreeSet<(u64, Lane)>, Fault> {
         let Turns { first, next, .. } = self.row.turns;
         let from = keys::sequenced(keys::TURN, self.id.0, first);
@@ -53,7 +54,7 @@ impl Queue {
         for (_, value) in tables.scan(&from, &until, ReceiveAfter::LANES_MAX)? {
             let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
             let lane = Lane(u64::from_be_bytes(lane));
-            let open = self.opened(tables, lane)?;
+            let open = self.read_open_lane(tables, lane)?;
             let mut from = open.ok_or_else(|| damaged("an open lane"))?.from;
             if !self.rules.is_fifo() {
                 from = from.max(after.saturating_add(1));

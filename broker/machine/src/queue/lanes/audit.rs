@@ -9,10 +9,10 @@ use crate::queue::entry::Entry;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
-/// The entries of each lane, as their own rows tell.
+/// The expected state of the lanes, derived from the rows of the entries.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct Found {
-    /// The held entries of each lane, in FIFO queues alone.
+pub(in crate::queue) struct ExpectedLanes {
+    /// The held entries of each lane, only in FIFO queues.
     held: BTreeMap<Lane, BTreeSet<u64>>,
     /// The number of leases of each lane.
     leased: BTreeMap<Lane, u32>,
@@ -23,16 +23,17 @@ pub(in crate::queue) struct Found {
     unreceived: BTreeSet<u64>,
 }
 
-impl Found {
+impl ExpectedLanes {
     /// Adds an entry of a queue with lanes.
     pub(in crate::queue) fn add(
         &mut self,
         sequence: u64,
         entry: &Entry,
-        (is_delayed, is_fifo): (bool, bool),
+        is_delayed: bool,
+        is_fifo: bool,
     ) {
-        let rests = is_fifo && is_delayed && entry.receive_count > 0;
-        let is_out = entry.lease.is_some() || rests;
+        let is_in_retry_delay = is_fifo && is_delayed && entry.receive_count > 0;
+        let is_out = entry.lease.is_some() || is_in_retry_delay;
         if is_out {
             self.out.insert(sequence);
         }
@@ -50,7 +51,7 @@ impl Found {
         lanes.entry(lane_of(entry)).or_default().insert(sequence);
     }
 
-    /// The first entry of each lane that can be received.
+    /// Returns the first receivable entry of each lane.
     fn open(&self) -> BTreeMap<Lane, u64> {
         let first = self.waiting.iter().filter_map(|(lane, waiting)| {
             let first = *waiting.first()?;
@@ -63,7 +64,7 @@ impl Found {
 }
 
 impl Lanes {
-    fn agree_on_leases(&self, found: &Found) -> bool {
+    fn has_consistent_leases(&self, found: &ExpectedLanes) -> bool {
         let counts = self.leased.iter().map(|(lane, it)| (lane, &it.count));
         counts.eq(&found.leased)
             && self.leased.iter().all(|(lane, leases)| {
@@ -72,14 +73,14 @@ impl Lanes {
             })
     }
 
-    fn agree(&self, found: &Found) -> bool {
+    fn is_consistent(&self, found: &ExpectedLanes) -> bool {
         let held = self.locks.iter().map(|(lane, lock)| (lane, &lock.held));
-        let is_behind = |(lane, lock): (&Lane, &super::Lock)| {
+        let has_valid_hint = |(lane, lock): (&Lane, &super::Lock)| {
             let waiting = found.waiting.get(lane).and_then(BTreeSet::first);
             waiting.is_none_or(|first| lock.waiting_from <= *first)
         };
         let count: usize = found.held.values().map(BTreeSet::len).sum();
-        held.eq(&found.held) && self.held == count as u64 && self.locks.iter().all(is_behind)
+        held.eq(&found.held) && self.held == count as u64 && self.locks.iter().all(has_valid_hint)
     }
 }
 
@@ -88,11 +89,11 @@ impl Queue {
     pub(in crate::queue) fn audit_lanes(
         &self,
         tables: &dyn Tables,
-        found: &Found,
+        found: &ExpectedLanes,
     ) -> Result<Vec<String>, Fault> {
         let mut violations = Vec::new();
         let is_fair = self.rules.kind == QueueKind::Fair;
-        if !self.lanes.agree(found) || is_fair && !self.lanes.agree_on_leases(found) {
+        if !self.lanes.is_consistent(found) || is_fair && !self.lanes.has_consistent_leases(found) {
             violations.push(format!("{:?} are held, and not {found:?}", self.lanes));
         }
         let from = keys::sequenced(keys::HELD, self.id.0, self.row.head);
@@ -119,7 +120,7 @@ impl Queue {
             let awaits_review =
                 review.is_some_and(|it| it.from <= lane) && found.leased.contains_key(&lane);
             let is_closed = if must_wait || awaits_review {
-                self.opened(tables, lane)?.is_none()
+                self.read_open_lane(tables, lane)?.is_none()
             } else {
                 self.is_full(lane)
             };
@@ -159,10 +160,10 @@ impl Queue {
             violations.push("the count of dormant lanes is wrong".to_owned());
         }
         for (lane, turn) in listed {
-            let row = self.opened(tables, lane)?;
+            let row = self.read_open_lane(tables, lane)?;
             let first = open.get(&lane).copied().unwrap_or(0);
             if self.dormant_turn(first) != turn.filter(|it| *it >= turns.next) {
-                violations.push(format!("lane {lane} is dormant, or not, against the move"));
+                violations.push(format!("the dormancy of lane {lane} contradicts the move"));
             }
             if !row.is_some_and(|row| Some(row.turn) == turn && row.from <= first) {
                 violations.push(format!("lane {lane} has the turn {turn:?}, and {row:?}"));
@@ -172,7 +173,7 @@ impl Queue {
     }
 }
 
-/// The sequences at the ends of keys.
+/// Collects the sequences of the keys in a range.
 fn sequences(tables: &dyn Tables, from: &[u8], until: &[u8]) -> Result<BTreeSet<u64>, Fault> {
     let mut sequences = BTreeSet::new();
     each_row(tables, from, until, |key, _| {

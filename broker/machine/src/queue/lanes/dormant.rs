@@ -14,13 +14,13 @@ use crate::storage::scan::{damaged, each_row};
 const DORMANT_TURNS: u64 = 1 << 54;
 
 impl Queue {
-    /// The turn of a lane whose first entry is `first`, if it is dormant.
+    /// Returns the turn of a lane whose first entry is `first`, if the lane must be dormant.
     pub(super) fn dormant_turn(&self, first: u64) -> Option<u64> {
         let gap = self.gap().filter(|it| it.has_two_passes())?;
         (first >= gap.next).then_some(DORMANT_TURNS + first)
     }
 
-    /// The dormant lanes whose first entries are below `end`, with these sequences.
+    /// Returns the dormant lanes whose first entries are below `end`, with these sequences.
     pub(super) fn dormant_lanes(
         &self,
         tables: &dyn Tables,
@@ -58,13 +58,13 @@ impl Queue {
         }
     }
 
-    /// How many lanes can give an entry.
+    /// Counts the open lanes that are not dormant.
     pub(in crate::queue) fn awake_lanes(&self) -> u64 {
         self.row.turns.open - self.lanes.dormant
     }
 
-    /// Whether a move keeps all lanes from giving entries.
+    /// Whether a move blocks receives from all lanes.
     pub(in crate::queue) fn are_lanes_blocked(&self) -> bool {
-        self.gap().is_some() && !self.has_urgent()
+        self.gap().is_some() && !self.is_in_second_pass()
     }
 }

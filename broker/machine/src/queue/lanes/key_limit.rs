@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Queue;
 
-/// The lanes that the change itself reviews. Ticks do the rest.
+/// The number of lanes that the change itself reviews. Ticks do the rest.
 const FIRST_STEP_LANES: usize = 256;
 
 /// The leases of one lane of a fair queue.
 #[derive(Debug, Default)]
 pub(super) struct LaneLeases {
     pub(super) count: u32,
-    /// No entry of the lane waits in front of this one.
+    /// No entry of the lane waits below this sequence.
     pub(super) waiting_from: u64,
 }
 
@@ -30,27 +30,31 @@ pub(crate) struct Review {
 }
 
 impl Queue {
-    /// How many more entries of a lane may be leased.
-    pub(super) fn places_left(&self, lane: Lane) -> usize {
-        self.rules.key_leased_max.map_or(usize::MAX, |most| {
+    /// Returns how many more entries of a lane may be leased.
+    pub(super) fn lane_leases_left(&self, lane: Lane) -> usize {
+        self.rules.key_leased_max.map_or(usize::MAX, |max| {
             let leased = self.lanes.leased.get(&lane).map_or(0, |it| it.count);
-            most.saturating_sub(leased) as usize
+            max.saturating_sub(leased) as usize
         })
     }
 
     pub(in crate::queue) fn is_full(&self, lane: Lane) -> bool {
-        self.places_left(lane) == 0
+        self.lane_leases_left(lane) == 0
     }
 
     /// Counts a new lease. Queues without a limit count too, so that one can be set at any time.
-    pub(super) fn take_place(&mut self, lane: Lane) {
+    pub(super) fn count_lease(&mut self, lane: Lane) {
         if self.rules.kind == QueueKind::Fair {
             self.lanes.leased.entry(lane).or_default().count += 1;
         }
     }
 
     /// Counts the end of a lease, and opens a lane that was full.
-    pub(super) fn free_place(&mut self, tables: &mut dyn Tables, lane: Lane) -> Result<(), Fault> {
+    pub(super) fn uncount_lease(
+        &mut self,
+        tables: &mut dyn Tables,
+        lane: Lane,
+    ) -> Result<(), Fault> {
         let may_be_closed = self.is_full(lane) || self.row.timers.review.is_some();
         let Some(leases) = self.lanes.leased.get_mut(&lane) else {
             return Ok(());

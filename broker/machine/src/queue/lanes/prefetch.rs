@@ -1,7 +1,7 @@
-//! The next waiting entries of lanes with a backlog, read ahead from their rows.
+//! A cache of the next waiting entries of lanes with a backlog.
 //!
-//! A consumer that takes one entry of each key would otherwise cost two scans for each, a third of
-//! all its work. This is only a cache: no outcome depends on it.
+//! Without it, a consumer that takes one entry of each key costs two scans per entry, a third of
+//! all its work. No outcome depends on the cache.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ const ENTRIES: usize = 16;
 const LANES_MAX: usize = 2_048;
 
 #[derive(Debug, Default)]
-pub(super) struct Upcoming(BTreeMap<Lane, Run>);
+pub(super) struct Prefetch(BTreeMap<Lane, Run>);
 
 /// All entries of a lane that wait from `from` up to the last of `sequences`, which is never empty.
 #[derive(Debug)]
@@ -23,8 +23,8 @@ struct Run {
     sequences: VecDeque<u64>,
 }
 
-impl Upcoming {
-    /// The first `limit` entries from `from` to before `until`, if all of them are known.
+impl Prefetch {
+    /// Returns the first `limit` entries in `from..until`, if all of them are cached.
     pub(super) fn get(&self, lane: Lane, from: u64, until: u64, limit: usize) -> Option<Vec<u64>> {
         let run = self.0.get(&lane).filter(|it| it.from <= from)?;
         let sequences = run.sequences.iter().copied();
@@ -33,7 +33,7 @@ impl Upcoming {
         (found.len() == limit || run.sequences.back() >= Some(&until)).then_some(found)
     }
 
-    /// How many entries to scan when `limit` are needed.
+    /// Returns how many entries to scan when `limit` are needed.
     pub(super) fn scan_limit(&self, lane: Lane, limit: usize) -> usize {
         let has_space = self.0.len() < LANES_MAX || self.0.contains_key(&lane);
         if has_space { limit.max(ENTRIES) } else { limit }
@@ -71,26 +71,26 @@ mod tests {
 
     #[test]
     fn only_complete_results_are_returned() {
-        let (mut upcoming, lane) = (Upcoming::default(), Lane(1));
-        upcoming.set(lane, 5, &[10, 20, 30]);
-        assert_eq!(upcoming.get(lane, 11, u64::MAX, 2), Some(vec![20, 30]));
-        assert_eq!(upcoming.get(lane, 5, 30, 9), Some(vec![10, 20]));
-        assert_eq!(upcoming.get(lane, 11, u64::MAX, 3), None);
-        assert_eq!(upcoming.get(lane, 4, u64::MAX, 1), None);
-        upcoming.note_remove(lane, 10);
-        upcoming.note_insert(lane, 40);
-        assert_eq!(upcoming.get(lane, 5, u64::MAX, 1), Some(vec![20]));
-        upcoming.note_insert(lane, 10);
-        assert_eq!(upcoming.get(lane, 5, u64::MAX, 1), None);
+        let (mut prefetch, lane) = (Prefetch::default(), Lane(1));
+        prefetch.set(lane, 5, &[10, 20, 30]);
+        assert_eq!(prefetch.get(lane, 11, u64::MAX, 2), Some(vec![20, 30]));
+        assert_eq!(prefetch.get(lane, 5, 30, 9), Some(vec![10, 20]));
+        assert_eq!(prefetch.get(lane, 11, u64::MAX, 3), None);
+        assert_eq!(prefetch.get(lane, 4, u64::MAX, 1), None);
+        prefetch.note_remove(lane, 10);
+        prefetch.note_insert(lane, 40);
+        assert_eq!(prefetch.get(lane, 5, u64::MAX, 1), Some(vec![20]));
+        prefetch.note_insert(lane, 10);
+        assert_eq!(prefetch.get(lane, 5, u64::MAX, 1), None);
     }
 
     #[test]
     fn lanes_beyond_the_bound_are_not_read_ahead() {
-        let mut upcoming = Upcoming::default();
-        (0..LANES_MAX as u64).for_each(|it| upcoming.set(Lane(it), 0, &[it]));
-        let limits = |it: &Upcoming| [1, u64::MAX].map(|lane| it.scan_limit(Lane(lane), 1));
-        assert_eq!(limits(&upcoming), [ENTRIES, 1]);
-        upcoming.note_remove(Lane(0), 0);
-        assert_eq!(limits(&upcoming), [ENTRIES, ENTRIES]);
+        let mut prefetch = Prefetch::default();
+        (0..LANES_MAX as u64).for_each(|it| prefetch.set(Lane(it), 0, &[it]));
+        let limits = |it: &Prefetch| [1, u64::MAX].map(|lane| it.scan_limit(Lane(lane), 1));
+        assert_eq!(limits(&prefetch), [ENTRIES, 1]);
+        prefetch.note_remove(Lane(0), 0);
+        assert_eq!(limits(&prefetch), [ENTRIES, ENTRIES]);
     }
 }

@@ -1,17 +1,17 @@
-//! A receive from lanes, which take turns.
+//! Receives from lanes in turns.
 
 use millrace_model::log::command::Receive;
 use millrace_model::tables::Row;
 use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit};
 
-use super::{Open, Queue, Turns};
-use crate::queue::entry::{Entry, Term};
-use crate::queue::receive::Handful;
+use super::{OpenLane, Queue, Turns};
+use crate::queue::entry::{Entry, LeaseTerm};
+use crate::queue::receive::ReceiveBatch;
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
-/// Of so many receives from a queue with priorities, one goes by turns, so that nothing waits for
-/// ever. Nonces are random, and so decide which.
+/// One in this many receives from a priority queue goes by turns, so that no priority starves. The
+/// random nonce selects which.
 const PICKS_BY_TURN: u64 = 16;
 
 const TURNS_AHEAD_MAX: usize = 64;
@@ -19,58 +19,62 @@ const TURNS_AHEAD_MAX: usize = 64;
 /// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
 /// it has served, and new turns come last.
 #[derive(Default)]
-pub(super) struct Ahead {
+pub(super) struct TurnsAhead {
     turns: std::vec::IntoIter<Row>,
     count: usize,
 }
 
-/// What one lane may give to a receive.
+/// The limits of one lane's turn in a receive.
 #[derive(Clone, Copy)]
 struct Turn {
     lane: Lane,
-    /// No entry of the lane waits in front of this one.
+    /// No entry of the lane waits below this sequence.
     from: u64,
-    most: usize,
-    term: Term,
+    max: usize,
+    term: LeaseTerm,
 }
 
 /// The result of a turn.
-enum Given {
-    Nothing,
-    /// `next` is the first entry that the lane can give afterwards.
-    Some {
+enum TurnResult {
+    Empty,
+    /// `next` is the lane's first receivable entry afterwards.
+    Leased {
         next: Option<u64>,
     },
 }
 
 impl Queue {
-    /// Leases entries of one lane after the other.
+    /// Leases entries from one lane after the other.
     pub(in crate::queue) fn receive_lanes(
         &mut self,
         tables: &mut dyn Tables,
-        handful: &mut Handful,
-        (term, receive): (Term, &Receive),
+        batch: &mut ReceiveBatch,
+        term: LeaseTerm,
+        receive: &Receive,
     ) -> Result<(), Fault> {
-        let mut ahead = Ahead::default();
-        let share = self.share_of_turn(handful, receive);
+        let mut ahead = TurnsAhead::default();
+        let share = self.share_of_turn(batch, receive);
         while !self.are_lanes_blocked()
-            && handful.room() > 0
-            && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
+            && batch.remaining() > 0
+            && let Some((lane, open)) = self.lane_to_serve(tables, term.nonce, &mut ahead)?
         {
             if self.is_full(lane) {
                 // The limit was lowered, and the review has not reached this lane.
                 self.review_lane(tables, lane)?;
-                handful.skipped += 1;
+                batch.skipped += 1;
                 continue;
             }
-            let most = handful.room().min(share).min(self.places_left(lane));
+            let max = batch
+                .remaining()
+                .min(share)
+                .min(self.lane_leases_left(lane));
             let turn = Turn {
                 lane,
                 from: open.from,
-                most,
+                max,
                 term,
             };
-            let Given::Some { next } = self.give_first(tables, handful, turn)? else {
+            let TurnResult::Leased { next } = self.serve_lane(tables, batch, turn)? else {
                 break;
             };
             self.close_lane(tables, lane, open.turn);
@@ -81,37 +85,38 @@ impl Queue {
         Ok(())
     }
 
-    /// Leases the first entries of a lane, by their sequences as long as none is failing.
-    fn give_first(
+    /// Leases the first entries of a lane, in order unless one of them is failing.
+    fn serve_lane(
         &mut self,
         tables: &mut dyn Tables,
-        handful: &mut Handful,
+        batch: &mut ReceiveBatch,
         turn: Turn,
-    ) -> Result<Given, Fault> {
-        let Turn { lane, most, .. } = turn;
+    ) -> Result<TurnResult, Fault> {
+        let Turn { lane, max, .. } = turn;
         if self.failing.has(lane) {
-            return self.give_around_failing(tables, handful, turn, 0);
+            return self.serve_failing_lane(tables, batch, turn, 0);
         }
         let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
-        let (reach, was_locked) = (self.reach(), self.lanes.locks.contains_key(&lane));
-        // One more than needed shows whether the lane goes on, without a second scan.
-        let waiting = self.waiting(tables, lane, turn.from, most + 1)?;
-        for (given, &sequence) in waiting.iter().take(most).enumerate() {
+        let (receivable_end, was_locked) =
+            (self.receivable_end(), self.lanes.locks.contains_key(&lane));
+        // One extra entry shows whether the lane has more, without a second scan.
+        let waiting = self.waiting(tables, lane, turn.from, max + 1)?;
+        for (leased, &sequence) in waiting.iter().take(max).enumerate() {
             let entry = self.read(tables, sequence)?;
             if self.is_failing(&entry) {
-                return self.give_around_failing(tables, handful, turn, given);
+                return self.serve_failing_lane(tables, batch, turn, leased);
             }
-            // The first entry may go in any case: its lane may have been opened at format 1.
+            // The first entry is always allowed, since its lane may have been opened at format 1.
             let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
-            if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
+            if must_wait || sequence >= receivable_end || !self.can_take(batch, &entry) {
                 break;
             }
             self.stop_waiting(tables, lane, sequence);
-            self.lease_or_expire(tables, handful, (sequence, entry), turn.term);
+            self.lease_or_expire(tables, batch, sequence, entry, turn.term);
             last = Some(sequence);
         }
         let Some(last) = last else {
-            return Ok(Given::Nothing);
+            return Ok(TurnResult::Empty);
         };
         let next = waiting.iter().copied().find(|it| *it > last);
         // An emptied lane needs no further scan, now or at its release.
@@ -120,65 +125,66 @@ impl Queue {
         if let Some(waiting_from) = self.lanes.waiting_from(lane) {
             *waiting_from = from;
         }
-        let next = match self.rules.is_fifo() {
-            true => self.first_waiting(tables, lane, from)?,
-            false => next.filter(|_| !self.is_full(lane)),
+        let next = if self.rules.is_fifo() {
+            self.first_waiting(tables, lane, from)?
+        } else {
+            next.filter(|_| !self.is_full(lane))
         };
-        Ok(Given::Some { next })
+        Ok(TurnResult::Leased { next })
     }
 
-    /// Completes a turn in which `given` entries were taken, in a lane with failing entries.
-    fn give_around_failing(
+    /// Completes a turn that has already leased `leased` entries, in a lane with failing entries.
+    fn serve_failing_lane(
         &mut self,
         tables: &mut dyn Tables,
-        handful: &mut Handful,
+        batch: &mut ReceiveBatch,
         Turn {
             lane,
             from,
-            most,
+            max,
             term,
         }: Turn,
-        mut given: usize,
-    ) -> Result<Given, Fault> {
-        while given < most
+        mut leased: usize,
+    ) -> Result<TurnResult, Fault> {
+        while leased < max
             && let Some((sequence, entry)) = self.next_to_receive(tables, Some(lane), from)?
-            && self.can_take(handful, &entry)
+            && self.can_take(batch, &entry)
         {
             self.stop_waiting(tables, lane, sequence);
-            self.lease_or_expire(tables, handful, (sequence, entry), term);
-            given += 1;
+            self.lease_or_expire(tables, batch, sequence, entry, term);
+            leased += 1;
         }
-        if given == 0 {
-            return Ok(Given::Nothing);
+        if leased == 0 {
+            return Ok(TurnResult::Empty);
         }
         if let Some(waiting_from) = self.lanes.waiting_from(lane) {
             *waiting_from = from;
         }
         let next = self.first_waiting(tables, lane, from)?;
-        Ok(Given::Some { next })
+        Ok(TurnResult::Leased { next })
     }
 
-    /// The most entries that a lane gives in one turn. A FIFO lane that has leased any is locked,
-    /// so it has one such turn in a receive.
-    fn share_of_turn(&self, handful: &Handful, receive: &Receive) -> usize {
+    /// Returns the maximum entries of one turn. A lease locks a FIFO lane, so it gets only one turn
+    /// in a receive.
+    fn share_of_turn(&self, batch: &ReceiveBatch, receive: &Receive) -> usize {
         let share = match self.rules.kind {
             QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |it| it as usize),
             QueueKind::Fair if self.rules.format.has(Feature::FlowControl) => {
                 let lanes = usize::try_from(self.awake_lanes()).unwrap_or(usize::MAX);
-                handful.room() / lanes.max(1)
+                batch.remaining() / lanes.max(1)
             }
             _ => usize::MAX,
         };
         share.max(1)
     }
 
-    /// The lane that gives the next entries.
-    fn giving_lane(
+    /// Returns the lane to serve next, by priority or by turn.
+    fn lane_to_serve(
         &self,
         tables: &dyn Tables,
         nonce: u64,
-        ahead: &mut Ahead,
-    ) -> Result<Option<(Lane, Open)>, Fault> {
+        ahead: &mut TurnsAhead,
+    ) -> Result<Option<(Lane, OpenLane)>, Fault> {
         if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
             return self.next_lane(tables, ahead);
         }
@@ -187,7 +193,7 @@ impl Queue {
         let until = keys::open_lane(self.id, until);
         for (key, value) in tables.scan(&from, &until, usize::MAX)? {
             let lane = keys::sequence(&key).ok_or_else(|| damaged("an open lane"))?;
-            let open = Open::decode(&value)?;
+            let open = OpenLane::decode(&value)?;
             if (self.row.turns.first..self.row.turns.next).contains(&open.turn) {
                 return Ok(Some((Lane(lane), open)));
             }
@@ -195,12 +201,12 @@ impl Queue {
         Ok(None)
     }
 
-    /// The lane whose turn it is.
+    /// Returns the lane whose turn it is.
     pub(super) fn next_lane(
         &self,
         tables: &dyn Tables,
-        ahead: &mut Ahead,
-    ) -> Result<Option<(Lane, Open)>, Fault> {
+        ahead: &mut TurnsAhead,
+    ) -> Result<Option<(Lane, OpenLane)>, Fault> {
         let Turns { first, next, .. } = self.row.turns;
         let first = first.max(self.lanes.turns_from.get());
         let from = keys::sequenced(keys::TURN, self.id.0, first);
@@ -217,16 +223,16 @@ impl Queue {
         self.lanes.turns_from.set(turn);
         let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
         let lane = Lane(u64::from_be_bytes(lane));
-        let open = self.opened(tables, lane)?;
+        let open = self.read_open_lane(tables, lane)?;
         Ok(Some((lane, open.ok_or_else(|| damaged("an open lane"))?)))
     }
 
-    /// Takes out the first entry of the lane whose turn it is.
+    /// Detaches the first entry of the lane whose turn it is.
     pub(in crate::queue) fn take_from_lane(
         &mut self,
         tables: &mut dyn Tables,
     ) -> Result<Option<(u64, Entry)>, Fault> {
-        let Some((lane, open)) = self.next_lane(tables, &mut Ahead::default())? else {
+        let Some((lane, open)) = self.next_lane(tables, &mut TurnsAhead::default())? else {
             return Ok(None);
         };
         let first = self.waiting(tables, lane, open.from, 1)?.pop();

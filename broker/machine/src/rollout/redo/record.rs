@@ -1,4 +1,4 @@
-//! The last redo of each subscription.
+//! Stores the last redo of each subscription.
 
 use millrace_model::SubscriptionId;
 use millrace_model::rollout::redo::RedoTask;
@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
-/// The last redo of a subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastRedo(pub(crate) Option<RedoTask>);
 
@@ -19,7 +18,7 @@ impl Record for LastRedo {
     fn violation(&self) -> Option<&'static str> {
         let task = self.0.as_ref()?;
         if !(task.from..=task.to + 1).contains(&task.next) {
-            return Some("it is at no event of its own");
+            return Some("its position is outside its range");
         }
         let has_ended = task.ended_at.is_some();
         (has_ended == task.is_running()).then_some("it runs and has ended, or neither")
@@ -27,11 +26,9 @@ impl Record for LastRedo {
 }
 
 impl LastRedo {
-    /// The redo, if it goes on.
     pub(crate) fn running(&self) -> Option<&RedoTask> {
         self.0.as_ref().filter(|task| task.is_running())
     }
 }
 
-/// The last redo of each subscription of the group's topics that had one.
 pub(crate) type Redos = Records<LastRedo>;

@@ -1,4 +1,4 @@
-//! The declaration of all kinds of rows, but those of named resources, which the model declares.
+//! Declares all kinds of rows, except those of named resources, which `model` declares.
 
 use millrace_model::log::command::Part;
 use millrace_model::{NamedConfig, for_each_named};
@@ -25,17 +25,17 @@ macro_rules! row_kinds {
                 /// `group`: the cursors of the outbox for a group.
                 OUTBOX = b'w', NoPayload;
                 /// `group sequence`: an event for another group.
-                OUTGOING = b'o', Outgoing;
-                /// `group`: how much of another group's outbox has arrived.
+                OUTGOING = b'o', OutboxRow;
+                /// `group`: the last delivery that was applied from that group.
                 INBOX = b'i', NoPayload;
-                /// `subscription`: a deleted one, whose late parked events are dropped.
-                GONE = b'y', NoPayload;
+                /// `subscription`: marks it as deleted, so that late parks for it are dropped.
+                DELETED_SUBSCRIPTION = b'y', NoPayload;
                 /// `queue`: the group to which a queue has moved, and its deliveries are forwarded.
-                AWAY = b'f', NoPayload;
-                /// `queue`: a queue that will be handed over to this group.
+                DEPARTED = b'f', NoPayload;
+                /// `queue`: a queue that will move to this group.
                 AWAITED = b'g', NoPayload;
-                /// `queue`: what has not arrived yet of a queue that moves here.
-                COMING = b'm', NoPayload;
+                /// `queue`: the progress of a queue that is moving here.
+                INCOMING = b'm', NoPayload;
                 /// `subscription`: an import of its plugin's state. A move of the topic ends it.
                 STATE_IMPORT = b'`', NoPayload;
                 /// `topic`: a topic that moves, or has left (JSON).
@@ -55,15 +55,15 @@ macro_rules! row_kinds {
                 /// `digest 0 ordinal`: bytes of a component. Alone: the incomplete uploads (JSON).
                 COMPONENT = b'B', NoPayload;
                 /// `revision ordinal`: a catalog change for the data groups (JSON).
-                NEWS = b'N', NoPayload;
+                UPDATE = b'N', NoPayload;
                 /// `name`: the status of an alarm (JSON).
-                STANDING = b'F', NoPayload;
+                ALARM_STATUS = b'F', NoPayload;
                 /// `number`: a record of the alarm log (JSON).
                 ALARM_RECORD = b'E', NoPayload;
                 /// `key`: a key of a user (JSON).
                 KEY = b'K', NoPayload;
                 /// `sequence`: a record of the audit log (JSON).
-                RECORD = b'L', NoPayload;
+                AUDIT_RECORD = b'L', NoPayload;
                 /// The cluster's format version; with `l` its layout, with `r` its restore.
                 CLUSTER = b'V', NoPayload;
             }
@@ -80,7 +80,8 @@ macro_rules! row_kinds {
                 LATE = b'r', NoPayload, Entries;
                 /// `queue expires sequence`: an entry that expires then.
                 EXPIRES = b'b', NoPayload, Entries;
-                /// `queue sequence`: an entry that was taken out of its lane and may come back.
+                /// `queue sequence`: an entry that is out of its lane, for a lease or a retry
+                /// delay.
                 HELD = b'h', NoPayload, Entries;
                 /// `queue lane sequence`: an entry that waits in its lane.
                 WAITING = b'j', NoPayload, Entries;
@@ -90,20 +91,20 @@ macro_rules! row_kinds {
                 OPEN_LANE = b'u', NoPayload, Entries;
                 /// `queue sequence`: an acked entry that a rewind can bring back.
                 ACKED = b'n', AckedEntry, Acked;
-                /// `expires scope key`: when the result of a request is forgotten.
+                /// `expires scope key`: the expiry index of idempotency records.
                 EXPIRY = b'x', NoPayload, Keys;
             }
             topic {
                 /// `topic`: its sequence, and how many events it retains.
                 TOPIC_EVENTS = b't', NoPayload, Header;
                 /// `topic sequence`: retained events, up to this one.
-                KEPT = b'v', Kept, Events;
-                /// `scope key`: the result of a request with an idempotency key; also of a queue.
-                REMEMBERED = b'k', NoPayload, Results;
+                RETAINED = b'v', EventRow, Events;
+                /// `scope key`: an idempotency record of a topic or a queue.
+                IDEMPOTENCY = b'k', NoPayload, Results;
                 /// `subscription`: the cursors of its parked list.
                 PARKED_LIST = b'l', NoPayload, ParkedList;
                 /// `subscription sequence`: a parked event.
-                PARKED = b'p', Parked, Parked;
+                PARKED = b'p', ParkedRow, Parked;
                 /// `subscription`: its position in the events of its topic.
                 CURSOR = b'X', NoPayload, Cursor;
                 /// `subscription`: its last redo.
@@ -112,7 +113,7 @@ macro_rules! row_kinds {
                 TIMERS = b'[', NoPayload, Timers;
                 /// `space key`: a value of a plugin's state.
                 VALUE = b'Y', NoPayload, Value;
-                /// `space expires key`: a value that expires then.
+                /// `space expires key`: the expiry index of those values.
                 VALUE_EXPIRES = b'Z', NoPayload, ValueExpiry;
             }
         }
@@ -159,9 +160,9 @@ macro_rules! declare {
 
 row_kinds!(declare);
 
-/// Every row of a machine has a key from here …
+/// The start of the machine's key range. Lower keys belong to the store.
 pub(crate) const FIRST: &[u8] = b"A";
-/// … to before here. Lower first bytes are left to the store.
+/// The exclusive end of the machine's key range.
 pub(crate) const END: &[u8] = b"\xff";
 
 /// Stops the build if a tag is used twice, or is out of range.
