@@ -1,10 +1,10 @@
-//! Words of scripts about alarms.
+//! Parses the script lines about alarms.
 
 use millrace_model::log::command::CatalogCommand;
 
 use crate::words::Line;
 
-/// The command about alarms and notifiers that a line is, if it is one.
+/// Parses a command about alarms or notifiers.
 pub(crate) fn command(line: &Line<'_>) -> Option<CatalogCommand> {
     Some(match line.verb {
         "note-alarm" => CatalogCommand::NoteAlarm(line.config()),

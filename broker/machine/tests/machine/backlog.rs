@@ -1,4 +1,4 @@
-//! Large numbers: backlogs past the window, bounded ticks, and limits that many entries reach.
+//! Tests with many entries: backlogs beyond the window, bounded ticks, and limits.
 
 mod bounded_steps;
 
@@ -22,7 +22,7 @@ use crate::world::Group;
 
 const QUEUE: QueueId = QueueId(1);
 
-/// A group with queues 1 and 2.
+/// Creates a group with queues 1 and 2.
 fn group(config: &QueueConfig) -> Group {
     let mut group = Group::new(GroupId::DATA);
     let change = |id| Change::Queue {
@@ -43,14 +43,14 @@ fn group(config: &QueueConfig) -> Group {
 
 /// Sends `count` messages of `bytes` bytes.
 fn send(group: &mut Group, at: u64, count: usize, delay_ms: Option<u64>, bytes: usize) {
-    send_marked(group, at, (count, bytes), delay_ms, vec![]);
+    send_marked(group, at, count, bytes, delay_ms, vec![]);
 }
 
-/// The same for messages with marks.
 fn send_marked(
     group: &mut Group,
     at: u64,
-    (count, bytes): (usize, usize),
+    count: usize,
+    bytes: usize,
     delay_ms: Option<u64>,
     marks: Vec<Marks>,
 ) {
@@ -100,7 +100,7 @@ fn ack(group: &mut Group, at: u64, receipts: Vec<Receipt>) {
     }
 }
 
-/// Ticks until nothing is due; gives how many ticks that took.
+/// Ticks until nothing is due, and returns the number of ticks.
 fn tick(group: &mut Group, at: u64) -> usize {
     for count in 0.. {
         if group
@@ -125,9 +125,9 @@ fn sequences(leases: &[Lease]) -> Vec<u64> {
 }
 
 #[test]
-fn a_backlog_is_received_in_order_whoever_opened_the_machine_when() {
+fn a_backlog_is_received_in_order_across_restarts() {
     let mut group = group(&QueueConfig::default());
-    // Past the window, with delayed ones in between that are ready before their turn, and after it.
+    // The backlog exceeds the window. Some delays end before their entries' turn, some after.
     for round in 0..14 {
         send(&mut group, 1_000, 700, None, 1);
         send(&mut group, 1_000, 50, Some(1_000 + 3_000 * (round % 2)), 1);
@@ -224,7 +224,7 @@ fn a_tick_is_bounded_and_more_is_due_until_all_is_done() {
 }
 
 #[test]
-fn one_answer_holds_a_bounded_number_of_bytes_but_always_the_first_message() {
+fn a_receive_returns_a_bounded_number_of_bytes_but_always_the_first_message() {
     let mut group = group(&QueueConfig::default());
     send(&mut group, 1_000, 3, None, 3 * 1024 * 1024);
     send(
@@ -284,7 +284,7 @@ fn a_hundred_thousand_keys_with_one_message_each_leave_nothing_behind() {
     };
     for first in (0..KEYS).step_by(1_000) {
         let marks = (first..first + 1_000).map(marks).collect();
-        send_marked(&mut group, 1_000, (1_000, 1), None, marks);
+        send_marked(&mut group, 1_000, 1_000, 1, None, marks);
     }
     let mut received = vec![];
     for at in 0..KEYS / 1_000 {
@@ -349,7 +349,7 @@ fn a_parked_list_holds_a_bounded_number_of_events() {
 }
 
 #[test]
-fn a_redrive_looks_at_a_bounded_number_of_entries() {
+fn a_redrive_examines_a_bounded_number_of_entries() {
     let mut group = group(&QueueConfig::default());
     for _ in 0..limit::REDRIVE_EXAMINED_MAX / 1_000 + 3 {
         send(&mut group, 1_000, 1_000, None, 1);
@@ -378,7 +378,7 @@ fn a_redrive_looks_at_a_bounded_number_of_entries() {
 fn delays_that_are_not_in_memory_end_in_their_order() {
     const ENTRIES: u64 = 10_000;
     let mut group = group(&QueueConfig::default());
-    // One ends each millisecond, in no order of their sequences.
+    // One delay ends each millisecond, in an order unrelated to the sequences.
     let event = |sequence| EventOptions {
         delay_ms: Some(sequence * 7_919 % ENTRIES + 1),
         ..EventOptions::default()
@@ -442,7 +442,7 @@ fn ready_entries_behind_many_delayed_ones_are_found() {
 }
 
 #[test]
-fn the_catalog_holds_a_bounded_number_of_things() {
+fn the_catalog_holds_a_bounded_number_of_resources() {
     let mut group = Group::new(GroupId::CATALOG);
     let catalog = |command| Proposal::bare(Command::from(command));
     let topic = catalog(CatalogCommand::PutTopic {
@@ -474,7 +474,7 @@ fn the_catalog_holds_a_bounded_number_of_things() {
 }
 
 #[test]
-fn the_trail_keeps_the_last_records_and_hangs_together() {
+fn the_audit_log_keeps_the_last_records_in_an_intact_chain() {
     let mut group = Group::new(GroupId::CATALOG);
     let note = || {
         Proposal::bare(Command::from(CatalogCommand::Note {
@@ -488,11 +488,11 @@ fn the_trail_keeps_the_last_records_and_hangs_together() {
         group.apply_unchecked(Timestamp(1_000), &batch);
     }
     group.check();
-    let question = Query::Trail {
+    let query = Query::Trail {
         before: Some(1_002),
         limit: 10,
     };
-    let Ok(Answer::Trail(records)) = group.machine.query(&question) else {
+    let Ok(Answer::Trail(records)) = group.machine.query(&query) else {
         panic!("records");
     };
     let numbers = records.iter().map(|linked| linked.record.sequence);

@@ -1,10 +1,10 @@
-//! Three groups that accept for each other, and carriers that stop anywhere, lose answers and go on
-//! with what they knew before: every delivery arrives once, and in order.
+//! Deliveries between three groups arrive once and in order, even if the relays stall, lose
+//! responses, or act on outdated information.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use millrace_machine::Cargo;
+use millrace_machine::OutboxBatch;
 use millrace_model::log::command::{
     Adopt, Change, Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed,
 };
@@ -21,26 +21,26 @@ use crate::world::Group;
 const GROUPS: usize = 3;
 
 #[derive(Clone, Debug)]
-enum Do {
+enum Op {
     /// Publishes in a group to some of the queues.
     Publish(usize, Vec<usize>),
-    /// A carrier looks at what waits in one group for another.
-    Look(usize, usize),
-    /// It delivers what it looked at, which may be long ago.
+    /// A relay reads a batch from one group's outbox for another.
+    Read(usize, usize),
+    /// The relay delivers its last batch, which may be outdated.
     Deliver(usize, usize),
-    /// It tells what came of it, or what it told before.
-    Tell(usize, usize),
+    /// The relay confirms its last known position to the source.
+    Confirm(usize, usize),
     Reopen(usize),
 }
 
-fn command() -> impl Strategy<Value = Do> {
+fn command() -> impl Strategy<Value = Op> {
     let group = || 0..GROUPS;
     prop_oneof![
-        4 => (group(), vec(group(), 1..4)).prop_map(|(home, to)| Do::Publish(home, to)),
-        4 => (group(), group()).prop_map(|(home, to)| Do::Look(home, to)),
-        4 => (group(), group()).prop_map(|(home, to)| Do::Deliver(home, to)),
-        3 => (group(), group()).prop_map(|(home, to)| Do::Tell(home, to)),
-        1 => group().prop_map(Do::Reopen),
+        4 => (group(), vec(group(), 1..4)).prop_map(|(home, to)| Op::Publish(home, to)),
+        4 => (group(), group()).prop_map(|(home, to)| Op::Read(home, to)),
+        4 => (group(), group()).prop_map(|(home, to)| Op::Deliver(home, to)),
+        3 => (group(), group()).prop_map(|(home, to)| Op::Confirm(home, to)),
+        1 => group().prop_map(Op::Reopen),
     ]
 }
 
@@ -48,18 +48,18 @@ fn group_id(at: usize) -> GroupId {
     GroupId(at as u32 + 1)
 }
 
-/// Each group has the queue of its own number.
+/// Each group has one queue, with the same number.
 fn queue_id(at: usize) -> QueueId {
     QueueId(at as u32 + 1)
 }
 
 struct Run {
     groups: Vec<Group>,
-    /// What each carrier looked at last, with its texts.
-    cargoes: BTreeMap<(usize, usize), (Cargo, Vec<Bytes>)>,
-    /// What each carrier was told last.
+    /// The batch that each relay read last, with its payloads.
+    batches: BTreeMap<(usize, usize), (OutboxBatch, Vec<Bytes>)>,
+    /// The last position that the target reported to each relay.
     taken: BTreeMap<(usize, usize), u64>,
-    /// What each queue must get of each group, in order.
+    /// The events that each queue must get from each group, in order.
     expected: BTreeMap<(usize, usize), Vec<String>>,
     published: u64,
 }
@@ -84,20 +84,20 @@ impl Run {
         }
         Self {
             groups,
-            cargoes: BTreeMap::new(),
+            batches: BTreeMap::new(),
             taken: BTreeMap::new(),
             expected: BTreeMap::new(),
             published: 0,
         }
     }
 
-    fn step(&mut self, command: Do) {
+    fn step(&mut self, command: Op) {
         match command {
-            Do::Publish(home, to) => self.publish(home, &to),
-            Do::Look(home, to) => self.look(home, to),
-            Do::Deliver(home, to) => self.deliver(home, to),
-            Do::Tell(home, to) => self.tell(home, to),
-            Do::Reopen(at) => self.groups[at].reopen(),
+            Op::Publish(home, to) => self.publish(home, &to),
+            Op::Read(home, to) => self.read_batch(home, to),
+            Op::Deliver(home, to) => self.deliver(home, to),
+            Op::Confirm(home, to) => self.confirm(home, to),
+            Op::Reopen(at) => self.groups[at].reopen(),
         }
     }
 
@@ -141,23 +141,27 @@ impl Run {
         }
     }
 
-    /// As a carrier does: behind what it knows to be taken in.
-    fn look(&mut self, home: usize, to: usize) {
+    /// Reads the batch after the last position that the relay knows.
+    fn read_batch(&mut self, home: usize, to: usize) {
         let after = self.taken.get(&(home, to)).copied().unwrap_or(0);
         let group = &self.groups[home];
-        if let Some(cargo) = group.machine.cargo(group_id(to), after).unwrap() {
-            let texts = cargo.places.iter().map(|place| group.text(*place).into());
+        if let Some(batch) = group
+            .machine
+            .next_outbox_batch(group_id(to), after)
+            .unwrap()
+        {
+            let texts = batch.payloads.iter().map(|place| group.text(*place).into());
             let texts = texts.collect();
-            self.cargoes.insert((home, to), (cargo, texts));
+            self.batches.insert((home, to), (batch, texts));
         }
     }
 
     fn deliver(&mut self, home: usize, to: usize) {
-        let Some((cargo, payloads)) = self.cargoes.get(&(home, to)).cloned() else {
+        let Some((batch, payloads)) = self.batches.get(&(home, to)).cloned() else {
             return;
         };
-        let last = cargo.last();
-        let command = Command::Deliver(cargo.deliver);
+        let last = batch.last();
+        let command = Command::Deliver(batch.deliver);
         let proposal = Proposal { command, payloads };
         let at = Timestamp(self.published);
         match self.groups[to].apply(at, &[proposal]).outcomes[0] {
@@ -169,7 +173,7 @@ impl Run {
         }
     }
 
-    fn tell(&mut self, home: usize, to: usize) {
+    fn confirm(&mut self, home: usize, to: usize) {
         if let Some(upto) = self.taken.get(&(home, to)) {
             let delivered = Delivered {
                 to: group_id(to),
@@ -179,7 +183,7 @@ impl Run {
         }
     }
 
-    /// What is in a queue that came from each group is what that group accepted for it.
+    /// Checks that a queue holds exactly the events that each group accepted for it, in order.
     fn check(&self, to: usize) {
         let query = Query::Peek {
             queue: queue_id(to),
@@ -224,10 +228,10 @@ proptest! {
         for home in 0..GROUPS {
             for to in 0..GROUPS {
                 for _ in 0..2 {
-                    run.look(home, to);
+                    run.read_batch(home, to);
                     run.deliver(home, to);
                 }
-                run.tell(home, to);
+                run.confirm(home, to);
                 prop_assert_eq!(run.groups[home].machine.outbox(group_id(to)).rows(), 0);
             }
         }

@@ -1,5 +1,5 @@
-//! Random changes of the catalog: every invariant holds after each, rows alone are enough to go on,
-//! and a data group that adopts the news knows exactly the queues that there are.
+//! Random catalog changes. All invariants hold after each, the machine can be reopened from its
+//! rows, and a data group that adopts the updates has exactly its queues.
 
 use millrace_model::config::admission::Admission;
 use millrace_model::config::guard::Guard;
@@ -22,7 +22,7 @@ use proptest::prelude::*;
 use crate::world::{Group, World};
 
 #[derive(Clone, Debug)]
-enum Do {
+enum Op {
     Topic(u8, bool, Option<u8>),
     Queue(u8, u32, Option<u8>),
     Subscription(u8, u8, Vec<(bool, u8)>, Option<u8>),
@@ -37,7 +37,7 @@ enum Do {
     Reopen,
 }
 
-fn command() -> impl Strategy<Value = Do> {
+fn command() -> impl Strategy<Value = Op> {
     let subscription = (
         0..12_u8,
         0..3_u8,
@@ -46,21 +46,21 @@ fn command() -> impl Strategy<Value = Do> {
     );
     prop_oneof![
         4 => (0..12_u8, any::<bool>(), plugin())
-            .prop_map(|(topic, small, admission)| Do::Topic(topic, small, admission)),
+            .prop_map(|(topic, small, admission)| Op::Topic(topic, small, admission)),
         4 => (0..12_u8, 0..40_u32, prop::option::of(0..12_u8))
-            .prop_map(|(queue, delay, dead)| Do::Queue(queue, delay, dead)),
+            .prop_map(|(queue, delay, dead)| Op::Queue(queue, delay, dead)),
         16 => subscription.prop_map(|(topic, name, to, plugin)| {
-            Do::Subscription(topic, name, to, plugin)
+            Op::Subscription(topic, name, to, plugin)
         }),
-        2 => (0..3_u8, 0..2_u8).prop_map(|(version, bytes)| Do::Plugin(version, bytes)),
-        2 => (0..6_u8).prop_map(Do::Part),
-        2 => (0..12_u8, any::<bool>()).prop_map(|(topic, cascade)| Do::DeleteTopic(topic, cascade)),
-        2 => (0..12_u8).prop_map(Do::DeleteQueue),
-        3 => (0..12_u8, 0..3_u8).prop_map(|(topic, name)| Do::DeleteSubscription(topic, name)),
-        1 => (0..3_u8).prop_map(Do::DeletePlugin),
-        2 => Just(Do::Adopt),
-        1 => Just(Do::Forget),
-        1 => Just(Do::Reopen),
+        2 => (0..3_u8, 0..2_u8).prop_map(|(version, bytes)| Op::Plugin(version, bytes)),
+        2 => (0..6_u8).prop_map(Op::Part),
+        2 => (0..12_u8, any::<bool>()).prop_map(|(topic, cascade)| Op::DeleteTopic(topic, cascade)),
+        2 => (0..12_u8).prop_map(Op::DeleteQueue),
+        3 => (0..12_u8, 0..3_u8).prop_map(|(topic, name)| Op::DeleteSubscription(topic, name)),
+        1 => (0..3_u8).prop_map(Op::DeletePlugin),
+        2 => Just(Op::Adopt),
+        1 => Just(Op::Forget),
+        1 => Just(Op::Reopen),
     ]
 }
 
@@ -72,12 +72,12 @@ fn name(letter: char, number: u8) -> Name {
     Name::new(&format!("{letter}{number}")).unwrap()
 }
 
-fn proposal(command: &Do) -> Option<Proposal> {
+fn proposal(command: &Op) -> Option<Proposal> {
     use CatalogCommand as C;
     let expect = Expect::Any;
     let mut payloads = vec![];
     let command = match command {
-        Do::Topic(topic, small, admission) => C::PutTopic {
+        Op::Topic(topic, small, admission) => C::PutTopic {
             cause: Cause::default(),
             among: vec![],
             name: name('t', *topic),
@@ -88,7 +88,7 @@ fn proposal(command: &Do) -> Option<Proposal> {
             },
             expect,
         },
-        Do::Queue(queue, delay, dead) => C::PutQueue {
+        Op::Queue(queue, delay, dead) => C::PutQueue {
             among: vec![],
             name: name('q', *queue),
             config: QueueConfig {
@@ -103,45 +103,45 @@ fn proposal(command: &Do) -> Option<Proposal> {
             group: GroupId(1 + u32::from(*queue == 11)),
             expect,
         },
-        Do::Subscription(topic, own, to, plugin) => C::PutSubscription {
+        Op::Subscription(topic, own, to, plugin) => C::PutSubscription {
             topic: name('t', *topic),
             name: name('s', *own),
             config: subscription(to, *plugin),
             cause: Cause::default(),
             expect,
         },
-        Do::Plugin(version, bytes) => {
+        Op::Plugin(version, bytes) => {
             payloads.push(vec![*bytes; 300_000].into());
             C::PutPlugin {
                 version: plugin_version(*version, *bytes),
             }
         }
-        Do::Part(bytes) => {
+        Op::Part(bytes) => {
             payloads.push(vec![*bytes; 270_000].into());
             C::PutPart {
                 digest: plugin_version(0, *bytes).digest,
                 offset: 0,
             }
         }
-        Do::DeleteTopic(topic, cascade) => C::DeleteTopic {
+        Op::DeleteTopic(topic, cascade) => C::DeleteTopic {
             name: name('t', *topic),
             cascade: *cascade,
             expect,
         },
-        Do::DeleteQueue(queue) => C::DeleteQueue {
+        Op::DeleteQueue(queue) => C::DeleteQueue {
             name: name('q', *queue),
             expect,
         },
-        Do::DeleteSubscription(topic, own) => C::DeleteSubscription {
+        Op::DeleteSubscription(topic, own) => C::DeleteSubscription {
             topic: name('t', *topic),
             name: name('s', *own),
             expect,
         },
-        Do::DeletePlugin(version) => C::DeletePlugin {
+        Op::DeletePlugin(version) => C::DeletePlugin {
             name: name('p', 0),
             version: version.to_string(),
         },
-        Do::Adopt | Do::Forget | Do::Reopen => return None,
+        Op::Adopt | Op::Forget | Op::Reopen => return None,
     };
     let command = Command::from(command);
     Some(Proposal { command, payloads })
@@ -156,9 +156,12 @@ fn binding(version: u8) -> PluginBinding {
 }
 
 fn subscription(to: &[(bool, u8)], plugin: Option<u8>) -> SubscriptionConfig {
-    let destination = |(queue, number): &(bool, u8)| match queue {
-        true => Destination::Queue(name('q', *number)),
-        false => Destination::Topic(name('t', *number)),
+    let destination = |(queue, number): &(bool, u8)| {
+        if *queue {
+            Destination::Queue(name('q', *number))
+        } else {
+            Destination::Topic(name('t', *number))
+        }
     };
     let to = (0..)
         .zip(to)
@@ -203,7 +206,7 @@ fn plugin_version(version: u8, bytes: u8) -> PluginVersion {
     }
 }
 
-fn step(world: &mut World, command: &Do) {
+fn step(world: &mut World, command: &Op) {
     let before = world.meta.machine.catalog();
     match (proposal(command), command) {
         (Some(proposal), _) => {
@@ -214,23 +217,23 @@ fn step(world: &mut World, command: &Do) {
                 assert_eq!(before, after, "what is refused changes nothing");
             }
         }
-        (None, Do::Forget) => {
+        (None, Op::Forget) => {
             let upto = world.data.machine.revision();
             let forget = Command::from(CatalogCommand::Forget { upto });
             world.meta.run(world.at, forget);
-            let other = world.meta.machine.news(Revision(0), GroupId(2)).unwrap();
+            let other = world.meta.machine.updates(Revision(0), GroupId(2)).unwrap();
             assert_eq!(other.revision, world.meta.machine.revision());
         }
-        (None, Do::Reopen) => world.meta.reopen(),
+        (None, Op::Reopen) => world.meta.reopen(),
         (None, _) => {
             world.adopt();
-            knows(world);
+            assert_has_its_queues(world);
         }
     }
 }
 
-/// The data group knows the queues that are placed in it.
-fn knows(world: &World) {
+/// Asserts that the data group has exactly the queues that are placed in it.
+fn assert_has_its_queues(world: &World) {
     let catalog = world.meta.machine.catalog();
     let placed = catalog.queues.values();
     let placed = placed.filter(|queue| queue.group == GroupId::DATA);
@@ -245,13 +248,13 @@ fn knows(world: &World) {
 
 proptest! {
     #[test]
-    fn the_catalog_stays_whole(commands in vec(command(), 1..120)) {
+    fn the_catalog_stays_consistent(commands in vec(command(), 1..120)) {
         let mut world = World::new();
         for command in &commands {
             step(&mut world, command);
         }
         world.adopt();
-        knows(&world);
+        assert_has_its_queues(&world);
     }
 }
 
@@ -259,13 +262,13 @@ proptest! {
 fn plans_follow_the_admission_of_their_topic_and_no_other_setting() {
     let mut world = World::new();
     let followed = |small, admission, world: &mut World| {
-        step(world, &Do::Topic(1, small, admission));
+        step(world, &Op::Topic(1, small, admission));
         let catalog = world.meta.machine.catalog();
         let since = catalog.topics[&name('t', 1)].since;
         (since == catalog.revision, since)
     };
-    step(&mut world, &Do::Plugin(1, 0));
-    step(&mut world, &Do::Plugin(2, 1));
+    step(&mut world, &Op::Plugin(1, 0));
+    step(&mut world, &Op::Plugin(2, 1));
     assert!(!followed(false, None, &mut world).0);
     let (is_new, first) = followed(false, Some(1), &mut world);
     assert!(is_new);
@@ -276,11 +279,11 @@ fn plans_follow_the_admission_of_their_topic_and_no_other_setting() {
 }
 
 #[test]
-fn queues_that_dead_letters_tie_move_at_once_if_there_are_not_too_many() {
+fn queues_linked_by_dead_letters_move_together_up_to_a_limit() {
     let (mut meta, at) = (Group::new(GroupId::CATALOG), Timestamp(1));
     let sources = (20..).take(limit::MOVE_QUEUES_MAX);
-    let sources = sources.map(|source| Do::Queue(source, 0, Some(0)));
-    let all = std::iter::once(Do::Queue(0, 0, None)).chain(sources);
+    let sources = sources.map(|source| Op::Queue(source, 0, Some(0)));
+    let all = std::iter::once(Op::Queue(0, 0, None)).chain(sources);
     let all: Vec<_> = all.filter_map(|queue| proposal(&queue)).collect();
     meta.apply(at, &all);
     let mut run = |command| meta.run(at, Command::from(command));
@@ -321,8 +324,8 @@ fn a_group_that_missed_a_lot_adopts_it_in_parts() {
     let mut parts = 0;
     while world.data.machine.revision() < world.meta.machine.revision() {
         let have = world.data.machine.revision();
-        let news = world.meta.machine.news(have, GroupId::DATA).unwrap();
-        let adopt = Proposal::bare(Command::Adopt(news));
+        let updates = world.meta.machine.updates(have, GroupId::DATA).unwrap();
+        let adopt = Proposal::bare(Command::Adopt(updates));
         assert!(adopt.bytes() < 2 * limit::NEWS_BYTES_MAX);
         world.data.apply_unchecked(Timestamp(0), &[adopt]);
         parts += 1;

@@ -1,4 +1,4 @@
-//! Subscriptions that run over the events of their topic: in scripts, and in random runs.
+//! Asynchronous subscriptions: their script lines, and a property test.
 
 use bytes::Bytes;
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
@@ -13,8 +13,8 @@ use crate::plans::replanned;
 use crate::words::{self, Line};
 use crate::world::World;
 
-/// What a plugin remembers under a key: `total=5`, `seen=x!9000` until that time; `total` alone
-/// forgets it.
+/// Parses a write to a plugin's state: `total=5`, or `seen=x!9000` with an expiry time. `total`
+/// alone deletes the key.
 fn write(word: &str) -> Write {
     let (key, value) = match word.split_once('=') {
         Some((key, value)) => (key, Some(value)),
@@ -34,7 +34,7 @@ fn write(word: &str) -> Write {
     Write { key, value }
 }
 
-/// The events of a line, with what is remembered of them: `state=4:total=5,4:seen`.
+/// Parses the events of a line, with their state writes: `state=4:total=5,4:seen`.
 pub(crate) fn events(line: &Line<'_>, payloads: &mut Vec<Bytes>) -> Vec<Replanned> {
     let subscription = SubscriptionId(line.id(0));
     let events = line.words[1..].iter();
@@ -71,7 +71,7 @@ pub(crate) fn events(line: &Line<'_>, payloads: &mut Vec<Bytes>) -> Vec<Replanne
     events
 }
 
-/// What is in the way, as `stuck=code` has it.
+/// Builds the obstacle for `stuck=code`.
 pub(crate) fn obstacle(code: &str) -> Obstacle {
     Obstacle {
         code: code.to_owned(),
@@ -80,8 +80,8 @@ pub(crate) fn obstacle(code: &str) -> Obstacle {
     }
 }
 
-/// The command that a line is, if it is one: `advance s1 step=2 upto=5 4:q1 5:q2=changed`,
-/// `replay s1 2 to=4 ids=new`, `put-state s1 total=5`, or `migrate s1 step=3 upto=a b=5`.
+/// Parses a cursor command: `advance s1 step=2 upto=5 4:q1 5:q2=changed`, `replay s1 2 to=4
+/// ids=new`, `put-state s1 total=5`, or `migrate s1 step=3 upto=a b=5`.
 pub(crate) fn command(
     line: &Line<'_>,
     revision: Revision,
@@ -132,8 +132,8 @@ pub(crate) fn command(
     }
 }
 
-/// How far a subscription is.
-pub(crate) fn shown(cursor: &Cursor) -> String {
+/// Formats a cursor for a script.
+pub(crate) fn describe(cursor: &Cursor) -> String {
     let mut text = format!("next {} step {}", cursor.next, cursor.step);
     if cursor.missed > 0 {
         text += &format!(" missed {}", cursor.missed);
@@ -158,24 +158,24 @@ pub(crate) fn shown(cursor: &Cursor) -> String {
 }
 
 #[derive(Clone, Debug)]
-enum Do {
+enum Op {
     Publish(u64),
-    /// So many events; once more, as if the answer had been lost.
+    /// Advances by this many events. The flag repeats the command, as after a lost response.
     Advance(u64, bool),
-    /// A consumer takes so many messages out of the queue.
+    /// Receives and acks this many messages.
     Take(u64),
     Wait(u64),
     Reopen,
-    /// Another version of the plugin migrates what is remembered: whether it comes to the end.
+    /// Migrates the state to the other plugin version. The flag says whether it completes.
     Migrate(bool),
 }
 
-/// A topic whose only subscription runs over its events, into a queue with little room.
+/// A topic with one asynchronous subscription, which delivers to a small queue.
 struct Run {
     world: World,
     published: u64,
     taken: Vec<u64>,
-    /// That of its plugin.
+    /// The version of the subscription's plugin.
     version: u64,
 }
 
@@ -201,7 +201,7 @@ impl Run {
         run
     }
 
-    /// Configures the subscription, with a part of JSON for another version.
+    /// Puts the subscription. `more` is appended to its JSON.
     fn subscribe(&mut self, state: &str, more: &str) {
         let plugin = format!(r#"{{"name": "p", "version": "{}"}}"#, self.version);
         let config = r#""to": {"queue": "q"}, "run": "from_events""#;
@@ -217,23 +217,23 @@ impl Run {
         self.world.adopt();
     }
 
-    fn migrate(&mut self, is_whole: bool) {
+    fn migrate(&mut self, completes: bool) {
         let next = 3 - self.version;
         let plugin = format!(r#"{{"name": "p", "version": "{next}"}}"#);
         let share = r#""share_percent": 0, "migrates": true"#;
         let canary = format!(r#", "canary": {{"plugin": {plugin}, {share}}}"#);
         self.subscribe("migrate", &canary);
         let (before, _) = self.cursor();
-        self.step(&Do::Advance(3, false));
+        self.step(&Op::Advance(3, false));
         assert_eq!(self.cursor().0, before, "the subscription rests");
-        let last = self.remembered().map(|last| format!(" last={last}"));
+        let last = self.last_in_state().map(|last| format!(" last={last}"));
         let (step, last) = (before.step, last.unwrap_or_default());
         self.line(&format!("migrate s1 step={step} upto=last{last}"));
-        if is_whole {
+        if completes {
             self.line(&format!("migrate s1 step={}", step + 1));
             self.version = next;
         }
-        self.subscribe(if is_whole { "migrate" } else { "keep" }, "");
+        self.subscribe(if completes { "migrate" } else { "keep" }, "");
     }
 
     fn line(&mut self, line: &str) -> Outcome {
@@ -250,15 +250,15 @@ impl Run {
         }
     }
 
-    fn step(&mut self, step: &Do) {
+    fn step(&mut self, step: &Op) {
         match step {
-            Do::Publish(count) => {
+            Op::Publish(count) => {
                 let events = self.published + 1..=self.published + count;
                 let events: String = events.map(|event| format!(" {event}:")).collect();
                 self.line(&format!("publish t1{events}"));
                 self.published += count;
             }
-            Do::Advance(count, again) => {
+            Op::Advance(count, again) => {
                 let (Cursor { next, step, .. }, last) = self.cursor();
                 let upto = last.min(next + count - 1);
                 let events: String = (next..=upto).map(|event| format!(" {event}:q1")).collect();
@@ -275,7 +275,7 @@ impl Run {
                     self.line(&line);
                 }
             }
-            Do::Take(count) => {
+            Op::Take(count) => {
                 let nonce = self.world.data.log.len();
                 let received = self.line(&format!("receive q1 max={count} nonce={nonce}"));
                 let Outcome::Received(leases) = received else {
@@ -287,17 +287,17 @@ impl Run {
                     self.line(&format!("ack q1 {}#1/{nonce}", lease.receipt.sequence));
                 }
             }
-            Do::Wait(ms) => {
+            Op::Wait(ms) => {
                 self.world.at = self.world.at.plus_ms(*ms);
                 self.line("tick");
             }
-            Do::Reopen => self.world.data.reopen(),
-            Do::Migrate(is_whole) => self.migrate(*is_whole),
+            Op::Reopen => self.world.data.reopen(),
+            Op::Migrate(completes) => self.migrate(*completes),
         }
     }
 
-    /// The event that the plugin remembers as its last one.
-    fn remembered(&self) -> Option<u64> {
+    /// Returns the last event according to the plugin's state.
+    fn last_in_state(&self) -> Option<u64> {
         let query = Query::State {
             subscription: SubscriptionId(1),
             step: None,
@@ -313,11 +313,11 @@ impl Run {
         }
     }
 
-    /// Everything that is left comes to the consumer.
+    /// Delivers and consumes all remaining events.
     fn finish(&mut self) -> Cursor {
         loop {
-            self.step(&Do::Advance(100, true));
-            self.step(&Do::Take(100));
+            self.step(&Op::Advance(100, true));
+            self.step(&Op::Take(100));
             let (cursor, last) = self.cursor();
             if cursor.lag(last) == 0 {
                 return cursor;
@@ -326,14 +326,14 @@ impl Run {
     }
 }
 
-fn step() -> impl Strategy<Value = Do> {
+fn step() -> impl Strategy<Value = Op> {
     prop_oneof![
-        4 => (1..6_u64).prop_map(Do::Publish),
-        4 => (1..8_u64, any::<bool>()).prop_map(|(count, again)| Do::Advance(count, again)),
-        2 => (1..6_u64).prop_map(Do::Take),
-        1 => (0..90_000_000_u64).prop_map(Do::Wait),
-        1 => Just(Do::Reopen),
-        1 => any::<bool>().prop_map(Do::Migrate),
+        4 => (1..6_u64).prop_map(Op::Publish),
+        4 => (1..8_u64, any::<bool>()).prop_map(|(count, again)| Op::Advance(count, again)),
+        2 => (1..6_u64).prop_map(Op::Take),
+        1 => (0..90_000_000_u64).prop_map(Op::Wait),
+        1 => Just(Op::Reopen),
+        1 => any::<bool>().prop_map(Op::Migrate),
     ]
 }
 
@@ -350,6 +350,6 @@ proptest! {
         let missed = run.finish().missed;
         prop_assert!(run.taken.is_sorted_by(|one, next| one < next), "{:?}", run.taken);
         prop_assert_eq!(run.taken.len() as u64 + missed, run.published);
-        prop_assert_eq!(run.remembered(), run.taken.last().copied());
+        prop_assert_eq!(run.last_in_state(), run.taken.last().copied());
     }
 }

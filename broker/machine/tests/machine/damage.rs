@@ -1,5 +1,5 @@
-//! Damaged rows and bodies: a fault, or a violation that the audit tells. The first byte of a key says
-//! what the row is (`machine/src/keys.rs`).
+//! A damaged row or batch causes a fault or an audit violation. The first byte of a key gives the
+//! kind of row (`machine/src/storage/keys/kinds.rs`).
 
 use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables};
@@ -8,7 +8,7 @@ use millrace_model::{Batch, GroupId, Proposal, Tables, Timestamp};
 use crate::words::{self, Line};
 use crate::world::World;
 
-/// A world with a row of every kind.
+/// Builds a world with many kinds of rows.
 fn world() -> World {
     let mut world = World::new();
     let lines = [
@@ -44,8 +44,8 @@ fn world() -> World {
     world
 }
 
-/// Whether opening and auditing find something wrong with the rows.
-fn is_found(group: GroupId, tables: MemoryTables) -> bool {
+/// Whether opening or auditing the tables detects damage.
+fn is_detected(group: GroupId, tables: MemoryTables) -> bool {
     match Machine::open(group, tables) {
         Err(_) => true,
         Ok(machine) => machine
@@ -59,17 +59,17 @@ fn a_row_that_is_cut_short_is_found() {
     let world = world();
     for group in [&world.meta, &world.data] {
         let tables = group.machine.tables();
-        assert!(!is_found(group.id, tables.clone()));
+        assert!(!is_detected(group.id, tables.clone()));
         for (key, value) in tables.rows() {
-            // News are read by `news`, a component's chunk is compared by its length.
+            // Updates are read only on request. Component chunks are checked by their length.
             if value.is_empty() || key[0] == b'N' {
                 continue;
             }
             let mut damaged = tables.clone();
             damaged.put(key, value[..value.len() - 1].to_vec());
-            let swept = dead(&world, group.id, key);
+            let swept = is_dead(&world, group.id, key);
             assert!(
-                swept || is_found(group.id, damaged),
+                swept || is_detected(group.id, damaged),
                 "{key:?} was cut short"
             );
         }
@@ -82,25 +82,25 @@ fn a_row_that_is_lost_is_found() {
     for group in [&world.meta, &world.data] {
         let tables = group.machine.tables();
         for key in tables.rows().keys().filter(|key| !matches!(key[0], b'N')) {
-            // Lost configuration is a smaller catalog, a lost sequence a topic without events: only
-            // what refers to them tells.
+            // Without one of these rows the state is smaller but valid, unless another row refers
+            // to it.
             if matches!(key[0], b'T' | b'S' | b'P' | b'a' | b't' | b'X')
-                || dead(&world, group.id, key)
+                || is_dead(&world, group.id, key)
             {
                 continue;
             }
             let mut damaged = tables.clone();
             damaged.remove(key);
             let id = group.id;
-            let found = std::panic::catch_unwind(|| is_found(id, damaged));
+            let found = std::panic::catch_unwind(|| is_detected(id, damaged));
             assert!(found.unwrap_or(true), "{key:?} was lost");
         }
     }
 }
 
-/// Whether a row waits to be swept: nobody looks at it before. The first queue was purged when it had
-/// the messages 1 to 4.
-fn dead(world: &World, group: GroupId, key: &[u8]) -> bool {
+/// Whether a row waits to be swept, and so is not read. The first queue was purged when it had the
+/// messages 1 to 4.
+fn is_dead(world: &World, group: GroupId, key: &[u8]) -> bool {
     let purged = world.data.id == group && matches!(key[0], b'e' | b'd');
     purged && key[1..5] == [0, 0, 0, 1] && key[key.len() - 1] < 5
 }

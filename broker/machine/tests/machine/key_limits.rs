@@ -34,9 +34,9 @@ fn name() -> Name {
     Name::new("jobs").unwrap()
 }
 
-fn per_key(most: Option<u32>) -> Limits {
+fn per_key(max: Option<u32>) -> Limits {
     Limits {
-        max_leased_per_key: most,
+        max_leased_per_key: max,
         ..Limits::default()
     }
 }
@@ -149,7 +149,7 @@ impl Run {
 
     /// Whether a key below its limit has an entry that is not leased.
     fn has_work(&self) -> bool {
-        let most = self.limits.max_leased_per_key.unwrap_or(u32::MAX) as usize;
+        let max = self.limits.max_leased_per_key.unwrap_or(u32::MAX) as usize;
         let is_open = !self.limits.paused
             && (self.held.len() as u32) < self.limits.max_leased.unwrap_or(u32::MAX);
         is_open
@@ -158,7 +158,7 @@ impl Run {
                     .held
                     .iter()
                     .filter(|it| self.keys[&it.sequence] == *key);
-                leased.count() < self.keys.values().filter(|it| *it == key).count().min(most)
+                leased.count() < self.keys.values().filter(|it| *it == key).count().min(max)
             })
     }
 }
@@ -234,7 +234,7 @@ proptest! {
                 Step::Move(to) => {
                     run.all.change(CatalogCommand::MoveQueue { name: name(), to: GroupId(to) });
                 }
-                Step::HandOver(most) => run.all.hand_over(QUEUE, most, false),
+                Step::HandOver(max) => run.all.hand_over(QUEUE, max, false),
                 Step::Reopen => run.home().reopen(),
             }
             let revision = run.all.catalog().revision;

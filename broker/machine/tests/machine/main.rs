@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::disallowed_methods)]
 
+mod access;
 mod alarms;
 mod backlog;
 mod carriers;
@@ -20,7 +21,6 @@ mod outbox;
 mod plans;
 mod properties;
 mod redos;
-mod rights;
 mod salvage;
 mod script;
 mod scripts;

@@ -1,5 +1,4 @@
-//! A catalog and data groups, between which queues move: whoever carries and hands over stops
-//! anywhere.
+//! A catalog and data groups between which queues move, with a mover that can stall at any point.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,18 +12,17 @@ use millrace_model::{
 
 use crate::world::Group;
 
-/// All groups.
 pub(crate) struct Groups {
     pub(crate) at: Timestamp,
     pub(crate) meta: Group,
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// The catalog of before the last change.
+    /// The catalog before its last change.
     pub(crate) before: Arc<Catalog>,
-    /// Whether requests go by that one.
+    /// Whether requests are routed by the outdated catalog `before`.
     pub(crate) lags: bool,
-    /// How far each move is, as whoever hands over knows.
+    /// The progress of each move, as the mover knows it.
     pub(crate) taken: BTreeMap<(QueueId, Revision), Taken>,
-    /// The last part that was handed over of each queue, and to whom.
+    /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
 }
 
@@ -42,7 +40,7 @@ impl Groups {
         }
     }
 
-    /// The catalog that requests go by.
+    /// Returns the catalog by which requests are routed.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         if self.lags {
             self.before.clone()
@@ -60,14 +58,17 @@ impl Groups {
         outcome
     }
 
-    /// A group hears of the catalog.
+    /// Makes a group adopt its pending catalog updates.
     pub(crate) fn adopt(&mut self, group: u32) {
         let group = self.groups.get_mut(&GroupId(group)).unwrap();
-        let news = self.meta.machine.news(group.machine.revision(), group.id);
-        group.run(self.at, Command::Adopt(news.unwrap()));
+        let updates = self
+            .meta
+            .machine
+            .updates(group.machine.revision(), group.id);
+        group.run(self.at, Command::Adopt(updates.unwrap()));
     }
 
-    /// Everything that is due, everywhere.
+    /// Ticks all groups until nothing is due.
     pub(crate) fn tick(&mut self) {
         for group in self.groups.values_mut() {
             group.run(self.at, Command::Tick);
@@ -77,9 +78,9 @@ impl Groups {
         }
     }
 
-    /// Hands over the next part of a queue, at most so many entries; or the part of before once
-    /// more.
-    pub(crate) fn hand_over(&mut self, queue: QueueId, most: usize, again: bool) {
+    /// Sends the next part of a queue, with at most `max` entries. With `again`, repeats the last
+    /// part instead.
+    pub(crate) fn hand_over(&mut self, queue: QueueId, max: usize, again: bool) {
         if again {
             if let Some((to, part)) = self.last.get(&queue).cloned() {
                 let group = self.groups.get_mut(&to).unwrap();
@@ -93,7 +94,7 @@ impl Groups {
         };
         let of = (queue, departure.revision);
         let taken = self.taken.get(&of).copied().unwrap_or(Taken::Begin);
-        let Some(part) = self.groups[&home].portion(queue, taken, most) else {
+        let Some(part) = self.groups[&home].move_part(queue, taken, max) else {
             return self.may_end(home, departure.revision);
         };
         self.last.insert(queue, (departure.to, part.clone()));
@@ -117,7 +118,7 @@ impl Groups {
         }
     }
 
-    /// The group that a queue leaves.
+    /// Finds the group in which a queue is frozen.
     fn departure(&self, queue: QueueId) -> Option<(GroupId, Departure)> {
         let mut groups = self.groups.iter();
         groups.find_map(|(id, group)| {
@@ -126,7 +127,7 @@ impl Groups {
         })
     }
 
-    /// Ends a move of which everything is taken over.
+    /// Ends a move if all of its queues have arrived.
     fn may_end(&mut self, home: GroupId, revision: Revision) {
         let mut of_move = self.groups[&home].machine.departures();
         let is_done = |it: Departure| {
@@ -140,7 +141,7 @@ impl Groups {
         }
     }
 
-    /// Lets the queues of a move leave if their new group is ready.
+    /// Freezes the queues of a move if the target group is ready.
     fn may_leave(&mut self, queue: QueueId) {
         let catalog = self.meta.machine.catalog();
         let mut bound = catalog.placement.bound();

@@ -1,5 +1,5 @@
-//! Queues that move at random moments, handed over by carriers that stop anywhere, told by catalogs
-//! that arrive in any order: clients see what a model shows that knows nothing of moves.
+//! Queues move at random moments, with movers that stall and catalog updates that arrive late.
+//! Clients must see the same as in a reference model without moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::move_groups::Groups;
-use crate::move_steps::{Do, GROUPS, QUEUES, command};
+use crate::move_steps::{GROUPS, Op, QUEUES, command};
 use crate::naive::Naive;
 
-/// How long acked entries can come back.
+/// How long acked entries can be rewound.
 const REWIND_MS: u64 = 5_000;
 
 struct Run {
@@ -43,8 +43,8 @@ fn name(queue: u32) -> Name {
     Name::new(&format!("queue{queue}")).unwrap()
 }
 
-/// What both sides know of a stored event.
-fn place(text: &str) -> PayloadRef {
+/// Maps an event's text to a payload reference that is the same in every group.
+fn payload_of(text: &str) -> PayloadRef {
     PayloadRef {
         index: text.parse().unwrap(),
         offset: 0,
@@ -68,7 +68,7 @@ impl Run {
         if format > FormatVersion::MIN {
             run.all
                 .change(CatalogCommand::StartAtVersion { to: format });
-            run.tell_model(Change::Format { version: format });
+            run.adopt_in_model(Change::Format { version: format });
         }
         for queue in 1..=QUEUES {
             run.configure(queue, None);
@@ -78,13 +78,13 @@ impl Run {
         run
     }
 
-    fn step(&mut self, step: Do) {
+    fn step(&mut self, step: Op) {
         match step {
-            Do::Wait(ms) => self.all.at = self.all.at.plus_ms(ms),
-            Do::Send(queue, count, delay_ms, key) => self.send(queue, count, delay_ms, key),
-            Do::Receive(queue, max, ms) => self.receive(queue, max, ms),
-            Do::Settle(queue, which, verb) => self.settle(queue, which, verb),
-            Do::Purge(queue) => {
+            Op::Wait(ms) => self.all.at = self.all.at.plus_ms(ms),
+            Op::Send(queue, count, delay_ms, key) => self.send(queue, count, delay_ms, key),
+            Op::Receive(queue, max, ms) => self.receive(queue, max, ms),
+            Op::Settle(queue, which, verb) => self.settle(queue, which, verb),
+            Op::Purge(queue) => {
                 let command = Command::Purge(Purge {
                     queue: QueueId(queue),
                     sequence: None,
@@ -93,17 +93,17 @@ impl Run {
                     assert_eq!(outcome, self.naive.run(self.all.at, &command, &[]));
                 }
             }
-            Do::Redrive(queue, max) => self.redrive(queue, max),
-            Do::Rewind(queue, ago) => self.rewind(queue, ago),
-            Do::Configure(queue, most) => self.configure(queue, most),
-            Do::Move(queue, to) => self.begin(queue, to),
-            Do::Adopt(group) => self.all.adopt(group),
-            Do::HandOver(queue, most, again) => self.all.hand_over(QueueId(queue), most, again),
-            Do::Forget(queue) => {
+            Op::Redrive(queue, max) => self.redrive(queue, max),
+            Op::Rewind(queue, ago) => self.rewind(queue, ago),
+            Op::Configure(queue, max) => self.configure(queue, max),
+            Op::Move(queue, to) => self.begin(queue, to),
+            Op::Adopt(group) => self.all.adopt(group),
+            Op::HandOver(queue, max, again) => self.all.hand_over(QueueId(queue), max, again),
+            Op::Forget(queue) => {
                 self.all.taken.retain(|(id, _), _| *id != QueueId(queue));
             }
-            Do::Reopen(group) => self.all.groups.get_mut(&GroupId(group)).unwrap().reopen(),
-            Do::Lag(lags) => self.all.lags = lags,
+            Op::Reopen(group) => self.all.groups.get_mut(&GroupId(group)).unwrap().reopen(),
+            Op::Lag(lags) => self.all.lags = lags,
         }
         self.tick();
         let entries = &self.naive.peek()[&QueueId(1)];
@@ -111,8 +111,9 @@ impl Run {
         self.delayed.extend(delayed.map(|it| it.sequence));
     }
 
-    /// The delayed entries that a move has yet to bring. Others pass them, even if they are due.
-    fn left_for_last(&self, queue: u32) -> Vec<u64> {
+    /// Returns the delayed entries that are still in transit. Others overtake them, even if they
+    /// are due.
+    fn delayed_in_transit(&self, queue: u32) -> Vec<u64> {
         if queue == QUEUES || !self.format.has(Feature::TwoPassMoves) {
             return vec![];
         }
@@ -130,7 +131,7 @@ impl Run {
         self.delayed.difference(&here).copied().collect()
     }
 
-    /// Everything that is due, everywhere.
+    /// Ticks all groups and the model until nothing is due.
     fn tick(&mut self) {
         self.all.tick();
         self.naive.run(self.all.at, &Command::Tick, &[]);
@@ -139,7 +140,7 @@ impl Run {
         }
     }
 
-    /// At format 1, a queue that begins in another group has left its acked entries behind.
+    /// At format 1, a move drops the acked entries.
     fn forget_acked(&mut self) {
         for queue in (1..=QUEUES).map(QueueId) {
             let mut groups = self.all.groups.values();
@@ -174,18 +175,18 @@ impl Run {
             among: vec![],
             expect: Expect::Any,
         });
-        self.tell_model(Change::Queue {
+        self.adopt_in_model(Change::Queue {
             id: QueueId(queue),
             name: name(queue),
             config,
             dead_letter: None,
             partition: None,
         });
-        // Others would have a limit that the model does not.
+        // Otherwise a group could enforce a different limit than the model.
         (1..=GROUPS).for_each(|group| self.all.adopt(group));
     }
 
-    fn tell_model(&mut self, change: Change) {
+    fn adopt_in_model(&mut self, change: Change) {
         let after = Revision(self.revision);
         self.revision += 1;
         let adopt = Adopt {
@@ -210,7 +211,8 @@ impl Run {
         }
     }
 
-    /// Runs a command where the catalog says that the queue is; `None` when it is not served there.
+    /// Runs a command in the queue's group according to the catalog. Returns `None` if the queue is
+    /// not served there.
     fn run(&mut self, queue: u32, proposal: Proposal) -> Option<Outcome> {
         let group = self.all.catalog().queues[&name(queue)].group;
         let group = self.all.groups.get_mut(&group).unwrap();
@@ -259,11 +261,11 @@ impl Run {
                 outcome
             }
         };
-        let places: Vec<_> = texts.iter().map(|text| place(text)).collect();
+        let places: Vec<_> = texts.iter().map(|text| payload_of(text)).collect();
         assert_eq!(outcome, self.naive.run(self.all.at, &command, &places));
     }
 
-    /// What the group that the queue leaves remembers, if the queue moves.
+    /// Looks up an idempotency key in the source group, if the queue is moving.
     fn remembered(&self, queue: u32, key: DeduplicationKey) -> Option<Answer> {
         let catalog = self.all.catalog();
         let moving = catalog.queues[&name(queue)].moving?;
@@ -278,46 +280,48 @@ impl Run {
 
     fn receive(&mut self, queue: u32, max: u32, visibility_ms: u64) {
         self.nonce += 1;
-        let receive = |max| Receive {
+        let asked = Receive {
             queue: QueueId(queue),
             max,
             visibility_ms: Some(visibility_ms),
             nonce: self.nonce,
             max_per_key: None,
         };
-        let (asked, nonce) = (receive(max), self.nonce);
-        let mut absent = self.left_for_last(queue);
+
+        let mut absent = self.delayed_in_transit(queue);
         let Some(outcome) = self.run(queue, Proposal::bare(Command::Receive(asked))) else {
             return;
         };
         let Outcome::Received(leases) = outcome else {
             panic!("{outcome:?}");
         };
-        // Of a queue that is not whole yet it may be fewer, but in the same order.
-        let most = if self.is_whole(queue) {
+        // An incoming queue may return fewer entries, but in the same order.
+        let expected_max = if self.is_complete(queue) {
             max
         } else {
             leases.len() as u32
         };
-        // A failing entry does not wait for later ones that have not come.
-        if !self.is_whole(queue) && queue != QUEUES {
+        // A failing entry does not wait for later ones that are in transit.
+        if !self.is_complete(queue) && queue != QUEUES {
             let highest = leases.iter().map(|it| it.receipt.sequence).max();
             absent.extend(self.naive.behind(QueueId(queue), highest));
         }
-        let absent = (QueueId(queue), &absent[..]);
+
         let asked = Receive {
-            max: most,
-            nonce,
+            max: expected_max,
             ..asked
         };
-        let expected = self
-            .naive
-            .run_without(self.all.at, &Command::Receive(asked), absent);
+        let expected = self.naive.run_without(
+            self.all.at,
+            &Command::Receive(asked),
+            QueueId(queue),
+            &absent,
+        );
         let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         self.receipts
             .extend(leases.iter().map(|lease| lease.receipt));
         let known = leases.into_iter().map(|mut lease| {
-            lease.payload = place(&group.text(lease.payload));
+            lease.payload = payload_of(&group.text(lease.payload));
             lease
         });
         assert_eq!(Outcome::Received(known.collect()), expected);
@@ -337,14 +341,15 @@ impl Run {
             revision: Revision(self.revision),
             max,
         };
-        let absent = (QueueId(queue), &self.left_for_last(queue)[..]);
+        let absent = self.delayed_in_transit(queue);
         let has_cursor = self.format.has(Feature::RedriveCursor);
-        let command = |redrive: Redrive| match has_cursor {
-            true => Command::RedriveStep(RedriveStep {
-                redrive,
-                cursor: None,
-            }),
-            false => Command::Redrive(redrive),
+        let command = |redrive: Redrive| {
+            let cursor = None;
+            if has_cursor {
+                Command::RedriveStep(RedriveStep { redrive, cursor })
+            } else {
+                Command::Redrive(redrive)
+            }
         };
         let count = |outcome| match outcome {
             Outcome::Redriven(moved) => moved,
@@ -354,13 +359,13 @@ impl Run {
         let Some(moved) = self.run(queue, Proposal::bare(command(redrive))).map(count) else {
             return;
         };
-        // As with a receive: of a queue that is not whole yet it may be fewer.
-        if !self.is_whole(queue) {
+        // As with a receive, an incoming queue may move fewer entries.
+        if !self.is_complete(queue) {
             redrive.max = moved as u32;
         }
-        let expected = self
-            .naive
-            .run_without(self.all.at, &command(redrive), absent);
+        let expected =
+            self.naive
+                .run_without(self.all.at, &command(redrive), QueueId(queue), &absent);
         assert_eq!(moved, count(expected));
     }
 
@@ -380,14 +385,14 @@ impl Run {
         }
     }
 
-    /// Whether a queue does not move, or all of its entries have come.
-    fn is_whole(&self, queue: u32) -> bool {
+    /// Whether none of a queue's entries is in transit.
+    fn is_complete(&self, queue: u32) -> bool {
         let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         let left = group.machine.query(&Query::Moving(QueueId(queue))).unwrap();
         left == Answer::Moving(0)
     }
 
-    /// Settles one receipt, unless its entry is on the way.
+    /// Settles one receipt, unless its entry is in transit.
     fn settle(&mut self, queue: u32, which: usize, verb: SettleVerb) {
         let own = self.receipts.iter().rev();
         let mut own = own.filter(|receipt| receipt.queue == QueueId(queue));
@@ -406,7 +411,7 @@ impl Run {
         assert_eq!(outcome, self.naive.run(self.all.at, &command, &[]));
     }
 
-    /// No two groups serve a queue, and one that does counts as the model does.
+    /// Asserts that at most one group serves each queue, with the same counts as the model.
     fn compare(&self) {
         for queue in (1..=QUEUES).map(QueueId) {
             let serving = self.all.groups.values();
@@ -427,8 +432,8 @@ impl Run {
         }
     }
 
-    /// Everything goes on to its end: then nothing moves, and all is as in the model.
-    fn settle_moves(&mut self) {
+    /// Completes all moves, and compares the final state with the model.
+    fn finish_moves(&mut self) {
         self.all.lags = false;
         for _ in 0..200 {
             (1..=GROUPS).for_each(|group| self.all.adopt(group));
@@ -449,15 +454,11 @@ impl Run {
                 expected.rewindable = counters.rewindable;
             }
             assert_eq!(counters, Answer::Counters(expected));
-            let figures = group.machine.queue_figures(placed.id).unwrap();
-            assert_eq!(figures.totals, self.naive.figures(placed.id).totals);
+            let figures = group.machine.queue_stats(placed.id).unwrap();
+            assert_eq!(figures.totals, self.naive.stats(placed.id).totals);
             let query = Query::Peek {
                 queue: placed.id,
-                states: States {
-                    ready: true,
-                    delayed: true,
-                    leased: true,
-                },
+                states: States::ALL,
                 after: None,
                 limit: 1_000,
             };
@@ -465,14 +466,14 @@ impl Run {
                 panic!("entries");
             };
             let known = |entry: Peeked| Peeked {
-                payload: place(&group.text(entry.payload)),
+                payload: payload_of(&group.text(entry.payload)),
                 ..entry
             };
             let entries: Vec<_> = entries.into_iter().map(known).collect();
             assert_eq!(entries, self.naive.peek()[&placed.id]);
         }
         (1..=QUEUES).for_each(|queue| self.rewind(queue, REWIND_MS));
-        // What was swept is gone from the groups that were left.
+        // The source groups have removed the rows of the queues that left.
         for group in self.all.groups.values() {
             let tables: &MemoryTables = group.machine.tables();
             let queues = tables.rows().keys().filter(|key| key[0] == b'q').count();
@@ -493,7 +494,7 @@ proptest! {
             run.step(step);
             run.compare();
         }
-        run.settle_moves();
+        run.finish_moves();
         crate::salvage::check_cuts(&run.all);
     }
 }

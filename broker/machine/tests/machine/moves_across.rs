@@ -1,10 +1,10 @@
-//! Events of topics in all groups reach a queue that moves, with its dead-letter queue, at random
-//! moments: each is delivered at least once, none twice from two entries, and never after its ack.
+//! Topics in all groups deliver to a queue that moves, with its dead-letter queue, at random
+//! moments. Each event becomes exactly one entry, and is never received after its ack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use millrace_machine::Cargo;
+use millrace_machine::OutboxBatch;
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::log::command::{
     CatalogCommand, Delivered, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
@@ -24,15 +24,15 @@ const DEAD: QueueId = QueueId(1);
 const WORK: QueueId = QueueId(2);
 
 #[derive(Clone, Copy, Debug)]
-enum Do {
+enum Op {
     Wait(u64),
     /// Publishes in a group.
     Publish(u32),
-    /// A carrier looks at what waits in one group for another; delivers what it looked at; tells
-    /// what came of it.
-    Look(u32, u32),
+    /// A relay reads a batch from one group's outbox for another. The next two steps deliver that
+    /// batch and confirm it.
+    Read(u32, u32),
     Deliver(u32, u32),
-    Tell(u32, u32),
+    Confirm(u32, u32),
     Receive(bool, u32),
     /// Acks or nacks one of the last receipts.
     Settle(bool, usize),
@@ -44,23 +44,23 @@ enum Do {
     Lag(bool),
 }
 
-fn command() -> impl Strategy<Value = Do> {
+fn command() -> impl Strategy<Value = Op> {
     let group = || 1..=GROUPS;
     prop_oneof![
-        3 => (0..2_000_u64).prop_map(Do::Wait),
-        12 => group().prop_map(Do::Publish),
-        10 => (group(), group()).prop_map(|(home, to)| Do::Look(home, to)),
-        10 => (group(), group()).prop_map(|(home, to)| Do::Deliver(home, to)),
-        6 => (group(), group()).prop_map(|(home, to)| Do::Tell(home, to)),
-        8 => (prop::bool::weighted(0.2), 1..4_u32).prop_map(|(dead, max)| Do::Receive(dead, max)),
-        8 => (any::<bool>(), 0..8_usize).prop_map(|(ack, which)| Do::Settle(ack, which)),
-        3 => group().prop_map(Do::Move),
-        14 => group().prop_map(Do::Adopt),
+        3 => (0..2_000_u64).prop_map(Op::Wait),
+        12 => group().prop_map(Op::Publish),
+        10 => (group(), group()).prop_map(|(home, to)| Op::Read(home, to)),
+        10 => (group(), group()).prop_map(|(home, to)| Op::Deliver(home, to)),
+        6 => (group(), group()).prop_map(|(home, to)| Op::Confirm(home, to)),
+        8 => (prop::bool::weighted(0.2), 1..4_u32).prop_map(|(dead, max)| Op::Receive(dead, max)),
+        8 => (any::<bool>(), 0..8_usize).prop_map(|(ack, which)| Op::Settle(ack, which)),
+        3 => group().prop_map(Op::Move),
+        14 => group().prop_map(Op::Adopt),
         16 => (prop::bool::weighted(0.3), 1..4_usize, prop::bool::weighted(0.2))
-            .prop_map(|(dead, most, again)| Do::HandOver(dead, most, again)),
-        1 => Just(Do::Forget),
-        1 => group().prop_map(Do::Reopen),
-        1 => any::<bool>().prop_map(Do::Lag),
+            .prop_map(|(dead, max, again)| Op::HandOver(dead, max, again)),
+        1 => Just(Op::Forget),
+        1 => group().prop_map(Op::Reopen),
+        1 => any::<bool>().prop_map(Op::Lag),
     ]
 }
 
@@ -74,7 +74,7 @@ fn which(is_dead: bool) -> QueueId {
 
 struct Run {
     all: Groups,
-    cargoes: BTreeMap<(u32, u32), (Cargo, Vec<Bytes>)>,
+    batches: BTreeMap<(u32, u32), (OutboxBatch, Vec<Bytes>)>,
     taken: BTreeMap<(u32, u32), u64>,
     published: u64,
     accepted: BTreeSet<String>,
@@ -110,7 +110,7 @@ impl Run {
         all.before = all.meta.machine.catalog();
         Self {
             all,
-            cargoes: BTreeMap::new(),
+            batches: BTreeMap::new(),
             taken: BTreeMap::new(),
             published: 0,
             accepted: BTreeSet::new(),
@@ -120,29 +120,29 @@ impl Run {
         }
     }
 
-    fn step(&mut self, step: Do) {
+    fn step(&mut self, step: Op) {
         match step {
-            Do::Wait(ms) => self.all.at = self.all.at.plus_ms(ms),
-            Do::Publish(home) => self.publish(home),
-            Do::Look(home, to) => self.look(home, to),
-            Do::Deliver(home, to) => self.deliver(home, to),
-            Do::Tell(home, to) => self.tell(home, to),
-            Do::Receive(dead, max) => drop(self.receive(which(dead), max)),
-            Do::Settle(is_ack, at) => self.settle(is_ack, at),
-            Do::Move(to) => {
+            Op::Wait(ms) => self.all.at = self.all.at.plus_ms(ms),
+            Op::Publish(home) => self.publish(home),
+            Op::Read(home, to) => self.read_batch(home, to),
+            Op::Deliver(home, to) => self.deliver(home, to),
+            Op::Confirm(home, to) => self.confirm(home, to),
+            Op::Receive(dead, max) => drop(self.receive(which(dead), max)),
+            Op::Settle(is_ack, at) => self.settle(is_ack, at),
+            Op::Move(to) => {
                 let (name, to) = (name(WORK), GroupId(to));
                 self.all.change(CatalogCommand::MoveQueue { name, to });
             }
-            Do::Adopt(group) => self.all.adopt(group),
-            Do::HandOver(dead, most, again) => self.all.hand_over(which(dead), most, again),
-            Do::Forget => self.all.taken.clear(),
-            Do::Reopen(group) => self.all.groups.get_mut(&GroupId(group)).unwrap().reopen(),
-            Do::Lag(lags) => self.all.lags = lags,
+            Op::Adopt(group) => self.all.adopt(group),
+            Op::HandOver(dead, max, again) => self.all.hand_over(which(dead), max, again),
+            Op::Forget => self.all.taken.clear(),
+            Op::Reopen(group) => self.all.groups.get_mut(&GroupId(group)).unwrap().reopen(),
+            Op::Lag(lags) => self.all.lags = lags,
         }
         self.all.tick();
     }
 
-    /// As the door does: a plan against the catalog that it knows, which is not tried again here.
+    /// Publishes with a plan for the possibly outdated catalog. A stale plan is not retried.
     fn publish(&mut self, home: u32) {
         self.published += 1;
         let text = format!("event {}", self.published);
@@ -186,21 +186,21 @@ impl Run {
         }
     }
 
-    fn look(&mut self, home: u32, to: u32) {
+    fn read_batch(&mut self, home: u32, to: u32) {
         let after = self.taken.get(&(home, to)).copied().unwrap_or(0);
         let group = &self.all.groups[&GroupId(home)];
-        if let Some(cargo) = group.machine.cargo(GroupId(to), after).unwrap() {
-            let texts = cargo.places.iter().map(|place| group.text(*place).into());
+        if let Some(batch) = group.machine.next_outbox_batch(GroupId(to), after).unwrap() {
+            let texts = batch.payloads.iter().map(|place| group.text(*place).into());
             let texts = texts.collect();
-            self.cargoes.insert((home, to), (cargo, texts));
+            self.batches.insert((home, to), (batch, texts));
         }
     }
 
     fn deliver(&mut self, home: u32, to: u32) {
-        let Some((cargo, payloads)) = self.cargoes.get(&(home, to)).cloned() else {
+        let Some((batch, payloads)) = self.batches.get(&(home, to)).cloned() else {
             return;
         };
-        let command = Command::Deliver(cargo.deliver);
+        let command = Command::Deliver(batch.deliver);
         let group = self.all.groups.get_mut(&GroupId(to)).unwrap();
         let proposal = Proposal { command, payloads };
         match group.apply(self.all.at, &[proposal]).outcomes[0] {
@@ -212,7 +212,7 @@ impl Run {
         }
     }
 
-    fn tell(&mut self, home: u32, to: u32) {
+    fn confirm(&mut self, home: u32, to: u32) {
         if let Some(upto) = self.taken.get(&(home, to)).copied() {
             let to = GroupId(to);
             let group = self.all.groups.get_mut(&GroupId(home)).unwrap();
@@ -221,12 +221,12 @@ impl Run {
         }
     }
 
-    /// Where the catalog says that a queue is.
+    /// Returns a queue's group according to the catalog.
     fn group(&mut self, queue: QueueId) -> GroupId {
         self.all.catalog().queues[&name(queue)].group
     }
 
-    /// How many came.
+    /// Returns the number of messages received.
     fn receive(&mut self, queue: QueueId, max: u32) -> usize {
         self.nonce += 1;
         let receive = Command::Receive(Receive {
@@ -255,9 +255,10 @@ impl Run {
             return;
         };
         let queue = receipt.queue;
-        let verb = match is_ack {
-            true => SettleVerb::Ack,
-            false => SettleVerb::Nack { delay_ms: Some(0) },
+        let verb = if is_ack {
+            SettleVerb::Ack
+        } else {
+            SettleVerb::Nack { delay_ms: Some(0) }
         };
         let command = Command::Settle(Settle::all(queue, [receipt], verb));
         let id = self.group(queue);
@@ -270,7 +271,7 @@ impl Run {
         }
     }
 
-    /// Everything goes on to its end, and all that is left is consumed.
+    /// Completes all moves and deliveries, and consumes the remaining messages.
     fn end(&mut self) {
         self.all.lags = false;
         self.all.taken.clear();
@@ -281,9 +282,9 @@ impl Run {
             }
             for home in 1..=GROUPS {
                 for to in 1..=GROUPS {
-                    self.look(home, to);
+                    self.read_batch(home, to);
                     self.deliver(home, to);
-                    self.tell(home, to);
+                    self.confirm(home, to);
                 }
             }
             self.all.tick();
@@ -296,10 +297,14 @@ impl Run {
                 boxes.all(|(_, outbox)| outbox.rows() == 0),
                 "all is carried"
             );
-            let dropped: u64 = group.machine.dropped().map(|(_, count)| count).sum();
+            let dropped: u64 = group
+                .machine
+                .dropped_deliveries()
+                .map(|(_, count)| count)
+                .sum();
             assert_eq!(dropped, 0);
         }
-        // Leases of before end.
+        // Let the earlier leases expire.
         self.all.at = self.all.at.plus_ms(60_000);
         self.all.tick();
         for queue in [WORK, DEAD] {

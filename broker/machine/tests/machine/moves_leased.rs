@@ -1,4 +1,4 @@
-//! Queues that come from another group in a state that is rare.
+//! Rare states of incoming queues.
 
 use bytes::Bytes;
 use millrace_machine::Receivable;
@@ -17,7 +17,7 @@ const AT: Timestamp = Timestamp(1_000);
 const BEGAN: Revision = Revision(5);
 const SOURCE: GroupId = GroupId(2);
 
-/// Ready entries that come first.
+/// The number of ready entries at the front.
 const READY: u64 = 3;
 
 fn awaited() -> Command {
@@ -47,7 +47,7 @@ fn part(part: Part, payloads: usize) -> Proposal {
     Proposal { command, payloads }
 }
 
-/// A queue one lease below its limit, whose leased entries have not arrived in the new group yet.
+/// Describes a queue that is one lease below its limit.
 fn leaving() -> QueueDeparture {
     let leased = limit::QUEUE_LEASED_MAX - 1;
     QueueDeparture {
@@ -69,7 +69,7 @@ fn leaving() -> QueueDeparture {
     }
 }
 
-/// The first entries, by the time at which each came into the queue.
+/// Builds a part with the first entries, which have these acceptance times.
 fn ready(enqueued_at: &[Timestamp]) -> Part {
     let moved = |(sequence, enqueued_at): (u64, &Timestamp)| Moved {
         sequence,
@@ -92,7 +92,7 @@ fn ready(enqueued_at: &[Timestamp]) -> Part {
 }
 
 #[test]
-fn leases_that_are_still_to_come_with_a_move_count_as_well() {
+fn leases_in_transit_count_towards_the_limit() {
     let mut group = Group::new(GroupId::DATA);
     group.run(AT, awaited());
     group.apply(AT, &[part(Part::Begin(vec![leaving()]), 0)]);
@@ -124,7 +124,7 @@ fn leases_that_are_still_to_come_with_a_move_count_as_well() {
 
 /// Group 2 may have a leader whose clock is ahead of the one here.
 #[test]
-fn an_entry_from_a_clock_that_is_ahead_stops_nobody() {
+fn an_entry_from_a_clock_that_is_ahead_does_not_halt_the_group() {
     let retention = QueueConfig::default().retention_seconds.unwrap();
     let now = AT.plus_ms(retention * 1_000);
     let ahead = now.plus_ms(20_000);

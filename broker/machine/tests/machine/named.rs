@@ -1,4 +1,4 @@
-//! Words of scripts about named resources.
+//! Parses the script lines about named resources.
 
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{NamedConfig, for_each_named};

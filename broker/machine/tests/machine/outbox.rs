@@ -1,4 +1,4 @@
-//! Bounds of what waits for other groups and is carried to them.
+//! The limits of outboxes and of their batches.
 
 use bytes::Bytes;
 use millrace_model::log::command::{Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed};
@@ -10,7 +10,7 @@ use crate::world::Group;
 
 const FAR: GroupId = GroupId(2);
 
-/// An event of `bytes` with so many deliveries into the other group.
+/// Publishes an event of `bytes` with this many deliveries to the other group.
 fn publish(group: &mut Group, bytes: usize, deliveries: usize) -> Outcome {
     let delivery = Delivery {
         queue: QueueId(1),
@@ -51,7 +51,7 @@ fn is_accepted(outcome: &Outcome) -> bool {
 }
 
 #[test]
-fn a_full_outbox_refuses_until_something_was_taken_in() {
+fn a_full_outbox_refuses_until_deliveries_are_confirmed() {
     let mut group = Group::new(GroupId::DATA);
     let deliveries = usize::try_from(limit::OUTBOX_BYTES_MAX >> 20).unwrap();
     let first = publish(&mut group, 1 << 20, deliveries - 1);
@@ -61,7 +61,12 @@ fn a_full_outbox_refuses_until_something_was_taken_in() {
     assert_eq!(publish(&mut group, 1, 1), full);
     assert_eq!(Refusal::OutboxFull(FAR).code(), "overloaded");
     group.check();
-    let upto = group.machine.cargo(FAR, 0).unwrap().unwrap().last();
+    let upto = group
+        .machine
+        .next_outbox_batch(FAR, 0)
+        .unwrap()
+        .unwrap()
+        .last();
     let delivered = Command::Delivered(Delivered { to: FAR, upto });
     assert_eq!(group.run(Timestamp(2), delivered), Outcome::Carried(upto));
     assert!(is_accepted(&publish(&mut group, 1, 1)));
@@ -69,14 +74,18 @@ fn a_full_outbox_refuses_until_something_was_taken_in() {
 }
 
 #[test]
-fn what_is_carried_at_once_is_bounded_by_count_and_bytes() {
+fn a_batch_is_bounded_by_count_and_bytes() {
     let mut group = Group::new(GroupId::DATA);
     publish(&mut group, 10, limit::CARRY_ROWS_MAX + 1);
-    let cargo = group.machine.cargo(FAR, 0).unwrap().unwrap();
-    assert_eq!(cargo.deliver.items.len(), limit::CARRY_ROWS_MAX);
-    assert_eq!(cargo.places.len(), 1, "a fan-out carries its event once");
-    let rest = group.machine.cargo(FAR, cargo.last()).unwrap().unwrap();
-    assert_eq!(rest.deliver.first, cargo.last() + 1);
+    let batch = group.machine.next_outbox_batch(FAR, 0).unwrap().unwrap();
+    assert_eq!(batch.deliver.items.len(), limit::CARRY_ROWS_MAX);
+    assert_eq!(batch.payloads.len(), 1, "a fan-out carries its event once");
+    let rest = group
+        .machine
+        .next_outbox_batch(FAR, batch.last())
+        .unwrap()
+        .unwrap();
+    assert_eq!(rest.deliver.first, batch.last() + 1);
     assert_eq!(rest.deliver.items.len(), 1);
     // One event larger than the limit travels alone; smaller ones share the rest.
     publish(&mut group, limit::CARRY_BYTES_MAX + 1, 1);
@@ -85,9 +94,13 @@ fn what_is_carried_at_once_is_bounded_by_count_and_bytes() {
     publish(&mut group, 1, 1);
     let mut after = rest.last();
     for expected in [1, 2, 1] {
-        let cargo = group.machine.cargo(FAR, after).unwrap().unwrap();
-        assert_eq!(cargo.deliver.items.len(), expected);
-        after = cargo.last();
+        let batch = group
+            .machine
+            .next_outbox_batch(FAR, after)
+            .unwrap()
+            .unwrap();
+        assert_eq!(batch.deliver.items.len(), expected);
+        after = batch.last();
     }
-    assert_eq!(group.machine.cargo(FAR, after).unwrap(), None);
+    assert_eq!(group.machine.next_outbox_batch(FAR, after).unwrap(), None);
 }

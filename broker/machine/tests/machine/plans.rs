@@ -1,4 +1,4 @@
-//! The events of a script line, each with its plan.
+//! Parses the events of a script line, with their plans.
 
 use bytes::Bytes;
 use millrace_model::log::command::{
@@ -12,8 +12,7 @@ use millrace_model::{
 
 use crate::words::id;
 
-/// What stands before the marks of an entry, and these: `a%2` is in a lane, `a!9000` expires then,
-/// `a%2!9000` both.
+/// Splits the marks off a word: `a%2` has a lane, `a!9000` an expiry time, `a%2!9000` both.
 pub(crate) fn marked(word: &str) -> (&str, Marks) {
     let (word, expires_at) = match word.split_once('!') {
         Some((word, at)) => (word, Some(Timestamp(at.parse().unwrap()))),
@@ -33,8 +32,8 @@ pub(crate) fn marked(word: &str) -> (&str, Marks) {
     )
 }
 
-/// Where an event goes: `q1` (a queue), `q1%2` (in a lane), `q1%2+500` (delayed), `q1=other` (in
-/// another form), `s1` (parked). `forms` counts the event's own payloads.
+/// Parses an event's destinations: `q1` (a queue), `q1%2` (in a lane), `q1%2+500` (delayed),
+/// `q1=other` (with another payload), `s1` (parked). `forms` counts the event's own payloads.
 fn plan(
     places: &str,
     payloads: &mut Vec<Bytes>,
@@ -116,7 +115,8 @@ pub(crate) fn id_crc(text: &str) -> [u8; 4] {
 /// The decisions that lead to a plan: all deliveries are those of one subscription.
 pub(crate) fn decisions(
     subscription: SubscriptionId,
-    (deliveries, parked): (&[Delivery], &[Park]),
+    deliveries: &[Delivery],
+    parked: &[Park],
 ) -> Vec<Decision> {
     let decision = |subscription, outcome, deliveries: usize| Decision {
         subscription,
@@ -137,7 +137,7 @@ pub(crate) fn decisions(
     first.into_iter().chain(parks).collect()
 }
 
-/// The same with the forms of the deliveries, of which `texts` are the changed ones.
+/// Adds the hashes of the changed payloads `texts` to the decisions.
 fn formed(mut made: Vec<Decision>, deliveries: &[Delivery], texts: &[Bytes]) -> Vec<Decision> {
     let form = |delivery: &Delivery| {
         let text = delivery.payload.checked_sub(1);
@@ -162,7 +162,7 @@ pub(crate) fn routed(word: &str, payloads: &mut Vec<Bytes>) -> Routed {
     payloads.push(text);
     let first = payloads.len();
     let (deliveries, parked, forms) = plan(places, payloads, 1);
-    let made = decisions(SubscriptionId(0), (&deliveries, &parked));
+    let made = decisions(SubscriptionId(0), &deliveries, &parked);
     Routed {
         payloads: forms,
         decisions: formed(made, &deliveries, &payloads[first..]),
@@ -192,7 +192,7 @@ pub(crate) fn replanned(
     let (sequence, places) = word.split_once(':').unwrap();
     let first = payloads.len();
     let (deliveries, parked, forms) = plan(places, payloads, 1);
-    let made = decisions(subscription, (&deliveries, &parked));
+    let made = decisions(subscription, &deliveries, &parked);
     Replanned {
         sequence: sequence.parse().unwrap(),
         payloads: forms - 1,

@@ -1,4 +1,4 @@
-//! Random commands: machine and naive model do the same, and rows alone are enough to go on.
+//! Compares the machine with the reference model on random commands, with random restarts.
 
 mod events;
 
@@ -22,21 +22,21 @@ use proptest::prelude::*;
 
 use crate::naive::{Naive, carried};
 use crate::steps::{
-    Arriving, Config, Do, Limits, QUEUES, Step, deduplication, event_options, failing_step, kind,
+    Arriving, Config, Limits, Op, QUEUES, Step, deduplication, event_options, failing_step, kind,
     name, queue_config, step, transaction,
 };
 use crate::world::Group;
 
-/// Queues of other groups, by the slots behind those of this one.
+/// The remote queues, in the slots after the local ones.
 const FAR_QUEUES: [(QueueId, GroupId); 2] = [
     (QueueId(1_000_001), GroupId(2)),
     (QueueId(1_000_002), GroupId(3)),
 ];
 
-/// The subscription of another group, in the slot behind those of this one.
+/// The remote subscription, in the slot after the local ones.
 const FAR_LIST: (SubscriptionId, GroupId) = (SubscriptionId(1_000_003), GroupId(2));
 
-/// A run: the machine, the model, and what is known from outside.
+/// The machine, the model, and the state of their clients.
 struct Run {
     group: Group,
     naive: Naive,
@@ -45,9 +45,9 @@ struct Run {
     revision: u64,
     nonce: u64,
     receipts: Vec<Receipt>,
-    /// What was taken in last of each group.
+    /// The last sequence that was applied from each group.
     taken: BTreeMap<GroupId, u64>,
-    /// Ids are not used twice: what is deleted comes back under another one.
+    /// The current id of each slot. A deleted queue is recreated with a new id.
     queues: BTreeMap<u32, QueueId>,
     subscriptions: BTreeMap<u32, SubscriptionId>,
     /// The settings of each slot.
@@ -73,7 +73,7 @@ impl Run {
         };
         let format = run.adopt(Change::Format { version });
         run.apply(&[Proposal::bare(format)]);
-        let all = (1..=QUEUES).map(|queue| Do::Configure(queue, (0, Some(80), None, None, vec![])));
+        let all = (1..=QUEUES).map(|queue| Op::Configure(queue, (0, Some(80), None, None, vec![])));
         run.step(Step::Batch(all.collect()));
         run
     }
@@ -107,14 +107,14 @@ impl Run {
             if let (Command::Deliver(deliver), Outcome::Carried(last)) = (&item.command, &outcome) {
                 self.taken.insert(deliver.source, *last);
             }
-            // How much a tick did is the machine's own affair.
+            // The model does not predict the work of a tick.
             if !matches!(outcome, Outcome::Ticked { .. }) {
                 assert_eq!(outcome, expected, "{:?}", item.command);
             }
         }
     }
 
-    /// What the machine shows is what the model shows.
+    /// Asserts that all queries give the same results as the model.
     fn compare(&mut self) {
         self.compare_topics();
         let machine = &self.group.machine;
@@ -138,16 +138,16 @@ impl Run {
                 machine.receivable(queue).map(Receivable::count),
                 Some(self.naive.receivable(queue))
             );
-            self.naive.check_figures(machine, queue);
+            self.naive.check_stats(machine, queue);
         }
         for group in [GroupId(2), GroupId(3)] {
             let (first, waiting) = self.naive.waiting(group);
-            let cargo = machine.cargo(group, 0).unwrap();
-            let is_same = cargo
+            let batch = machine.next_outbox_batch(group, 0).unwrap();
+            let is_same = batch
                 .as_ref()
-                .is_none_or(|cargo| cargo.deliver.first == first);
-            assert!(is_same, "{cargo:?}");
-            assert_eq!(carried(cargo), waiting);
+                .is_none_or(|batch| batch.deliver.first == first);
+            assert!(is_same, "{batch:?}");
+            assert_eq!(carried(batch), waiting);
         }
         for subscription in self.subscriptions.values().copied() {
             let query = Query::Parked {
@@ -163,7 +163,7 @@ impl Run {
         }
     }
 
-    /// Each topic keeps its last events, and as many as it has to.
+    /// Compares the retained events, statistics and decisions of each topic.
     fn compare_topics(&mut self) {
         let machine = &self.group.machine;
         let is_idle = machine.next_due().is_none_or(|due| due > self.at);
@@ -184,32 +184,32 @@ impl Run {
         }
     }
 
-    fn proposal(&mut self, command: Do) -> Proposal {
+    fn proposal(&mut self, command: Op) -> Proposal {
         let mut payloads = vec![];
         let command = match command {
-            Do::Configure(queue, config) => self.configure(queue, config),
-            Do::Limit(queue, limits) => {
+            Op::Configure(queue, config) => self.configure(queue, config),
+            Op::Limit(queue, limits) => {
                 if self.format.has(Feature::FlowControl) {
                     self.limits.insert(queue, limits);
                 }
                 self.configure(queue, self.configs[&queue].clone())
             }
-            Do::Delete(queue) => {
+            Op::Delete(queue) => {
                 let id = self.queues[&queue];
                 self.queues.insert(queue, QueueId(id.0 + QUEUES));
                 self.adopt(Change::QueueDeleted { id })
             }
-            Do::Forget(subscription) => {
+            Op::Forget(subscription) => {
                 let id = self.subscriptions[&subscription];
                 let next = SubscriptionId(id.0 + 2);
                 self.subscriptions.insert(subscription, next);
                 self.adopt(Change::SubscriptionDeleted { id })
             }
-            Do::Keep(topic, ms, bytes) => self.adopt(Change::TopicKeeps {
+            Op::Keep(topic, ms, bytes) => self.adopt(Change::TopicKeeps {
                 id: TopicId(topic),
                 retention: Retention { ms, bytes },
             }),
-            Do::Publish(topic, events, key, old) => Command::Publish(Publish {
+            Op::Publish(topic, events, key, old) => Command::Publish(Publish {
                 topic: TopicId(topic),
                 revision: Revision(self.revision - u64::from(old)),
                 since: Revision(0),
@@ -220,7 +220,7 @@ impl Run {
                     .map(|event| self.routed(event, &mut payloads))
                     .collect(),
             }),
-            Do::Send(queue, events, key) => {
+            Op::Send(queue, events, key) => {
                 payloads = vec![Bytes::from_static(b"sent"); events.len()];
                 Command::Send(Send {
                     queue: self.queues[&queue],
@@ -230,7 +230,7 @@ impl Run {
                     partitions: None,
                 })
             }
-            Do::RedriveParked(subscription, events) => Command::RedriveParked(RedriveParked {
+            Op::RedriveParked(subscription, events) => Command::RedriveParked(RedriveParked {
                 subscription: self.subscriptions[&subscription],
                 revision: Revision(self.revision),
                 since: Revision(0),
@@ -238,13 +238,13 @@ impl Run {
                 events: events
                     .iter()
                     .map(|(sequence, event)| {
-                        let parked = (self.subscriptions[&subscription], *sequence);
-                        self.replanned(parked, event, &mut payloads)
+                        let subscription = self.subscriptions[&subscription];
+                        self.replanned(subscription, *sequence, event, &mut payloads)
                     })
                     .collect(),
                 step: None,
             }),
-            Do::Conclude(queue, sequence, events) => Command::Conclude(Conclude {
+            Op::Conclude(queue, sequence, events) => Command::Conclude(Conclude {
                 queue: self.queues[&queue],
                 sequence,
                 once: transaction(sequence, !events.is_empty()),
@@ -253,11 +253,11 @@ impl Run {
                 elsewhere: elsewhere(),
                 events: self.concluded(&events, &mut payloads),
             }),
-            Do::Deliver(from, at, items, is_new) => {
+            Op::Deliver(from, at, items, is_new) => {
                 payloads = vec![Bytes::from_static(b"carried"); items.len()];
                 self.deliver(GroupId(from), at, &items, is_new)
             }
-            Do::Delivered(to, count) => Command::Delivered(Delivered {
+            Op::Delivered(to, count) => Command::Delivered(Delivered {
                 to: GroupId(to),
                 upto: self.naive.waiting(GroupId(to)).0 - 1 + count,
             }),
@@ -266,9 +266,9 @@ impl Run {
         Proposal { command, payloads }
     }
 
-    fn bare(&mut self, command: Do) -> Command {
+    fn bare(&mut self, command: Op) -> Command {
         match command {
-            Do::Receive(queue, max, visibility_ms, attempt) => {
+            Op::Receive(queue, max, visibility_ms, attempt) => {
                 self.nonce += 1;
                 self.receive(Receive {
                     queue: self.queues[&queue],
@@ -279,49 +279,49 @@ impl Run {
                         .filter(|it| *it > 0 && self.format.has(Feature::FlowControl)),
                 })
             }
-            Do::Settle(queue, items) => Command::Settle(Settle {
+            Op::Settle(queue, items) => Command::Settle(Settle {
                 queue: self.queues[&queue],
                 items: self.settlements(queue, &items),
                 reason: Some("as asked".to_owned()),
                 is_late: items.len() % 3 == 0,
             }),
-            Do::Purge(queue, sequence) => Command::Purge(Purge {
+            Op::Purge(queue, sequence) => Command::Purge(Purge {
                 sequence,
                 queue: self.queues[&queue],
             }),
-            Do::Discard(subscription, sequence) => Command::Discard(Discard {
+            Op::Discard(subscription, sequence) => Command::Discard(Discard {
                 subscription: self.subscriptions[&subscription],
                 sequence,
             }),
-            Do::Redrive(queue, to, max) => self.redrive(Redrive {
+            Op::Redrive(queue, to, max) => self.redrive(Redrive {
                 queue: self.queues[&queue],
                 to: to.map(|to| self.queue(to)),
                 group: to.and_then(|to| elsewhere().queue(self.queue(to))),
                 revision: Revision(self.revision),
                 max,
             }),
-            Do::Rewind(queue, ago, from) => Command::Rewind(Rewind {
+            Op::Rewind(queue, ago, from) => Command::Rewind(Rewind {
                 queue: self.queues[&queue],
                 since: Timestamp(self.at.0 - ago),
                 from,
                 until: None,
             }),
-            Do::StartRedrive(queue, to, per_second) => Command::StartRedrive(StartRedrive {
+            Op::StartRedrive(queue, to, per_second) => Command::StartRedrive(StartRedrive {
                 queue: self.queues[&queue],
                 to: to.map(|to| (self.queues[&to], name(to))),
                 per_second,
                 max: per_second.map(u64::from),
             }),
-            Do::StopRedrive(queue, id) => Command::StopRedrive(StopRedrive {
+            Op::StopRedrive(queue, id) => Command::StopRedrive(StopRedrive {
                 queue: self.queues[&queue],
                 id,
             }),
-            Do::GiveWay(bytes) => Command::GiveWay { bytes },
+            Op::GiveWay(bytes) => Command::GiveWay { bytes },
             _ => Command::Tick,
         }
     }
 
-    /// The command of format 1 may still be under way after an upgrade.
+    /// The command of format 1 may still be in flight after an upgrade.
     fn redrive(&self, redrive: Redrive) -> Command {
         if !self.format.has(Feature::RedriveCursor) || self.nonce.is_multiple_of(5) {
             return redrive.into();
@@ -330,7 +330,7 @@ impl Run {
         RedriveStep { redrive, cursor }.into()
     }
 
-    /// Some receives begin behind an entry that was received before.
+    /// Makes some receives start after an entry that was received before.
     fn receive(&self, receive: Receive) -> Command {
         let mut own = self.receipts.iter().filter(|it| it.queue == receive.queue);
         let earlier = own.nth_back(self.nonce as usize % 5);
@@ -342,7 +342,7 @@ impl Run {
         }
     }
 
-    /// The queue of a slot, in whatever group.
+    /// Returns the local or remote queue of a slot.
     fn queue(&self, slot: u32) -> QueueId {
         let far = slot
             .checked_sub(QUEUES + 1)
@@ -350,7 +350,7 @@ impl Run {
         far.map_or_else(|| self.queues[&slot], |(id, _)| id)
     }
 
-    /// One of a few lanes, another one each time; some events expire.
+    /// Returns pseudo-random marks: one of a few lanes, and sometimes an expiry time.
     fn marks(&self, at: u64) -> Marks {
         let any = self.at.0 + self.group.log.len() as u64 + at / 2;
         let expires_at = self.at.plus_ms(any % 7 * 1_000);
@@ -361,13 +361,13 @@ impl Run {
         }
     }
 
-    /// The subscription of a slot, in whatever group.
+    /// Returns the local or remote subscription of a slot.
     fn subscription(&self, slot: u32) -> SubscriptionId {
         let own = self.subscriptions.get(&slot).copied();
         own.unwrap_or(FAR_LIST.0)
     }
 
-    /// What comes from another group: some of it again, or behind a gap.
+    /// Builds deliveries from another group, which may repeat earlier ones or follow a gap.
     fn deliver(&self, source: GroupId, at: u64, items: &[Arriving], is_new: bool) -> Command {
         let last = self.taken.get(&source).copied().unwrap_or(0);
         let item = |(ordinal, (to_queue, slot, delay_ms, late)): (usize, &Arriving)| Carried {
@@ -397,7 +397,7 @@ impl Run {
         })
     }
 
-    /// Some receipts of a queue, the younger the likelier; now and then one of another queue.
+    /// Picks recent receipts of a queue, and sometimes one of another queue.
     fn settlements(&self, queue: u32, chosen: &[(usize, SettleVerb)]) -> Vec<Settlement> {
         let queue = self.queues[&queue];
         let own = |receipt: &&Receipt| receipt.queue == queue;
@@ -417,10 +417,10 @@ impl Run {
 
     fn configure(&mut self, queue: u32, config: Config) -> Command {
         self.configs.insert(queue, config.clone());
-        let (delay, retention, most, dead, retries) = config;
+        let (delay, retention, max, dead, retries) = config;
         let dead = dead.filter(|(dead, _)| *dead != queue);
         let named = dead.map(|(dead, max_receives)| (name(dead), max_receives));
-        let mut config = queue_config(kind(queue), (delay, retention, most, retries), named);
+        let mut config = queue_config(kind(queue), (delay, retention, max, retries), named);
         self.limits.entry(queue).or_default().set(&mut config);
         self.adopt(Change::Queue {
             id: self.queues[&queue],
@@ -441,7 +441,7 @@ impl Run {
     }
 }
 
-/// What is not in this group.
+/// Returns the remote destinations.
 fn elsewhere() -> Elsewhere {
     Elsewhere {
         queues: FAR_QUEUES.to_vec(),
@@ -454,7 +454,7 @@ fn compare(format: FormatVersion, steps: Vec<Step>) {
     for step in steps {
         run.step(step);
     }
-    // The same batches give the same rows, with no opening in between.
+    // The same batches must give the same rows without any restart.
     let mut again = Machine::open(GroupId::DATA, MemoryTables::default()).unwrap();
     for (index, body) in &run.group.log {
         again.apply(*index, body).unwrap();

@@ -1,4 +1,4 @@
-//! Redos: in scripts, and in random runs.
+//! Redos: their script lines, and a property test.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ use crate::cursors;
 use crate::words::{self, Line};
 use crate::world::World;
 
-/// The command that a line is, if it is one: `start-redo s0 t1 from=1 to=9`, with `dry` or
-/// `waiting` behind the topic, `redo s0 id=1 step=4 upto=6 4:q2 5:q2=changed`, or `stop-redo s0`.
+/// Parses a redo command: `start-redo s0 t1 from=1 to=9`, with `dry` or `waiting` after the topic,
+/// `redo s0 id=1 step=4 upto=6 4:q2 5:q2=changed`, or `stop-redo s0`.
 pub(crate) fn command(
     line: &Line<'_>,
     revision: Revision,
@@ -38,12 +38,13 @@ pub(crate) fn command(
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            mode: match line.words.contains(&"waiting") {
-                true => RedoMode::Selective(RedoOptions {
+            mode: if line.words.contains(&"waiting") {
+                RedoMode::Selective(RedoOptions {
                     is_waiting_only: true,
                     ..RedoOptions::default()
-                }),
-                false => RedoMode::new(line.words.contains(&"dry"), false),
+                })
+            } else {
+                RedoMode::new(line.words.contains(&"dry"), false)
             },
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),
@@ -74,7 +75,7 @@ pub(crate) fn command(
     }
 }
 
-/// The events whose messages in other groups were taken back: `away=q2@2 settled=1,2`.
+/// Parses the events whose remote messages were retracted: `away=q2@2 settled=1,2`.
 fn settled(line: &Line<'_>) -> Vec<u64> {
     let events = line.option("settled").into_iter();
     let events = events.flat_map(|events| events.split(','));
@@ -98,8 +99,8 @@ fn located(word: &str) -> Located {
     }
 }
 
-/// A message of a record.
-pub(crate) fn shown_message(message: &Message) -> String {
+/// Formats a message of a delivery record.
+pub(crate) fn describe_message(message: &Message) -> String {
     let place = format!("q{} {}", message.queue, message.sequence);
     match message.detail.status {
         Status::Current => place,
@@ -107,8 +108,8 @@ pub(crate) fn shown_message(message: &Message) -> String {
     }
 }
 
-/// How a redo stands.
-pub(crate) fn shown(task: &RedoTask) -> String {
+/// Formats a redo for a script.
+pub(crate) fn describe(task: &RedoTask) -> String {
     let RedoTask {
         id,
         state,
@@ -142,19 +143,19 @@ pub(crate) fn shown(task: &RedoTask) -> String {
 }
 
 #[derive(Clone, Debug)]
-enum Do {
+enum Op {
     Publish(u64),
-    /// Another version decides about all events, so many in a step; each step comes twice, as if
-    /// the answer had been lost.
+    /// Redoes all events with a version, this many per step. Each step is sent twice, as after a
+    /// lost response.
     Redo(u64, u64),
-    /// A consumer takes so many messages out of a queue, and acks or keeps them.
+    /// Receives this many messages from a queue, and acks them or keeps the leases.
     Take(u32, u64, bool),
     Wait(u64),
     Reopen,
 }
 
-/// Where a version sends an event: to one of two queues, and some events in a form of its own.
-fn place(version: u64, event: u64) -> String {
+/// Returns a version's plan for an event: one of two queues, sometimes with a changed payload.
+fn plan_of(version: u64, event: u64) -> String {
     let queue = 1 + (event * (version + 1) / 2) % 2;
     match event % 3 {
         0 => format!("{event}:q{queue}=v{}", version % 2),
@@ -162,9 +163,9 @@ fn place(version: u64, event: u64) -> String {
     }
 }
 
-/// The queue and the text that an event has by [`place`].
+/// Returns the queue and the text that [`plan_of`] gives an event.
 fn wanted(version: u64, event: u64) -> (u32, String) {
-    let place = place(version, event);
+    let place = plan_of(version, event);
     let (_, place) = place.split_once(':').unwrap();
     let (queue, text) = place.split_once('=').unwrap_or((place, ""));
     let text = match text {
@@ -180,7 +181,7 @@ struct Run {
     published: u64,
     /// The version that decided last.
     version: u64,
-    /// What was acked: queue and text.
+    /// The queue and text of each acked message.
     acked: Vec<(u32, String)>,
 }
 
@@ -210,29 +211,29 @@ impl Run {
         data.apply(*at, &[proposal]).outcomes.remove(0)
     }
 
-    fn step(&mut self, step: &Do) {
+    fn step(&mut self, step: &Op) {
         match step {
-            Do::Publish(count) => {
+            Op::Publish(count) => {
                 let events = self.published + 1..=self.published + count;
-                let events = events.map(|event| format!(" {}", place(self.version, event)));
+                let events = events.map(|event| format!(" {}", plan_of(self.version, event)));
                 let line = format!("publish t1{}", events.collect::<String>());
                 self.line(&line);
                 self.published += count;
             }
-            Do::Redo(version, most) => {
-                self.redo(*version, *most);
+            Op::Redo(version, max) => {
+                self.redo(*version, *max);
             }
-            Do::Take(queue, count, acks) => self.take(*queue, *count, *acks),
-            Do::Wait(ms) => {
+            Op::Take(queue, count, acks) => self.take(*queue, *count, *acks),
+            Op::Wait(ms) => {
                 self.world.at = self.world.at.plus_ms(*ms);
                 self.line("tick");
             }
-            Do::Reopen => self.world.data.reopen(),
+            Op::Reopen => self.world.data.reopen(),
         }
     }
 
-    /// Lets a version decide about all events, `most` at once. The redo as it ended.
-    fn redo(&mut self, version: u64, most: u64) -> Option<RedoTask> {
+    /// Redoes all events with a version, `max` per step, and returns the finished task.
+    fn redo(&mut self, version: u64, max: u64) -> Option<RedoTask> {
         if self.published == 0 {
             return None;
         }
@@ -246,8 +247,8 @@ impl Run {
             if !task.is_running() {
                 return Some(*task);
             }
-            let upto = last.min(task.next + most - 1);
-            let events = (task.next..=upto).map(|event| format!(" {}", place(version, event)));
+            let upto = last.min(task.next + max - 1);
+            let events = (task.next..=upto).map(|event| format!(" {}", plan_of(version, event)));
             let events = events.collect::<String>();
             let (id, next) = (task.id, task.next);
             let line = format!("redo s0 id={id} step={next} upto={upto}{events}");
@@ -270,7 +271,7 @@ impl Run {
         }
     }
 
-    /// What waits in the queues: how often each text.
+    /// Counts the messages in the queues, by queue and text.
     fn waiting(&self) -> BTreeMap<(u32, String), usize> {
         let mut waiting = BTreeMap::new();
         for queue in [1, 2] {
@@ -293,14 +294,14 @@ impl Run {
     }
 }
 
-fn step() -> impl Strategy<Value = Do> {
+fn step() -> impl Strategy<Value = Op> {
     prop_oneof![
-        3 => (1..6_u64).prop_map(Do::Publish),
-        3 => (0..4_u64, 1..6_u64).prop_map(|(version, most)| Do::Redo(version, most)),
+        3 => (1..6_u64).prop_map(Op::Publish),
+        3 => (0..4_u64, 1..6_u64).prop_map(|(version, max)| Op::Redo(version, max)),
         3 => (1..3_u32, 1..6_u64, any::<bool>())
-            .prop_map(|(queue, count, acks)| Do::Take(queue, count, acks)),
-        1 => (0..40_000_u64).prop_map(Do::Wait),
-        1 => Just(Do::Reopen),
+            .prop_map(|(queue, count, acks)| Op::Take(queue, count, acks)),
+        1 => (0..40_000_u64).prop_map(Op::Wait),
+        1 => Just(Op::Reopen),
     ]
 }
 
@@ -315,8 +316,8 @@ proptest! {
     ) {
         let mut run = Run::new(keeps_record);
         steps.iter().for_each(|step| run.step(step));
-        // What consumers keep comes back.
-        run.step(&Do::Wait(40_000));
+        // Let the open leases expire.
+        run.step(&Op::Wait(40_000));
         run.redo(version, 4);
         let mut left = run.waiting();
         for event in 1..=run.published {

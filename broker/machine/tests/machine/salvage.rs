@@ -126,7 +126,7 @@ impl Cut {
     }
 }
 
-/// Whatever survives fits together, and an event that it has is lost only with a report.
+/// Asserts that the reconciled groups are consistent, and that any loss of an event is reported.
 pub(crate) fn check_cuts(all: &Groups) {
     let ids = all.groups.keys().copied().collect();
     // Some tests publish to topics that are in no catalog, and format 1 moves no acked entries.

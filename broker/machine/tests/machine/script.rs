@@ -1,4 +1,4 @@
-//! Runs one script: lines in, effects out.
+//! Runs one golden script.
 
 use millrace_model::log::command::Adopt;
 use millrace_model::log::query::{EventsWanted, States};
@@ -13,15 +13,14 @@ use crate::words::{self, Line};
 use crate::world::World;
 use crate::{plans, show};
 
-/// A script that runs.
 struct Script {
     world: World,
     /// Commands of the batch that is being written, if one is.
     batch: Option<Vec<Proposal>>,
 }
 
-/// Runs `text` and gives it back with the effects as they are. Effects stand behind their command,
-/// after `= `; comments and empty lines stay.
+/// Runs `text`, and returns it with its actual effects. Each effect follows its command, after `=
+/// `. Comments and empty lines stay.
 pub(crate) fn run(text: &str) -> String {
     let mut script = Script {
         world: World::new(),
@@ -59,7 +58,7 @@ impl Script {
         self.control(line).unwrap_or_else(|| self.ask(line))
     }
 
-    /// Lines that steer the script.
+    /// Runs a line that controls the world, such as `at` or `batch`.
     fn control(&mut self, line: &Line<'_>) -> Option<Vec<String>> {
         let world = &mut self.world;
         match line.verb {
@@ -71,8 +70,8 @@ impl Script {
             }
             "adopt" if self.batch.is_some() => {
                 let (have, group) = (world.data.machine.revision(), world.data.id);
-                let news = world.meta.machine.news(have, group).unwrap();
-                let adopt = Proposal::bare(Command::Adopt(news));
+                let updates = world.meta.machine.updates(have, group).unwrap();
+                let adopt = Proposal::bare(Command::Adopt(updates));
                 self.batch.as_mut().unwrap().push(adopt);
             }
             "adopt" => {
@@ -98,9 +97,9 @@ impl Script {
                 return Some(show::applied(group, &applied));
             }
             "hand-over" => {
-                let most = line.number("max").unwrap_or(u64::MAX);
-                let most = usize::try_from(most).unwrap();
-                let (group, applied) = world.hand_over(QueueId(line.id(0)), most);
+                let max = line.number("max").unwrap_or(u64::MAX);
+                let max = usize::try_from(max).unwrap();
+                let (group, applied) = world.hand_over(QueueId(line.id(0)), max);
                 return Some(show::applied(group, &applied));
             }
             "ask" => {
@@ -113,8 +112,8 @@ impl Script {
             "totals" => {
                 let machine = &world.data.machine;
                 return Some(match line.word(0).split_at(1) {
-                    ("t", _) => show::figures(machine.topic_figures(TopicId(line.id(0)))),
-                    _ => show::figures(machine.queue_figures(QueueId(line.id(0)))),
+                    ("t", _) => show::stats(machine.topic_stats(TopicId(line.id(0)))),
+                    _ => show::stats(machine.queue_stats(QueueId(line.id(0)))),
                 });
             }
             "outbox" => {
@@ -127,7 +126,7 @@ impl Script {
                 })]);
             }
             "dropped" => {
-                let dropped = world.data.machine.dropped();
+                let dropped = world.data.machine.dropped_deliveries();
                 let dropped = dropped.map(|(from, count)| format!("{count} from group {from}"));
                 return Some(dropped.collect());
             }
@@ -140,7 +139,7 @@ impl Script {
         Some(vec![])
     }
 
-    /// Lines that ask.
+    /// Runs a query line.
     fn ask(&self, line: &Line<'_>) -> Vec<String> {
         let World { meta, data, .. } = &self.world;
         let limit = line.number("limit").unwrap_or(100) as u32;
@@ -149,7 +148,7 @@ impl Script {
             "news" => {
                 let group = GroupId(line.number("group").unwrap_or(1) as u32);
                 let after = Revision(after.unwrap_or(0));
-                return show::news(&meta.machine.news(after, group).unwrap());
+                return show::updates(&meta.machine.updates(after, group).unwrap());
             }
             "due" => {
                 let due = data.machine.next_due();
@@ -245,7 +244,7 @@ impl Script {
     }
 }
 
-/// Which events of a topic a line asks for: all of them, if it does not say.
+/// Parses the selection of a topic's events. The default is all of them.
 fn wanted(line: &Line<'_>) -> EventsWanted {
     if let Some(id) = line.option("id") {
         return EventsWanted::WithId {

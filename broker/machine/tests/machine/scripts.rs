@@ -1,5 +1,5 @@
-//! Golden scripts: `tests/scripts/*.txt`, one behaviour each. Run with `UPDATE=1` to write the
-//! effects anew.
+//! Runs the golden scripts `tests/scripts/*.txt`, one per behaviour. `UPDATE=1` rewrites their
+//! effects.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::script;
 
 #[test]
-fn every_script_has_the_effects_that_it_says() {
+fn every_script_has_its_recorded_effects() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let files = fs::read_dir(folder)
         .unwrap()

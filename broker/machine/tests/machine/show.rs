@@ -1,4 +1,4 @@
-//! Outcomes and answers in words.
+//! Formats outcomes and query results for the golden scripts.
 
 use std::fmt::Write as _;
 
@@ -20,7 +20,7 @@ use millrace_model::{
 use crate::world::Group;
 use crate::{cursors, redos};
 
-/// A batch: each outcome, and then what can be received where.
+/// Formats each outcome of a batch, and then the receivable counts.
 pub(crate) fn applied(group: &Group, applied: &Applied) -> Vec<String> {
     let outcomes = applied.outcomes.iter();
     let mut lines: Vec<_> = outcomes
@@ -46,7 +46,7 @@ fn refused(refusal: &Refusal) -> String {
     format!("{}: {refusal}", refusal.code())
 }
 
-fn made(created: bool) -> &'static str {
+fn created_word(created: bool) -> &'static str {
     if created { "created" } else { "not created" }
 }
 
@@ -55,25 +55,31 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         Outcome::Refused(refusal) => format!("refused {}", refused(refusal)),
         Outcome::Topic { topic, created } => {
             let (id, version) = (topic.id, topic.settings.version);
-            format!("topic t{id} {} version {version}", made(*created))
+            format!("topic t{id} {} version {version}", created_word(*created))
         }
         Outcome::Subscription {
             subscription,
             created,
         } => {
             let (id, version) = (subscription.id, subscription.settings.version);
-            format!("subscription s{id} {} version {version}", made(*created))
+            format!(
+                "subscription s{id} {} version {version}",
+                created_word(*created)
+            )
         }
         Outcome::Queue { queue, created } => {
             let (id, version) = (queue.id, queue.settings.version);
-            format!("queue q{id} {} version {version}", made(*created))
+            format!("queue q{id} {} version {version}", created_word(*created))
         }
         Outcome::Plugin { version, created } => {
             let (at, digest) = (version.uploaded_at.0, &version.digest);
-            format!("plugin {} {digest} uploaded at {at}", made(*created))
+            format!(
+                "plugin {} {digest} uploaded at {at}",
+                created_word(*created)
+            )
         }
         Outcome::Schedule { schedule, created } => named(schedule, *created),
-        Outcome::Link { link, created } => format!("link {} {}", link.name, made(*created)),
+        Outcome::Link { link, created } => format!("link {} {}", link.name, created_word(*created)),
         Outcome::Alarm { alarm, created } => named(alarm, *created),
         Outcome::Notifier { notifier, created } => named(notifier, *created),
         Outcome::Silence { silence, created } => named(silence, *created),
@@ -88,7 +94,10 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         } => named(collaborator, *created),
         Outcome::ResourcePolicy { policy, created } => {
             let (name, version) = (&policy.name, policy.settings.version);
-            format!("policy of {name} {} version {version}", made(*created))
+            format!(
+                "policy of {name} {} version {version}",
+                created_word(*created)
+            )
         }
         Outcome::Key { key } => format!("key {} of {}", key.id, key.user),
         Outcome::TopicTaken(stage) => format!("topic needs {stage:?}"),
@@ -112,10 +121,10 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         Outcome::ParkedRedriven(redriven) => {
             format!("redriven {}, parked {}", redriven.redriven, redriven.parked)
         }
-        Outcome::Cursor(cursor) => cursors::shown(cursor),
-        Outcome::Fired(cursor, count) => format!("fired {count}, {}", cursors::shown(cursor)),
+        Outcome::Cursor(cursor) => cursors::describe(cursor),
+        Outcome::Fired(cursor, count) => format!("fired {count}, {}", cursors::describe(cursor)),
         Outcome::Imported(imported) => format!("{imported:?}"),
-        Outcome::Redo(task) => redos::shown(task),
+        Outcome::Redo(task) => redos::describe(task),
         Outcome::Ticked { work } => format!("did {work}"),
         Outcome::Carried(upto) => format!("carried up to {upto}"),
         Outcome::Rewound(rewound) => format!("rewound {}", rewound.moved),
@@ -138,7 +147,7 @@ fn redrive(task: &RedriveTask) -> String {
     format!("redrive {id}: {state:?}, {moved} of {total}")
 }
 
-/// What a queue that moves needs next.
+/// Formats the part that an incoming queue needs next.
 fn taken(taken: &Taken) -> String {
     match taken {
         Taken::Waits => "to wait".to_owned(),
@@ -200,8 +209,8 @@ fn settled(settled: &Settled) -> String {
     format!("settled {}{}", settled.done, failed.collect::<String>())
 }
 
-/// All series of a thing that are not 0, ages left out.
-pub(crate) fn figures<F: Figures>(figures: Option<F>) -> Vec<String> {
+/// Formats the non-zero statistics, without ages.
+pub(crate) fn stats<F: Figures>(figures: Option<F>) -> Vec<String> {
     let Some(figures) = figures else {
         return vec!["nothing is known".to_owned()];
     };
@@ -213,7 +222,6 @@ pub(crate) fn figures<F: Figures>(figures: Option<F>) -> Vec<String> {
     vec![values.collect::<Vec<_>>().join(", ")]
 }
 
-/// An answer.
 pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
     match answer {
         Answer::Vacancy(vacancy) => vec![format!("{vacancy:?}")],
@@ -241,13 +249,13 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
         Answer::Remembered(None) => vec!["not remembered".to_owned()],
         Answer::Remembered(Some(results)) => results.iter().map(accepted).collect(),
         Answer::Events(kept) => self::kept(group, kept),
-        Answer::Redos(all) => all.iter().map(|(_, task)| redos::shown(task)).collect(),
+        Answer::Redos(all) => all.iter().map(|(_, task)| redos::describe(task)).collect(),
         Answer::Made(made) => vec![format!("{} events, next {}", made.events.len(), made.next)],
         Answer::Decisions(None) => vec!["not kept".to_owned()],
         Answer::Decisions(Some(all)) => all.iter().flat_map(decisions).collect(),
         Answer::Cursor(cursor, last) => {
             let lag = cursor.lag(*last);
-            vec![format!("{}, lag {lag}", cursors::shown(cursor))]
+            vec![format!("{}, lag {lag}", cursors::describe(cursor))]
         }
         Answer::Time(at) => vec![at.0.to_string()],
         Answer::Timers(page) => {
@@ -286,10 +294,10 @@ fn peeked(group: &Group, entry: &Peeked) -> String {
 
 fn decisions(decisions: &Decisions) -> Vec<String> {
     let (mut entries, mut parked) = (decisions.entries.iter(), decisions.parked.iter());
-    let told = decisions.made.iter().map(|made| {
+    let lines = decisions.made.iter().map(|made| {
         let entries = entries.by_ref().take(made.deliveries as usize);
         let messages = made.messages(entries.copied());
-        let mut places: Vec<_> = messages.iter().map(redos::shown_message).collect();
+        let mut places: Vec<_> = messages.iter().map(redos::describe_message).collect();
         if made.outcome == Verdict::Parked {
             places.extend(parked.next().map(|at| format!("list {at}")));
         }
@@ -299,7 +307,7 @@ fn decisions(decisions: &Decisions) -> Vec<String> {
         let redone = redone.map_or_else(String::new, |plugin| format!(", redone by {plugin}"));
         format!("s{by} {outcome} to {places:?} at revision {revision}{redone}")
     });
-    told.collect()
+    lines.collect()
 }
 
 fn kept(group: &Group, kept: &KeptEvents) -> Vec<String> {
@@ -351,7 +359,8 @@ fn catalog(catalog: &Catalog) -> Vec<String> {
         let left = queue.left.iter().map(|it| format!(" left group {it}"));
         let left: String = left.collect();
         lines.push(format!(
-            "queue {name} q{id} version {version} created {created} updated {updated}{group}{moving}{left}"
+            "queue {name} q{id} version {version} created {created} updated {updated}\
+             {group}{moving}{left}"
         ));
     }
     for ((name, version), plugin) in &catalog.plugins {
@@ -367,10 +376,10 @@ fn catalog(catalog: &Catalog) -> Vec<String> {
     lines.extend(catalog.alarm_log.values().map(|record| {
         let telling = record.telling.iter();
         let telling = telling.map(|it| format!(" {} {}", it.notifier, waits(it.waits())));
-        let (news, telling) = (record.news.kind.word(), telling.collect::<String>());
+        let (updates, telling) = (record.news.kind.word(), telling.collect::<String>());
         let objects: Vec<_> = record.news.objects.iter().map(|it| &it.name).collect();
         format!(
-            "said {}: {} {news} {objects:?}{telling}",
+            "said {}: {} {updates} {objects:?}{telling}",
             record.number, record.alarm
         )
     }));
@@ -381,7 +390,7 @@ fn waits(waits: bool) -> &'static str {
     if waits { "waits" } else { "knows" }
 }
 
-/// A group other than the first.
+/// Names a group, unless it is the first data group.
 fn group_of(group: GroupId) -> String {
     match group {
         GroupId::DATA => String::new(),
@@ -389,10 +398,9 @@ fn group_of(group: GroupId) -> String {
     }
 }
 
-/// News.
-pub(crate) fn news(news: &Adopt) -> Vec<String> {
-    let mut lines = vec![format!("revision {}", news.revision)];
-    lines.extend(news.changes.iter().map(|change| match change {
+pub(crate) fn updates(updates: &Adopt) -> Vec<String> {
+    let mut lines = vec![format!("revision {}", updates.revision)];
+    lines.extend(updates.changes.iter().map(|change| match change {
         Change::TopicLeaves { .. }
         | Change::TopicLeft { .. }
         | Change::OfMovingTopic { .. }
@@ -461,5 +469,9 @@ fn record(linked: &ChainedRecord) -> String {
 
 fn named<C: NamedConfig>(resource: &Named<C>, created: bool) -> String {
     let (name, version) = (&resource.name, resource.settings.version);
-    format!("{} {name} {} version {version}", C::KIND, made(created))
+    format!(
+        "{} {name} {} version {version}",
+        C::KIND,
+        created_word(created)
+    )
 }

@@ -1,4 +1,4 @@
-//! Random steps of a run.
+//! Generates the random steps of the property tests.
 
 use millrace_model::config::queue::{DeadLetter, Overflow};
 use millrace_model::log::command::{Deduplication, EventDeduplication, EventOptions, SettleVerb};
@@ -9,50 +9,48 @@ use proptest::prelude::*;
 
 use crate::words::declined;
 
-/// Queues of the group, by slots.
+/// The number of local queue slots.
 pub(crate) const QUEUES: u32 = 4;
 
-/// One step of a run.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Time passes.
     Wait(u64),
     /// Commands are applied, as one batch.
-    Batch(Vec<Do>),
+    Batch(Vec<Op>),
     /// The machine is opened again from its rows.
     Reopen,
 }
 
-/// A command before it is known which receipts there are.
+/// A command whose ids and receipts are filled in when it runs.
 #[derive(Clone, Debug)]
-pub(crate) enum Do {
+pub(crate) enum Op {
     Configure(u32, Config),
     /// Changes the flow control of a queue, and keeps the rest of its configuration.
     Limit(u32, Limits),
     Delete(u32),
     Publish(u32, Vec<Event>, Option<(u8, u64)>, bool),
     Send(u32, Vec<Options>, Option<(u8, u64)>),
-    /// The last number says which attempt it is, if it may come again.
+    /// The last field is the attempt id of a repeatable receive.
     Receive(u32, u32, Option<u64>, Option<u64>),
     Settle(u32, Vec<(usize, SettleVerb)>),
     Purge(u32, Option<u64>),
     Redrive(u32, Option<u32>, u32),
-    /// A redrive begins that goes on by itself: to the sources or a queue, so many a second.
+    /// Starts a background redrive: the queue, its target, and the rate per second.
     StartRedrive(u32, Option<u32>, Option<u32>),
     StopRedrive(u32, u64),
     RedriveParked(u32, Vec<(u64, Event)>),
     Discard(u32, Option<u64>),
-    /// Acked entries come back: those of the last so many milliseconds, from a sequence on.
+    /// Rewinds a queue by this many milliseconds, from a sequence on.
     Rewind(u32, u64, u64),
-    /// A transaction ends: with these events, or with none when it is rolled back.
+    /// Commits a transaction with these events, or rolls it back if there are none.
     Conclude(u32, u64, Vec<Event>),
     Tick,
     Forget(u32),
-    /// From a group, so far from what was taken in last, with items, against a revision that is too
-    /// new.
+    /// The source group, the offset from its last applied sequence, the items, and whether the
+    /// revision is too new.
     Deliver(u32, u64, Vec<Arriving>, bool),
     Delivered(u32, u64),
-    /// A topic keeps events for so long, and so many bytes.
+    /// Sets a topic's retention time and size.
     Keep(u32, Option<u64>, u64),
     GiveWay(u64),
 }
@@ -63,10 +61,11 @@ pub(crate) type Event = (Vec<(u32, Option<u64>, bool)>, Vec<u32>, Options);
 /// The delay and the key of one event.
 pub(crate) type Options = (Option<u64>, Option<(u8, u64)>);
 
-/// Something from another group: a queue or a subscription, its delay, how long it was under way.
+/// An item from another group: whether it is for a queue, its slot, its delay, and its time in
+/// transit.
 pub(crate) type Arriving = (bool, u32, Option<u64>, u64);
 
-/// What varies of a configuration.
+/// A queue's delay, retention, entry limit, dead-letter rule and retry delays.
 pub(crate) type Config = (u64, Option<u64>, Option<u64>, Option<(u32, u32)>, Vec<u64>);
 
 /// The flow control of a queue.
@@ -130,9 +129,9 @@ fn options() -> impl Strategy<Value = Options> {
 fn config() -> impl Strategy<Value = Config> {
     let delay = prop_oneof![3 => Just(0), 1 => 1..4_u64];
     let retention = prop_oneof![1 => Just(None), 1 => (60..100_u64).prop_map(Some)];
-    let most = prop_oneof![3 => Just(None), 1 => (1..12_u64).prop_map(Some)];
+    let max = prop_oneof![3 => Just(None), 1 => (1..12_u64).prop_map(Some)];
     let dead = prop_oneof![1 => Just(None), 2 => (queue(), 1..4_u32).prop_map(Some)];
-    (delay, retention, most, dead, vec(0..4_u64, 0..3))
+    (delay, retention, max, dead, vec(0..4_u64, 0..3))
 }
 
 fn settlements() -> impl Strategy<Value = Vec<(usize, SettleVerb)>> {
@@ -149,7 +148,7 @@ fn settlements() -> impl Strategy<Value = Vec<(usize, SettleVerb)>> {
     vec((0..1_000_usize, verb), 1..6)
 }
 
-fn command() -> impl Strategy<Value = Do> {
+fn command() -> impl Strategy<Value = Op> {
     let lease =
         prop_oneof![2 => Just(None), 1 => Just(Some(0)), 2 => (1..8_000_u64).prop_map(Some)];
     let publish = (
@@ -159,43 +158,43 @@ fn command() -> impl Strategy<Value = Do> {
         prop::bool::weighted(0.1),
     );
     prop_oneof![
-        1 => (queue(), config()).prop_map(|(queue, config)| Do::Configure(queue, config)),
+        1 => (queue(), config()).prop_map(|(queue, config)| Op::Configure(queue, config)),
         4 => (prop_oneof![Just(1), queue()], limits())
-            .prop_map(|(queue, limits)| Do::Limit(queue, limits)),
-        1 => queue().prop_map(Do::Delete),
-        6 => publish.prop_map(|(topic, events, key, old)| Do::Publish(topic, events, key, old)),
+            .prop_map(|(queue, limits)| Op::Limit(queue, limits)),
+        1 => queue().prop_map(Op::Delete),
+        6 => publish.prop_map(|(topic, events, key, old)| Op::Publish(topic, events, key, old)),
         6 => (queue(), vec(options(), 1..5), key())
-            .prop_map(|(queue, events, key)| Do::Send(queue, events, key)),
+            .prop_map(|(queue, events, key)| Op::Send(queue, events, key)),
         12 => (queue(), 0..6_u32, lease, prop::option::weighted(0.2, 0..3_u64))
-            .prop_map(|(queue, max, lease, attempt)| Do::Receive(queue, max, lease, attempt)),
-        17 => (queue(), settlements()).prop_map(|(queue, items)| Do::Settle(queue, items)),
+            .prop_map(|(queue, max, lease, attempt)| Op::Receive(queue, max, lease, attempt)),
+        17 => (queue(), settlements()).prop_map(|(queue, items)| Op::Settle(queue, items)),
         1 => (queue(), prop::option::weighted(0.7, 1..12_u64))
-            .prop_map(|(queue, sequence)| Do::Purge(queue, sequence)),
+            .prop_map(|(queue, sequence)| Op::Purge(queue, sequence)),
         3 => (queue(), prop::option::weighted(0.3, any_queue()), 0..6_u32)
-            .prop_map(|(queue, to, max)| Do::Redrive(queue, to, max)),
+            .prop_map(|(queue, to, max)| Op::Redrive(queue, to, max)),
         2 => (queue(), prop::option::weighted(0.3, queue()), prop::option::of(1..60_u32))
-            .prop_map(|(queue, to, rate)| Do::StartRedrive(queue, to, rate)),
-        1 => (queue(), 1..4_u64).prop_map(|(queue, id)| Do::StopRedrive(queue, id)),
+            .prop_map(|(queue, to, rate)| Op::StartRedrive(queue, to, rate)),
+        1 => (queue(), 1..4_u64).prop_map(|(queue, id)| Op::StopRedrive(queue, id)),
         2 => (1..3_u32, vec((1..6_u64, event()), 1..3))
-            .prop_map(|(subscription, events)| Do::RedriveParked(subscription, events)),
+            .prop_map(|(subscription, events)| Op::RedriveParked(subscription, events)),
         1 => (1..3_u32, prop::option::weighted(0.8, 1..6_u64))
-            .prop_map(|(subscription, sequence)| Do::Discard(subscription, sequence)),
+            .prop_map(|(subscription, sequence)| Op::Discard(subscription, sequence)),
         3 => (queue(), 1..20_u64, vec(event(), 0..3))
-            .prop_map(|(queue, sequence, events)| Do::Conclude(queue, sequence, events)),
+            .prop_map(|(queue, sequence, events)| Op::Conclude(queue, sequence, events)),
         2 => (queue(), 0..90_000_u64, 0..8_u64)
-            .prop_map(|(queue, ago, from)| Do::Rewind(queue, ago, from)),
-        8 => Just(Do::Tick),
+            .prop_map(|(queue, ago, from)| Op::Rewind(queue, ago, from)),
+        8 => Just(Op::Tick),
         4 => (2..4_u32, 0..4_u64, vec(arriving(), 1..5), prop::bool::weighted(0.1))
-            .prop_map(|(from, at, items, is_new)| Do::Deliver(from, at, items, is_new)),
-        4 => (2..4_u32, 0..5_u64).prop_map(|(to, count)| Do::Delivered(to, count)),
-        1 => (1..3_u32).prop_map(Do::Forget),
+            .prop_map(|(from, at, items, is_new)| Op::Deliver(from, at, items, is_new)),
+        4 => (2..4_u32, 0..5_u64).prop_map(|(to, count)| Op::Delivered(to, count)),
+        1 => (1..3_u32).prop_map(Op::Forget),
         2 => (1..3_u32, prop::option::weighted(0.8, 1..9_000_u64), kept_bytes())
-            .prop_map(|(topic, ms, bytes)| Do::Keep(topic, ms, bytes)),
-        1 => (0..60_u64).prop_map(Do::GiveWay),
+            .prop_map(|(topic, ms, bytes)| Op::Keep(topic, ms, bytes)),
+        1 => (0..60_u64).prop_map(Op::GiveWay),
     ]
 }
 
-/// How many bytes a topic keeps: a published event has 9.
+/// Generates a topic's size limit. A published event has 9 bytes.
 fn kept_bytes() -> impl Strategy<Value = u64> {
     prop_oneof![1 => Just(0), 4 => 1..200_u64, 2 => Just(1 << 20)]
 }
@@ -218,12 +217,12 @@ pub(crate) fn failing_step(queue: u32) -> impl Strategy<Value = Step> {
     let lease = prop_oneof![3 => Just(Some(0)), 2 => (1..2_000_u64).prop_map(Some)];
     let nack = (0..1_000_usize, Just(SettleVerb::Nack { delay_ms: None }));
     let command = prop_oneof![
-        3 => vec(options(), 1..3).prop_map(move |events| Do::Send(queue, events, None)),
-        14 => (1..5_u32, lease).prop_map(move |(max, lease)| Do::Receive(queue, max, lease, None)),
-        6 => vec(nack, 1..6).prop_map(move |items| Do::Settle(queue, items)),
-        3 => settlements().prop_map(move |items| Do::Settle(queue, items)),
-        1 => limits().prop_map(move |limits| Do::Limit(queue, limits)),
-        3 => Just(Do::Tick),
+        3 => vec(options(), 1..3).prop_map(move |events| Op::Send(queue, events, None)),
+        14 => (1..5_u32, lease).prop_map(move |(max, lease)| Op::Receive(queue, max, lease, None)),
+        6 => vec(nack, 1..6).prop_map(move |items| Op::Settle(queue, items)),
+        3 => settlements().prop_map(move |items| Op::Settle(queue, items)),
+        1 => limits().prop_map(move |limits| Op::Limit(queue, limits)),
+        3 => Just(Op::Tick),
         2 => command(),
     ];
     prop_oneof![
@@ -233,7 +232,7 @@ pub(crate) fn failing_step(queue: u32) -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What is asked for an event. Its key is never that of a request.
+/// Builds an event's options. Its key never equals that of a request.
 pub(crate) fn event_options((delay_ms, key): Options) -> EventOptions {
     let once = key.map(|(key, request)| EventDeduplication {
         key: DeduplicationKey {
@@ -251,7 +250,7 @@ pub(crate) fn event_options((delay_ms, key): Options) -> EventOptions {
     }
 }
 
-/// The key of a request; some of its events were refused already.
+/// Builds the idempotency key of a request, some of whose events were already declined.
 pub(crate) fn deduplication((key, request): (u8, u64)) -> Deduplication {
     Deduplication {
         key: DeduplicationKey {
@@ -265,7 +264,7 @@ pub(crate) fn deduplication((key, request): (u8, u64)) -> Deduplication {
     }
 }
 
-/// How the end of a transaction is remembered.
+/// Builds the idempotency key of a commit or rollback.
 pub(crate) fn transaction(sequence: u64, is_commit: bool) -> EventDeduplication {
     EventDeduplication {
         key: DeduplicationKey {
@@ -279,7 +278,7 @@ pub(crate) fn transaction(sequence: u64, is_commit: bool) -> EventDeduplication 
 /// The configuration of a queue of this kind. Fair queues keep transactions.
 pub(crate) fn queue_config(
     kind: QueueKind,
-    (delay, retention, most, retries): (u64, Option<u64>, Option<u64>, Vec<u64>),
+    (delay, retention, max, retries): (u64, Option<u64>, Option<u64>, Vec<u64>),
     dead: Option<(Name, u32)>,
 ) -> QueueConfig {
     let on_silence = match delay {
@@ -290,10 +289,10 @@ pub(crate) fn queue_config(
         visibility_seconds: 5,
         delay_seconds: delay,
         retention_seconds: retention,
-        max_entries: most,
-        max_bytes: most.filter(|most| most % 3 == 0).map(|most| 8 * most),
-        overflow: match most {
-            Some(most) if most % 2 == 0 => Overflow::DropOldest,
+        max_entries: max,
+        max_bytes: max.filter(|max| max % 3 == 0).map(|max| 8 * max),
+        overflow: match max {
+            Some(max) if max % 2 == 0 => Overflow::DropOldest,
             _ => Overflow::Refuse,
         },
         ttl_seconds: (retries.len() == 1).then_some(15 + delay),

@@ -78,8 +78,8 @@ impl Node {
         for line in lines {
             node.run(line);
         }
-        let news = node.catalog.news(node.data.revision(), GroupId::DATA);
-        node.apply(Proposal::bare(Command::Adopt(news.unwrap())));
+        let updates = node.catalog.updates(node.data.revision(), GroupId::DATA);
+        node.apply(Proposal::bare(Command::Adopt(updates.unwrap())));
         node
     }
 
@@ -135,7 +135,7 @@ impl Node {
         entries.into_iter().map(|(key, _)| key).collect()
     }
 
-    /// Scans have crossed no more tombstones than twice the rows that were `removed`.
+    /// Asserts that scans have crossed at most twice as many tombstones as rows were `removed`.
     #[track_caller]
     fn assert_linear(&self, removed: usize) {
         let crossed = self.catalog.tables().crossed.get() + self.data.tables().crossed.get();
@@ -165,7 +165,7 @@ fn expiry_does_not_revisit_values_that_are_gone() {
 }
 
 #[test]
-fn forgetting_a_state_is_linear() {
+fn sweeping_a_state_is_linear() {
     let mut node = Node::with_state();
     node.write((0..5_000).map(|key| format!("k{key}=x")));
     node.run("reset-state s1");
@@ -229,7 +229,7 @@ proptest! {
 }
 
 #[test]
-fn forgetting_news_does_not_revisit_earlier_news() {
+fn deleting_updates_does_not_revisit_earlier_ones() {
     let mut node = Node::new(&[]);
     for revision in 1..=300 {
         node.run(&format!("put-queue q{revision}"));
@@ -241,7 +241,7 @@ fn forgetting_news_does_not_revisit_earlier_news() {
 #[test]
 fn a_lane_that_closes_out_of_turn_does_not_slow_later_receives() {
     let mut node = Node::new(&[r#"put-queue q {"kind": "priority"}"#]);
-    // The urgent lane has the second turn, and gives first.
+    // The urgent lane has the second turn, but is served first.
     node.run("send q1 low%31 urgent%0");
     node.run("receive q1 max=2 nonce=1");
     for _ in 0..300 {

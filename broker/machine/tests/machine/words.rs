@@ -1,4 +1,4 @@
-//! The words of a script line become a command.
+//! Parses a script line into a command.
 
 mod keyed;
 mod leases;
@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use crate::plans::{concluded, event, marked, routed};
 use crate::steps::transaction;
-use crate::{alarms, cursors, redos, rights};
+use crate::{access, alarms, cursors, redos};
 
 /// A line: its verb, its plain words, its `name=value` words and its JSON.
 pub(crate) struct Line<'a> {
@@ -80,7 +80,7 @@ const OPTIONS: &[&str] = &[
     "window",
 ];
 
-/// A refusal at the door with a code of its own.
+/// Builds a refusal by the service, with this code.
 pub(crate) fn declined(code: &str) -> Declined {
     Declined {
         code: code.to_owned(),
@@ -130,7 +130,7 @@ impl<'a> Line<'a> {
         self.option(name).map(|value| value.parse().unwrap())
     }
 
-    /// The number behind a letter: `q1`, `t2`, `s3`.
+    /// Parses an id such as `q1`, `t2` or `s3`.
     pub(crate) fn id(&self, at: usize) -> u32 {
         id(self.word(at))
     }
@@ -168,7 +168,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// Events of the request that are refused already, by their places: `declined=0:no,2:bad`.
+    /// Parses the declined events of a request, by index: `declined=0:no,2:bad`.
     fn declined(&self) -> Vec<(u32, Declined)> {
         let words = self.option("declined").into_iter();
         let words = words.flat_map(|words| words.split(','));
@@ -179,7 +179,7 @@ impl<'a> Line<'a> {
         declined.collect()
     }
 
-    /// Groups that a new thing may be placed in: `among=1,2`.
+    /// Parses the candidate groups of a new resource: `among=1,2`.
     fn among(&self) -> Vec<GroupId> {
         let groups = self.option("among").into_iter();
         let groups = groups.flat_map(|groups| groups.split(','));
@@ -188,7 +188,7 @@ impl<'a> Line<'a> {
             .collect()
     }
 
-    /// What is in other groups: `away=q2@2,s1@3`.
+    /// Parses the remote destinations: `away=q2@2,s1@3`.
     pub(crate) fn elsewhere(&self) -> Elsewhere {
         let mut elsewhere = Elsewhere::default();
         let away = self.option("away").into_iter();
@@ -203,7 +203,7 @@ impl<'a> Line<'a> {
         elsewhere
     }
 
-    /// Receipts with what is asked for them: what the line says, or each word behind a colon.
+    /// Parses receipts. Each has the line's verb, or its own after a colon.
     pub(crate) fn settlements(&self) -> Vec<Settlement> {
         let queue = QueueId(self.id(0));
         let settlement = |word: &&str| {
@@ -235,18 +235,18 @@ impl<'a> Line<'a> {
     }
 }
 
-/// A thing and its group: `q2@2`.
+/// Parses a resource and its group: `q2@2`.
 fn at_group(text: &str) -> (&str, GroupId) {
     let (thing, group) = text.split_once('@').unwrap();
     (thing, GroupId(group.parse().unwrap()))
 }
 
-/// The number behind a letter.
+/// Parses the number after a letter.
 pub(crate) fn id(word: &str) -> u32 {
     word[1..].parse().unwrap()
 }
 
-/// A receipt as scripts have it: `sequence#count/nonce`, and `@q2` when it names another queue.
+/// Parses a receipt: `sequence#count/nonce`, with `@q2` if it names another queue.
 fn receipt(queue: QueueId, word: &str) -> Receipt {
     let (word, queue) = match word.split_once('@') {
         Some((word, other)) => (word, QueueId(id(other))),
@@ -262,7 +262,7 @@ fn receipt(queue: QueueId, word: &str) -> Receipt {
     }
 }
 
-/// The command of group 0 that a line is, if it is one.
+/// Parses a catalog command.
 pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
     let mut payloads = Vec::new();
     let format = || FormatVersion(line.word(0).parse().unwrap());
@@ -346,7 +346,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
         _ => crate::named::command(line)
-            .or_else(|| rights::command(line))
+            .or_else(|| access::command(line))
             .or_else(|| alarms::command(line))
             .or_else(|| links::catalog(line))?,
     };
@@ -372,8 +372,7 @@ fn plugin(line: &Line<'_>) -> PluginVersion {
     }
 }
 
-/// What becomes of leases: `ack q1 1#1/7`.
-/// The end of a transaction: `commit q1 3 text:q2` or `rollback q1 3`.
+/// Parses the end of a transaction: `commit q1 3 text:q2` or `rollback q1 3`.
 fn conclude(line: &Line<'_>, revision: Revision, payloads: &mut Vec<Bytes>) -> Conclude {
     let events = line.words[2..].iter();
     let sequence = line.word(1).parse().unwrap();
@@ -400,8 +399,7 @@ fn redrive(line: &Line<'_>, revision: Revision) -> Redrive {
     }
 }
 
-/// The command of a data group that a line is, if it is one. `revision` is what plans are made
-/// against.
+/// Parses a data group's command. Its plans are made for `revision`.
 pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
     let queue = || QueueId(line.id(0));
     let revision = line.number("revision").map_or(revision, Revision);

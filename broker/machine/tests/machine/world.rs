@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use millrace_machine::{Applied, Machine, MemoryTables, Portion, references};
+use millrace_machine::{Applied, Machine, MemoryTables, MovePart, references};
 use millrace_model::log::command::Part;
 use millrace_model::log::outcome::Taken;
 use millrace_model::{
@@ -24,14 +24,13 @@ impl Group {
         Self { id, machine, log }
     }
 
-    /// Applies one batch and checks everything that can be checked.
+    /// Applies one batch, and checks all invariants.
     pub(crate) fn apply(&mut self, at: Timestamp, proposals: &[Proposal]) -> Applied {
         let applied = self.apply_unchecked(at, proposals);
         self.check();
         applied
     }
 
-    /// Applies one batch.
     pub(crate) fn apply_unchecked(&mut self, at: Timestamp, proposals: &[Proposal]) -> Applied {
         let index = self.log.len() as u64 + 1;
         let count = proposals.len();
@@ -51,7 +50,7 @@ impl Group {
         applied.outcomes.remove(0)
     }
 
-    /// Every invariant holds, and every live row holds a reference.
+    /// Asserts that all invariants hold, and that the rows hold exactly the counted references.
     pub(crate) fn check(&self) {
         assert_eq!(self.machine.audit().unwrap(), Vec::<String>::new());
         let mut held = 0;
@@ -62,35 +61,35 @@ impl Group {
         assert_eq!(references, held, "references and their holders");
     }
 
-    /// The next part of a queue that leaves, at most so many entries of it.
-    pub(crate) fn portion(&self, queue: QueueId, taken: Taken, most: usize) -> Option<Proposal> {
-        let portion = self.machine.next_part(queue, taken).unwrap()?;
-        let Portion {
+    /// Reads the next part of a frozen queue, cut to at most `max` entries.
+    pub(crate) fn move_part(&self, queue: QueueId, taken: Taken, max: usize) -> Option<Proposal> {
+        let part = self.machine.next_part(queue, taken).unwrap()?;
+        let MovePart {
             mut take_over,
-            mut places,
-        } = portion;
+            mut payloads,
+        } = part;
         if let Part::Entries { until, entries, .. } | Part::Urgent { until, entries, .. } =
             &mut take_over.part
-            && entries.len() > most
+            && entries.len() > max
         {
-            *until = entries[most].sequence;
-            entries.truncate(most);
-            places.truncate(most);
+            *until = entries[max].sequence;
+            entries.truncate(max);
+            payloads.truncate(max);
         }
         if let Part::Acked { next, entries, .. } = &mut take_over.part
-            && entries.len() > most
+            && entries.len() > max
         {
-            *next = Some(entries[most].sequence);
-            entries.truncate(most);
-            places.truncate(most);
+            *next = Some(entries[max].sequence);
+            entries.truncate(max);
+            payloads.truncate(max);
         }
         if let Part::Keys { keys, is_last, .. } = &mut take_over.part
-            && keys.len() > most
+            && keys.len() > max
         {
             *is_last = false;
-            keys.truncate(most);
+            keys.truncate(max);
         }
-        let texts = places.iter().map(|place| self.text(*place).into());
+        let texts = payloads.iter().map(|place| self.text(*place).into());
         Some(Proposal {
             payloads: texts.collect(),
             command: Command::TakeOver(take_over),
@@ -115,14 +114,14 @@ impl Group {
     }
 }
 
-/// A catalog and data groups, one of which is looked at.
+/// A catalog and data groups. Commands go to the selected one, `data`.
 pub(crate) struct World {
     pub(crate) meta: Group,
     pub(crate) data: Group,
     pub(crate) at: Timestamp,
-    /// The data groups that are not looked at.
+    /// The data groups that are not selected.
     others: BTreeMap<GroupId, Group>,
-    /// How far queues are handed over, as whoever does it knows.
+    /// The progress of each move, as the mover knows it.
     taken: BTreeMap<QueueId, Taken>,
 }
 
@@ -137,40 +136,39 @@ impl World {
         }
     }
 
-    /// Looks at another data group from here on; a new one is empty.
+    /// Selects another data group, and creates it if it is new.
     pub(crate) fn focus(&mut self, id: GroupId) {
         let group = self.others.remove(&id).unwrap_or_else(|| Group::new(id));
         let before = std::mem::replace(&mut self.data, group);
         self.others.insert(before.id, before);
     }
 
-    /// Carries what waits first for another group there, and leaves it here as if the answer had
-    /// been lost.
+    /// Delivers the first batch of the outbox for `to`, without confirming it.
     pub(crate) fn carry(&mut self, to: GroupId) -> (&Group, Applied) {
-        let cargo = self.data.machine.cargo(to, 0).unwrap();
-        let cargo = cargo.expect("something waits");
-        let texts = cargo
-            .places
+        let batch = self.data.machine.next_outbox_batch(to, 0).unwrap();
+        let batch = batch.expect("something waits");
+        let texts = batch
+            .payloads
             .iter()
             .map(|place| self.data.text(*place).into());
         let proposal = Proposal {
             payloads: texts.collect(),
-            command: Command::Deliver(cargo.deliver),
+            command: Command::Deliver(batch.deliver),
         };
         let target = self.others.entry(to).or_insert_with(|| Group::new(to));
         let applied = target.apply(self.at, &[proposal]);
         (target, applied)
     }
 
-    /// Hands over the next part of a queue that leaves, at most so many entries of it.
-    pub(crate) fn hand_over(&mut self, queue: QueueId, most: usize) -> (&Group, Applied) {
+    /// Sends the next part of a frozen queue, with at most `max` entries.
+    pub(crate) fn hand_over(&mut self, queue: QueueId, max: usize) -> (&Group, Applied) {
         let mut departures = self.data.machine.departures();
         let departure = departures.find(|it| it.queue == queue).expect("it leaves");
         let taken = self.taken.get(&queue).copied().unwrap_or(Taken::Begin);
-        let portion = self.data.portion(queue, taken, most).expect("a part");
+        let part = self.data.move_part(queue, taken, max).expect("a part");
         let target = self.others.entry(departure.to);
         let target = target.or_insert_with(|| Group::new(departure.to));
-        let applied = target.apply(self.at, &[portion]);
+        let applied = target.apply(self.at, &[part]);
         if let Outcome::TakenOver(taken) = &applied.outcomes[0] {
             self.taken.insert(queue, taken[0]);
         }
@@ -191,20 +189,20 @@ impl World {
         (target, applied)
     }
 
-    /// Whoever hands over forgets how far it is: the next one begins again.
+    /// Makes the mover lose its progress, so that it starts again.
     pub(crate) fn forget_taken(&mut self, queue: QueueId) {
         self.taken.remove(&queue);
     }
 
-    /// Makes the data group adopt what the catalog has for it.
+    /// Makes the selected group adopt its catalog updates.
     pub(crate) fn adopt(&mut self) -> Applied {
         self.adopt_after(self.data.machine.revision())
     }
 
-    /// The same by somebody who knew the group as it was at a revision.
+    /// Like `adopt`, for a proposer that believes the group to be at the revision `after`.
     pub(crate) fn adopt_after(&mut self, after: Revision) -> Applied {
-        let news = self.meta.machine.news(after, self.data.id).unwrap();
-        let adopt = Proposal::bare(Command::Adopt(news));
+        let updates = self.meta.machine.updates(after, self.data.id).unwrap();
+        let adopt = Proposal::bare(Command::Adopt(updates));
         self.data.apply(self.at, &[adopt])
     }
 }

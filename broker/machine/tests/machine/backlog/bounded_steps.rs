@@ -36,10 +36,10 @@ fn a_receive_drops_a_bounded_number_of_expired_entries() {
             expires_at: Some(AT),
             ..Marks::default()
         };
-        send_marked(&mut group, AT.0, (count, 1), None, vec![expired; count]);
+        send_marked(&mut group, AT.0, count, 1, None, vec![expired; count]);
         send(&mut group, AT.0, 1, None, 1);
         assert_eq!(receive(&mut group, AT.0, 7), []);
-        let figures = group.machine.queue_figures(QUEUE).unwrap();
+        let figures = group.machine.queue_stats(QUEUE).unwrap();
         assert_eq!(figures.totals.expired, count as u64 - 1);
         let leases = receive(&mut group, AT.0, 7);
         let sequences: Vec<_> = leases.iter().map(|it| it.receipt.sequence).collect();
@@ -78,7 +78,7 @@ fn resting_entries_do_not_count_as_leases() {
             lane: Some(Lane(key)),
             ..Marks::default()
         };
-        send_marked(&mut group, AT.0, (1_000, 1), None, vec![marks; 1_000]);
+        send_marked(&mut group, AT.0, 1_000, 1, None, vec![marks; 1_000]);
         let leases = receive(&mut group, AT.0, 1_000);
         assert_eq!(leases.len(), 1_000, "key {key}");
         let delay_ms = Some(3_600_000);

@@ -1,6 +1,6 @@
-//! What goes to other groups and comes from them, as lists.
+//! The model of outboxes and inboxes.
 
-use millrace_machine::Cargo;
+use millrace_machine::OutboxBatch;
 use millrace_model::log::command::{
     CarriedTo, Deliver, Delivered, Delivery, Elsewhere, Park, Redrive,
 };
@@ -9,10 +9,10 @@ use millrace_model::{Feature, GroupId, Outcome, PayloadRef, Refusal, Timestamp};
 
 use super::{Naive, missing};
 
-/// What waits for one other group.
+/// The deliveries that wait for one other group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
-    /// How much was dropped already.
+    /// The number of confirmed deliveries.
     pub(super) done: u64,
     pub(super) waiting: Vec<Waiting>,
 }
@@ -25,10 +25,12 @@ pub(crate) struct Waiting {
 }
 
 impl Naive {
-    /// Takes out of a plan what goes elsewhere, and lets it wait.
-    pub(super) fn hand_on(
+    /// Moves the remote part of a plan to the outboxes, and returns the local part.
+    pub(super) fn split_off_remote(
         &mut self,
-        ((deliveries, parks), is_repair): ((&[Delivery], &[Park]), bool),
+        deliveries: &[Delivery],
+        parks: &[Park],
+        is_repair: bool,
         elsewhere: &Elsewhere,
         places: &[PayloadRef],
     ) -> (Vec<Delivery>, Vec<Park>) {
@@ -114,7 +116,9 @@ impl Naive {
                             at,
                             now,
                             payload,
-                            (*delay_ms, *marks, Entrance::Delivered),
+                            *delay_ms,
+                            *marks,
+                            Entrance::Delivered,
                         );
                     }
                 }
@@ -155,21 +159,21 @@ impl Naive {
         Outcome::Carried(outbox.done)
     }
 
-    /// What waits for a group, with the sequence of the first.
+    /// Returns the sequence of the first delivery for a group, and all of them.
     pub(crate) fn waiting(&self, group: GroupId) -> (u64, Vec<Waiting>) {
         let outbox = self.outboxes.get(&group).cloned().unwrap_or_default();
         (outbox.done + 1, outbox.waiting)
     }
 }
 
-/// A cargo as the model has it.
-pub(crate) fn carried(cargo: Option<Cargo>) -> Vec<Waiting> {
-    let Some(Cargo { deliver, places }) = cargo else {
+/// Converts a batch to the model's form.
+pub(crate) fn carried(batch: Option<OutboxBatch>) -> Vec<Waiting> {
+    let Some(OutboxBatch { deliver, payloads }) = batch else {
         return vec![];
     };
     let items = deliver.items.into_iter();
     let waiting = items.map(|carried| Waiting {
-        payload: places[carried.payload as usize],
+        payload: payloads[carried.payload as usize],
         accepted_at: carried.accepted_at,
         to: carried.to,
     });

@@ -1,14 +1,14 @@
-//! The rules once more, as simply as they can be told: lists that are searched from end to end.
-//! What the machine does is compared with this.
+//! The reference model: the broker's rules in their simplest form, on lists that are searched
+//! linearly. The property tests compare the machine with it.
 
-mod conclude;
+mod deduplication;
 mod groups;
-mod known;
-mod look;
 mod queue;
 mod redrives;
 mod settle;
+mod tick;
 mod topics;
+mod transaction;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +27,8 @@ use millrace_model::{
     Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
+use deduplication::{KeyOwner, Record};
 pub(crate) use groups::carried;
-use known::{ByWhat, Remembered};
 use queue::{Entry, Queue, State};
 
 /// A data group.
@@ -39,18 +39,17 @@ pub(crate) struct Naive {
     revision: Revision,
     queues: BTreeMap<QueueId, Queue>,
     topics: BTreeMap<TopicId, topics::Topic>,
-    remembered: Vec<Remembered>,
+    records: Vec<Record>,
     parked: BTreeMap<SubscriptionId, (u64, Vec<ParkedEvent>)>,
     outboxes: BTreeMap<GroupId, groups::Outbox>,
     inboxes: BTreeMap<GroupId, u64>,
     gone: BTreeSet<SubscriptionId>,
     redrives: BTreeMap<QueueId, redrives::Tasks>,
-    /// Those that are to become dead letters.
+    /// The entries that wait to be moved to their dead-letter queues.
     dead: Vec<(DeadLetterOrigin, Entry)>,
 }
 
 impl Naive {
-    /// Applies one command.
     pub(crate) fn run(
         &mut self,
         at: Timestamp,
@@ -101,7 +100,7 @@ impl Naive {
             | Command::StopRedo(_)
             | Command::Redo(_) => panic!("the model knows nothing of {command:?}"),
             Command::GiveWay { .. } => {
-                self.give_way();
+                self.free_disk_space();
                 Outcome::Ticked { work: 0 }
             }
         }
@@ -192,9 +191,9 @@ impl Naive {
 
     fn publish(&mut self, publish: &Publish, places: &[PayloadRef]) -> Outcome {
         let scope = KeyScope::Topic(publish.topic);
-        let asked = publish.deduplication.as_ref();
-        let key = asked.map(|asked| (asked.key, asked.window_ms));
-        if let Some(outcome) = self.recall(scope, key) {
+        let deduplication = publish.deduplication.as_ref();
+        let key = deduplication.map(|deduplication| (deduplication.key, deduplication.window_ms));
+        if let Some(outcome) = self.lookup(scope, key) {
             return outcome.map_or_else(Outcome::Refused, Outcome::Accepted);
         }
         let deliveries = publish.events.iter().flat_map(|event| &event.deliveries);
@@ -211,8 +210,8 @@ impl Naive {
                 delivery.delay_ms = delivery.delay_ms.or(event.options.delay_ms_at(self.at));
             }
             results.push(self.once(scope, &event.options, |group| {
-                let (plan, full) = ((&deliveries[..], &event.parked[..]), group.full());
-                group.follow((&full, false), plan, &publish.elsewhere, own)?;
+                let (full, parks) = (group.full(), &event.parked);
+                group.execute(&full, false, &deliveries, parks, &publish.elsewhere, own)?;
                 let topic = group.topics.entry(publish.topic).or_default();
                 Ok(Accepted {
                     sequence: topic.accept(group.at, own[0]),
@@ -224,28 +223,30 @@ impl Naive {
         }
         let published: Vec<_> = results.iter().zip(firsts).collect();
         self.note_publish(publish.topic, &published, published.len() > 1);
-        tell_declined(&mut results, asked);
-        self.remember((scope, ByWhat::Request), key, &results);
+        insert_declined(&mut results, deduplication);
+        self.record(scope, KeyOwner::Request, key, &results);
         Outcome::Accepted(results)
     }
 
-    /// Queues that have as many bytes as they may.
+    /// Returns the queues that have reached `max_bytes`.
     fn full(&self) -> BTreeSet<QueueId> {
-        let full = self.queues.iter().filter(|(_, it)| it.has_all_bytes());
+        let full = self.queues.iter().filter(|(_, it)| it.is_at_byte_limit());
         full.map(|(id, _)| *id).collect()
     }
 
-    /// Follows one plan on a copy, and keeps the copy if everything fitted. Queues that are `full`
-    /// take nothing.
-    fn follow(
+    /// Executes a plan on a copy, and keeps the copy if everything fits. The `full` queues refuse.
+    fn execute(
         &mut self,
-        (full, is_repair): (&BTreeSet<QueueId>, bool),
-        plan: (&[Delivery], &[Park]),
+        full: &BTreeSet<QueueId>,
+        is_repair: bool,
+        deliveries: &[Delivery],
+        parks: &[Park],
         elsewhere: &Elsewhere,
         places: &[PayloadRef],
     ) -> Result<(), Refusal> {
         let mut after = self.clone();
-        let (deliveries, parks) = after.hand_on((plan, is_repair), elsewhere, places);
+        let (deliveries, parks) =
+            after.split_off_remote(deliveries, parks, is_repair, elsewhere, places);
         let largest = places.iter().map(|it| it.len).max().unwrap();
         for delivery in deliveries {
             let queue = after.queues.get_mut(&delivery.queue).unwrap();
@@ -262,8 +263,13 @@ impl Naive {
                 }
                 marks.expires_at = marks.expires_at.filter(|it| *it > self.at);
             }
-            let how = (marks, Entrance::Delivered);
-            queue.append(self.at, payload, delivery.delay_ms, how)?;
+            queue.append(
+                self.at,
+                payload,
+                delivery.delay_ms,
+                marks,
+                Entrance::Delivered,
+            )?;
         }
         for park in parks {
             after.park(&park, places[park.payload as usize]);
@@ -288,12 +294,12 @@ impl Naive {
 
     fn send(&mut self, send: &Send, places: &[PayloadRef]) -> Outcome {
         let scope = KeyScope::Queue(send.queue);
-        let asked = send.deduplication.as_ref();
-        let key = asked.map(|asked| (asked.key, asked.window_ms));
+        let deduplication = send.deduplication.as_ref();
+        let key = deduplication.map(|deduplication| (deduplication.key, deduplication.window_ms));
         if !self.queues.contains_key(&send.queue) {
             return missing(send.queue);
         }
-        if let Some(outcome) = self.recall(scope, key) {
+        if let Some(outcome) = self.lookup(scope, key) {
             return outcome.map_or_else(Outcome::Refused, Outcome::Accepted);
         }
         let mut results = vec![];
@@ -303,11 +309,11 @@ impl Naive {
         for ((options, place), marks) in send.events.iter().zip(places).zip(marks) {
             results.push(self.once(scope, options, |group| {
                 let (at, queue) = (group.at, group.queues.get_mut(&send.queue).unwrap());
-                if queue.has_all_bytes() {
+                if queue.is_at_byte_limit() {
                     return Err(Refusal::QueueFull(queue.name.clone()));
                 }
                 let delay_ms = options.delay_ms_at(at);
-                let sequence = queue.append(at, *place, delay_ms, (marks, how))?;
+                let sequence = queue.append(at, *place, delay_ms, marks, how)?;
                 Ok(Accepted {
                     sequence,
                     deliveries: 1,
@@ -320,8 +326,8 @@ impl Naive {
             let queue = self.queues.get_mut(&send.queue).unwrap();
             queue.totals.send(is_batch);
         }
-        tell_declined(&mut results, asked);
-        self.remember((scope, ByWhat::Request), key, &results);
+        insert_declined(&mut results, deduplication);
+        self.record(scope, KeyOwner::Request, key, &results);
         Outcome::Accepted(results)
     }
 
@@ -365,15 +371,14 @@ impl Naive {
             let source = entry.letter.as_ref().map(|letter| letter.queue);
             let to = redrive.to.or(source).filter(|to| *to != redrive.queue);
             let target = to.and_then(|to| group.queues.get_mut(&to));
-            let how = (entry.marks(), Entrance::Redriven);
-            let target = target.filter(|target| !target.has_all_bytes());
-            let done = target.map(|target| target.append(at, entry.payload, Some(0), how));
+            let (marks, how) = (entry.marks(), Entrance::Redriven);
+            let target = target.filter(|target| !target.is_at_byte_limit());
+            let done = target.map(|target| target.append(at, entry.payload, Some(0), marks, how));
             matches!(done, Some(Ok(_)))
         })
     }
 
-    /// Takes out one entry after the other, in the order in which a receive would, and puts back
-    /// those that did not move.
+    /// Detaches entries in the order of a receive, and puts back those that did not move.
     fn each_redriven(
         &mut self,
         redrive: &Redrive,
@@ -429,11 +434,13 @@ impl Naive {
                 .iter()
                 .position(|park| park.subscription == redrive.subscription)
                 .map(|at| parks.remove(at));
-            let plan = (&event.deliveries[..], &parks[..]);
+
             let full = self.full();
-            let followed = self.follow(
-                (&full, self.format.has(Feature::SafeRepairs)),
-                plan,
+            let followed = self.execute(
+                &full,
+                self.format.has(Feature::SafeRepairs),
+                &event.deliveries,
+                &parks,
                 elsewhere,
                 &own,
             );
@@ -469,7 +476,7 @@ impl Naive {
     }
 }
 
-/// Whether an event was accepted now, and not before.
+/// Whether an event was accepted, and is not a duplicate.
 fn is_new(result: &Result<Accepted, Refusal>) -> bool {
     matches!(result, Ok(accepted) if !accepted.is_duplicate)
 }
@@ -478,9 +485,15 @@ fn missing(queue: QueueId) -> Outcome {
     Outcome::Refused(Refusal::QueueNotFound(queue.into()))
 }
 
-/// Puts the events that were refused before the command in their places.
-fn tell_declined(results: &mut Vec<Result<Accepted, Refusal>>, asked: Option<&Deduplication>) {
-    for (place, why) in asked.iter().flat_map(|asked| &asked.declined) {
+/// Inserts the refusals of the events that the service declined.
+fn insert_declined(
+    results: &mut Vec<Result<Accepted, Refusal>>,
+    deduplication: Option<&Deduplication>,
+) {
+    for (place, why) in deduplication
+        .iter()
+        .flat_map(|deduplication| &deduplication.declined)
+    {
         let refusal = Refusal::Declined(Box::new(why.clone()));
         results.insert(*place as usize, Err(refusal));
     }

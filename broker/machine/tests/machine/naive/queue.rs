@@ -1,4 +1,4 @@
-//! A queue as a list.
+//! The model of a queue.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) enum State {
         nonce: u64,
         until: Timestamp,
     },
-    /// A redrive looks at it.
+    /// Detached by a redrive.
     Taken,
 }
 
@@ -34,16 +34,16 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// The end of its last delay, or of its last lease if that was a failure.
     pub(super) due: Option<Timestamp>,
-    /// It was accepted long before others that are in front of it.
+    /// Accepted long before the entries in front of it.
     pub(super) late: bool,
     pub(super) lane: Option<Lane>,
     pub(super) expires_at: Option<Timestamp>,
     pub(super) stamp: Stamp,
-    /// Of a dead letter: the nonce with which a late ack in its source deletes it.
+    /// For a dead letter, the nonce with which a late ack in its source deletes it.
     pub(super) last_nonce: Option<u64>,
 }
 
-/// What was under way for less is not late.
+/// An entry that was in transit for less time is not late.
 const LATE_MS: u64 = 10_000;
 
 #[derive(Clone, Debug)]
@@ -54,15 +54,15 @@ pub(super) struct Queue {
     pub(super) next: u64,
     /// The highest sequence that has been received or redriven in queue order.
     pub(super) taken: u64,
-    /// Not later than the oldest entry; decides only when a tick looks.
+    /// A lower bound for the oldest entry's time. It only decides when a tick is due.
     pub(super) oldest: Timestamp,
     pub(super) latest: Timestamp,
     pub(super) entries: Vec<Entry>,
-    /// Lanes with something to give, in the order in which they came to have it.
+    /// The open lanes, in the order in which they were opened.
     pub(super) turns: Vec<Lane>,
-    /// Acked entries that can come back, by their sequences.
+    /// The rewindable entries, sorted by sequence.
     pub(super) acked: Vec<Entry>,
-    /// Not later than the oldest of them; decides only when a tick looks.
+    /// Like `oldest`, for `acked`.
     pub(super) acked_oldest: Timestamp,
     pub(super) totals: QueueTotals,
     pub(super) format: FormatVersion,
@@ -76,16 +76,17 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: Option<u64>,
-        (marks, how): (Marks, Entrance),
+        marks: Marks,
+        how: Entrance,
     ) -> Result<u64, Refusal> {
-        if self.has_all_entries() {
+        if self.is_at_entry_limit() {
             return Err(Refusal::QueueFull(self.name.clone()));
         }
         let delay_ms = delay_ms.unwrap_or(self.config.delay_seconds * 1_000);
-        Ok(self.append_anyway(at, payload, delay_ms, (marks, None, how)))
+        Ok(self.append_anyway(at, payload, delay_ms, marks, None, how))
     }
 
-    pub(super) fn has_all_entries(&self) -> bool {
+    pub(super) fn is_at_entry_limit(&self) -> bool {
         let is_full = self.entries.len() as u64 >= self.config.max_entries.unwrap_or(u64::MAX);
         is_full && self.config.overflow == Overflow::Refuse
     }
@@ -108,9 +109,9 @@ impl Queue {
         }
     }
 
-    /// Whether it has as many bytes as it may. Until then it takes an event, however large, and
-    /// with all its deliveries.
-    pub(super) fn has_all_bytes(&self) -> bool {
+    /// Whether the queue has reached `max_bytes`. Until then it accepts an event of any size, with
+    /// all of its deliveries.
+    pub(super) fn is_at_byte_limit(&self) -> bool {
         let is_full = self.bytes() >= self.config.max_bytes.unwrap_or(u64::MAX);
         is_full && self.config.overflow == Overflow::Refuse
     }
@@ -120,7 +121,7 @@ impl Queue {
         bytes.sum()
     }
 
-    /// Whether the oldest entry must go before so many more entries and bytes fit.
+    /// Whether the oldest entry must be dropped to fit these additional entries and bytes.
     fn overflows(&self, entries: u64, bytes: u32) -> bool {
         let (entries_max, bytes_max) = (self.config.max_entries, self.config.max_bytes);
         let entries = self.entries.len() as u64 + entries;
@@ -135,8 +136,8 @@ impl Queue {
         self.format.has(Feature::SafeRepairs) && self.overflows(count, bytes * count as u32)
     }
 
-    /// The oldest entries go until there is room for one more, or ticks take over.
-    fn make_room(&mut self, at: Timestamp, bytes: u32) {
+    /// Drops the oldest entries until another one fits, and leaves a large excess to ticks.
+    fn drop_to_fit(&mut self, at: Timestamp, bytes: u32) {
         let mut left = match self.trim_at {
             Some(_) => 2,
             None if self.format.has(Feature::BoundedOverflow) => limit::OVERFLOW_DROPS_MAX,
@@ -151,7 +152,7 @@ impl Queue {
         }
     }
 
-    /// A tick drops the excess.
+    /// Drops the excess, as ticks do.
     pub(super) fn trim(&mut self) {
         while self.trim_at.is_some() && self.overflows(0, 0) {
             self.remove(self.entries[0].sequence, Exit::Dropped);
@@ -164,10 +165,12 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        (marks, letter, how): (Marks, Option<DeadLetterOrigin>, Entrance),
+        marks: Marks,
+        letter: Option<DeadLetterOrigin>,
+        how: Entrance,
     ) -> u64 {
-        self.make_room(at, payload.len);
-        self.push(at, payload, delay_ms, (marks, letter, how))
+        self.drop_to_fit(at, payload.len);
+        self.push(at, payload, delay_ms, marks, letter, how)
     }
 
     fn push(
@@ -175,7 +178,9 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        (marks, letter, how): (Marks, Option<DeadLetterOrigin>, Entrance),
+        marks: Marks,
+        letter: Option<DeadLetterOrigin>,
+        how: Entrance,
     ) -> u64 {
         self.totals.enter(how, payload.len.into());
         let lane = self
@@ -225,9 +230,9 @@ impl Queue {
         self.next - 1
     }
 
-    /// The ready entries of a lane that a receive may take. In a FIFO queue they end at the first
-    /// entry that is leased, or rests; while there is one, also at the first that is new.
-    /// In a fair queue they end where the key would pass its limit.
+    /// Returns the receivable entries of a lane. In a FIFO queue they end at the first held entry,
+    /// and while there is one, also at the first fresh entry. In a fair queue they end at the key's
+    /// limit.
     fn open(&self, lane: Lane) -> Vec<u64> {
         let own = self.entries.iter().filter(|entry| entry.lane == Some(lane));
         let is_held = |entry: &Entry| self.is_held(entry);
@@ -235,7 +240,7 @@ impl Queue {
         let open = own.take_while(|entry| !is_held(entry));
         let ready = open.filter(|entry| matches!(entry.state, State::Ready));
         let ready = ready.take_while(|entry| !is_exclusive || entry.receive_count > 0);
-        let ready = ready.take(self.places_left(Some(lane)));
+        let ready = ready.take(self.lane_leases_left(Some(lane)));
         ready.map(|entry| entry.sequence).collect()
     }
 
@@ -244,41 +249,41 @@ impl Queue {
         entries.filter(|it| matches!(it.state, State::Leased { .. }))
     }
 
-    /// How many more entries the configuration lets the queue lease.
+    /// Returns how many more leases the configuration allows.
     pub(super) fn leases_left(&self) -> usize {
-        let most = self.config.max_leased.map_or(usize::MAX, |it| it as usize);
-        let most = if self.config.paused { 0 } else { most };
-        most.saturating_sub(self.leased().count())
+        let max = self.config.max_leased.map_or(usize::MAX, |it| it as usize);
+        let max = if self.config.paused { 0 } else { max };
+        max.saturating_sub(self.leased().count())
     }
 
-    /// The same for one key.
-    pub(super) fn places_left(&self, lane: Option<Lane>) -> usize {
-        let most = self
+    /// Returns how many more leases one key may have.
+    pub(super) fn lane_leases_left(&self, lane: Option<Lane>) -> usize {
+        let max = self
             .config
             .max_leased_per_key
             .map_or(usize::MAX, |it| it as usize);
-        most.saturating_sub(self.leased().filter(|it| it.lane == lane).count())
+        max.saturating_sub(self.leased().filter(|it| it.lane == lane).count())
     }
 
-    /// The most entries that a lane gives in one turn of a receive for `most`.
-    pub(super) fn share(&self, most: usize, max_per_key: Option<u32>) -> usize {
+    /// Returns the maximum entries of one turn, in a receive of up to `max`.
+    pub(super) fn share(&self, max: usize, max_per_key: Option<u32>) -> usize {
         match self.config.kind {
-            QueueKind::Fifo => max_per_key.map_or(most, |it| it as usize),
+            QueueKind::Fifo => max_per_key.map_or(max, |it| it as usize),
             QueueKind::Fair if self.format.has(Feature::FlowControl) => {
-                (most / self.turns.len().max(1)).max(1)
+                (max / self.turns.len().max(1)).max(1)
             }
-            _ => most,
+            _ => max,
         }
     }
 
-    /// Takes on a configuration, whose limit may open or close lanes.
+    /// Applies a configuration, whose limit may open or close lanes.
     pub(super) fn configure(&mut self, config: &QueueConfig) {
         self.config = config.clone();
         let lanes = BTreeSet::from_iter(self.leased().map(|it| it.lane));
         lanes.into_iter().for_each(|lane| self.review(lane));
     }
 
-    /// Gives a lane a turn if it has an entry to give, and takes the turn away if it has none.
+    /// Opens a lane if it has a receivable entry, and closes it otherwise.
     pub(super) fn review(&mut self, lane: Option<Lane>) {
         let Some(lane) = lane else { return };
         let is_open = !self.open(lane).is_empty();
@@ -289,7 +294,6 @@ impl Queue {
         }
     }
 
-    /// An entry goes.
     pub(super) fn remove(&mut self, sequence: u64, how: Exit) {
         self.totals.leave(how);
         let lane = self.entry(sequence).lane;
@@ -297,13 +301,14 @@ impl Queue {
         self.review(lane);
     }
 
-    /// An entry is done. It may come back, and waits for that in the order of its sequence.
+    /// Removes an acked entry, and keeps it for rewinds if the queue allows them.
     pub(super) fn ack(&mut self, sequence: u64) {
         if self.config.rewind_seconds > 0 {
             let entry = self.entry(sequence).clone();
-            self.acked_oldest = match self.acked.is_empty() {
-                true => entry.enqueued_at,
-                false => self.acked_oldest.min(entry.enqueued_at),
+            self.acked_oldest = if self.acked.is_empty() {
+                entry.enqueued_at
+            } else {
+                self.acked_oldest.min(entry.enqueued_at)
             };
             let at = self.acked.partition_point(|it| it.sequence < sequence);
             self.acked.insert(at, entry);
@@ -311,7 +316,7 @@ impl Queue {
         self.remove(sequence, Exit::Acked);
     }
 
-    /// Until when the first acked entry can come back, or earlier.
+    /// Returns a lower bound for the expiry of the first acked entry.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let until = self
             .acked_oldest
@@ -319,7 +324,7 @@ impl Queue {
         (!self.acked.is_empty()).then_some(until)
     }
 
-    /// An entry has another state.
+    /// Changes the state of an entry.
     pub(super) fn set(&mut self, sequence: u64, state: State) {
         if matches!(state, State::Taken) {
             self.taken = self.taken.max(sequence);
@@ -335,12 +340,12 @@ impl Queue {
         self.review(lane);
     }
 
-    /// The next entries for a receive of at most `most`, in the order that the kind of queue sets.
-    pub(super) fn next(&mut self, most: usize, nonce: u64) -> Vec<u64> {
+    /// Returns the next entries for a receive of up to `max`, in the order of the queue's kind.
+    pub(super) fn next(&mut self, max: usize, nonce: u64) -> Vec<u64> {
         let mut next = vec![];
         if self.config.kind.has_lanes() {
             let by_turn = self.config.kind != QueueKind::Priority || nonce.is_multiple_of(16);
-            while next.len() < most && !self.turns.is_empty() {
+            while next.len() < max && !self.turns.is_empty() {
                 let urgent = (0..self.turns.len()).min_by_key(|at| self.turns[*at]);
                 let lane = self.turns.remove(urgent.filter(|_| !by_turn).unwrap_or(0));
                 next.extend(self.open(lane));
@@ -350,13 +355,13 @@ impl Queue {
             let ready = ready.filter(|entry| matches!(entry.state, State::Ready));
             next.extend(ready.map(|entry| entry.sequence));
         }
-        next.truncate(most);
+        next.truncate(max);
         next
     }
 
     /// As [`Queue::next`], but from the first lane alone, and without changing the turns.
-    pub(super) fn next_of_one_lane(&mut self, most: usize, nonce: u64) -> Vec<u64> {
-        let mut next = self.clone().next(most, nonce);
+    pub(super) fn next_of_one_lane(&mut self, max: usize, nonce: u64) -> Vec<u64> {
+        let mut next = self.clone().next(max, nonce);
         let lane = next.first().map(|it| self.entry(*it).lane);
         next.retain(|it| Some(self.entry(*it).lane) == lane);
         match lane {
@@ -365,19 +370,19 @@ impl Queue {
         }
     }
 
-    /// The next entries behind `after`, by sequence. Of a FIFO key only the first one may go.
-    pub(super) fn next_after(&self, most: usize, after: u64) -> Vec<u64> {
+    /// Returns the next entries after `after`, by sequence. A FIFO key offers only its first.
+    pub(super) fn next_after(&self, max: usize, after: u64) -> Vec<u64> {
         let may_go = |entry: &&Entry| match entry.lane {
             Some(lane) if self.config.kind == QueueKind::Fifo => {
                 self.open(lane).first() == Some(&entry.sequence)
             }
-            lane => matches!(entry.state, State::Ready) && self.places_left(lane) > 0,
+            lane => matches!(entry.state, State::Ready) && self.lane_leases_left(lane) > 0,
         };
         let ready = self.entries.iter().filter(may_go).map(|it| it.sequence);
-        ready.filter(|it| *it > after).take(most).collect()
+        ready.filter(|it| *it > after).take(max).collect()
     }
 
-    /// How many entries wake receivers.
+    /// Returns the count that wakes receivers.
     pub(super) fn receivable(&self) -> usize {
         let has_keys =
             self.config.kind == QueueKind::Fifo || self.config.max_leased_per_key.is_some();
@@ -389,20 +394,22 @@ impl Queue {
         count.min(self.leases_left())
     }
 
-    /// Appends what another group accepted at `at`, which is earlier than `now`.
+    /// Appends an event that was accepted at `at`, before `now`.
     pub(super) fn append_carried(
         &mut self,
         at: Timestamp,
         now: Timestamp,
         payload: PayloadRef,
-        (delay_ms, marks, how): (Option<u64>, Marks, Entrance),
+        delay_ms: Option<u64>,
+        marks: Marks,
+        how: Entrance,
     ) {
-        self.make_room(now, payload.len);
+        self.drop_to_fit(now, payload.len);
         let (oldest, latest) = (self.oldest, self.latest);
         let was_empty = self.entries.is_empty();
         let due = at.plus_ms(delay_ms.unwrap_or(self.config.delay_seconds * 1_000));
         let delay_ms = due.since(now);
-        let sequence = self.push(now, payload, delay_ms, (marks, None, how));
+        let sequence = self.push(now, payload, delay_ms, marks, None, how);
         let is_late = !was_empty && at.plus_ms(LATE_MS) < latest;
         let entry = self.entry(sequence);
         (entry.enqueued_at, entry.late) = (at, is_late);
@@ -438,7 +445,7 @@ impl Queue {
 }
 
 impl Entry {
-    /// What it takes along to another queue: there it expires anew, if at all.
+    /// Returns the marks that the entry keeps in another queue.
     pub(super) fn marks(&self) -> Marks {
         Marks {
             lane: self.lane,

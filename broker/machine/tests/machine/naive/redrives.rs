@@ -1,4 +1,4 @@
-//! Redrives with a cursor, and those that go on by themselves.
+//! The model of redrives with a cursor, and of background redrives.
 
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::jobs::job::JobState;
@@ -12,14 +12,18 @@ use millrace_model::{
 use super::queue::{Entry, State};
 use super::{Naive, missing};
 
-/// All redrives of a queue, and when and where the last one goes on.
+/// All redrive tasks of a queue, with the next step and the position of the last one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tasks(Vec<RedriveTask>, Timestamp, RedriveCursor);
+pub(super) struct Tasks {
+    tasks: Vec<RedriveTask>,
+    next_at: Timestamp,
+    cursor: RedriveCursor,
+}
 
 impl Tasks {
-    /// Those that are remembered.
+    /// Returns the tasks that the machine still stores.
     fn known(&self) -> &[RedriveTask] {
-        &self.0[self.0.len().saturating_sub(limit::REDRIVES_KEPT_MAX)..]
+        &self.tasks[self.tasks.len().saturating_sub(limit::REDRIVES_KEPT_MAX)..]
     }
 }
 
@@ -74,13 +78,13 @@ impl Naive {
         }
         let to = redrive.to.or(entry.letter.as_ref().map(|it| it.queue));
         let target = to.and_then(|to| Some((to, self.queues.get(&to)?)));
-        let has_room = target.is_some_and(|(to, it)| {
-            !(it.has_all_entries()
-                || it.has_all_bytes()
+        let has_capacity = target.is_some_and(|(to, it)| {
+            !(it.is_at_entry_limit()
+                || it.is_at_byte_limit()
                 || it.would_drop(1, entry.payload.len)
                 || cursor.full.contains(&to))
         });
-        if !has_room && redrive.group.is_none() {
+        if !has_capacity && redrive.group.is_none() {
             cursor.has_leftovers = true;
             match target {
                 _ if redrive.to.is_some() => {
@@ -114,16 +118,20 @@ impl Naive {
             self.wait(group, entry.payload, to);
         } else {
             let target = self.queues.get_mut(&to).unwrap();
-            target.append_anyway(at, entry.payload, 0, (marks, None, Entrance::Redriven));
+            target.append_anyway(at, entry.payload, 0, marks, None, Entrance::Redriven);
         }
         true
     }
 
     /// One step of a task with a cursor. It takes another pass for entries that had to wait.
     fn step_task(&mut self, id: QueueId, step: &Redrive) {
-        let mut cursor = self.redrives[&id].2.clone();
+        let mut cursor = self.redrives[&id].cursor.clone();
         let moved = self.redrive_from(step, &mut cursor);
-        let Tasks(tasks, next_at, kept) = self.redrives.get_mut(&id).unwrap();
+        let Tasks {
+            tasks,
+            next_at,
+            cursor: stored,
+        } = self.redrives.get_mut(&id).unwrap();
         let task = tasks.last_mut().unwrap();
         task.moved += moved;
         let rate = task.per_second.map(u64::from);
@@ -135,17 +143,21 @@ impl Naive {
             None if cursor.has_leftovers => task.end(self.at, JobState::Failed),
             None => task.end(self.at, JobState::Done),
         }
-        (*next_at, *kept) = (self.at.plus_ms(pause_ms), cursor);
+        (*next_at, *stored) = (self.at.plus_ms(pause_ms), cursor);
     }
 
     pub(super) fn start_redrive(&mut self, start: &StartRedrive) -> Outcome {
         let to = start.to.as_ref().map(|(queue, _)| *queue);
-        let refused = self.redrive(&of(start.queue, to, 0));
+        let refused = self.redrive(&step_command(start.queue, to, 0));
         if matches!(refused, Outcome::Refused(_)) {
             return refused;
         }
         let (ready, at) = (self.ready(start.queue), self.at);
-        let Tasks(tasks, next_at, cursor) = self.redrives.entry(start.queue).or_default();
+        let Tasks {
+            tasks,
+            next_at,
+            cursor,
+        } = self.redrives.entry(start.queue).or_default();
         if let Some(running) = tasks.iter().find(|task| task.is_running()) {
             return Outcome::Refused(Refusal::RedriveRunning(running.id));
         }
@@ -171,38 +183,38 @@ impl Naive {
         if !tasks.known().iter().any(|task| task.id == stop.id) {
             return Outcome::Refused(Refusal::RedriveNotFound(stop.id));
         }
-        let task = &mut tasks.0[stop.id as usize - 1];
+        let task = &mut tasks.tasks[stop.id as usize - 1];
         if task.is_running() {
             task.end(self.at, JobState::Cancelled);
         }
         Outcome::RedriveTask(task.clone())
     }
 
-    /// Each redrive whose time has come moves a tenth of what it may move in a second.
-    pub(super) fn go_on_redriving(&mut self) {
+    /// Advances each due task by a tenth of its rate per second.
+    pub(super) fn step_redrives(&mut self) {
         while let Some((at, id)) = self.next_redrive()
             && at <= self.at
         {
-            let task = self.redrives[&id].0.last().unwrap().clone();
+            let task = self.redrives[&id].tasks.last().unwrap().clone();
             let to = task.to.map(|(queue, _)| queue);
             let (left, rate) = (task.total - task.moved, task.per_second.map(u64::from));
             let share = rate.map_or(u64::MAX, |rate| (rate / 10).max(1));
-            let most = share.min(left);
+            let max = share.min(left);
             if self.format.has(Feature::RedriveCursor) {
-                self.step_task(id, &of(id, to, most as u32));
+                self.step_task(id, &step_command(id, to, max as u32));
                 continue;
             }
-            let moved = match self.redrive(&of(id, to, most as u32)) {
+            let moved = match self.redrive(&step_command(id, to, max as u32)) {
                 Outcome::Redriven(moved) => moved,
                 _ => 0,
             };
             let end = match moved {
                 _ if moved == left => Some(JobState::Done),
-                _ if moved == most => None,
+                _ if moved == max => None,
                 _ if self.ready(id) > 0 => Some(JobState::Failed),
                 _ => Some(JobState::Done),
             };
-            let Tasks(tasks, next_at, _) = self.redrives.get_mut(&id).unwrap();
+            let Tasks { tasks, next_at, .. } = self.redrives.get_mut(&id).unwrap();
             let task = tasks.last_mut().unwrap();
             task.moved += moved;
             end.into_iter().for_each(|state| task.end(self.at, state));
@@ -211,14 +223,14 @@ impl Naive {
         }
     }
 
-    /// When a redrive goes on first, and that of which queue.
+    /// Returns the task that is due first.
     fn next_redrive(&self) -> Option<(Timestamp, QueueId)> {
         let running = self
             .redrives
             .iter()
-            .filter_map(|(id, Tasks(tasks, at, _))| {
+            .filter_map(|(id, Tasks { tasks, next_at, .. })| {
                 let last = tasks.last()?;
-                last.is_running().then_some((*at, *id))
+                last.is_running().then_some((*next_at, *id))
             });
         running.min()
     }
@@ -229,7 +241,7 @@ impl Naive {
         ready.count() as u64
     }
 
-    /// The machine remembers the same redrives.
+    /// Asserts that the machine stores the same tasks.
     pub(super) fn check_redrives(&self, machine: &Machine<MemoryTables>, id: QueueId) {
         let known = self.redrives.get(&id).map_or(&[][..], Tasks::known);
         let answer = machine.query(&Query::Redrives(id)).unwrap();
@@ -237,8 +249,8 @@ impl Naive {
     }
 }
 
-/// Moves so many messages at once.
-fn of(queue: QueueId, to: Option<QueueId>, max: u32) -> Redrive {
+/// Builds the command for one step.
+fn step_command(queue: QueueId, to: Option<QueueId>, max: u32) -> Redrive {
     Redrive {
         queue,
         to,

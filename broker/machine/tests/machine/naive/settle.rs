@@ -1,4 +1,4 @@
-//! What consumers do with their leases.
+//! The model of receives, settlements and rewinds.
 
 use millrace_model::config::queue::Overflow;
 use millrace_model::log::command::{Receive, Rewind, Settle, SettleVerb, Settlement};
@@ -12,7 +12,6 @@ use super::queue::{Entry, State};
 use super::{Naive, missing};
 
 impl Entry {
-    /// A receive leases the entry.
     fn lease(&mut self, receive: &Receive, until: Timestamp) -> Lease {
         let nonce = receive.nonce;
         (self.state, self.due) = (State::Leased { nonce, until }, None);
@@ -49,18 +48,18 @@ impl Naive {
         });
         let own: Vec<_> = own.collect();
         if !own.is_empty() {
-            // Nothing new is leased, and what was leased is leased for longer.
+            // A repeated receive only extends its earlier leases.
             let leases = own.into_iter().map(|entry| entry.lease(receive, until));
             return Outcome::Received(leases.filter(|lease| at < lease.visible_at).collect());
         }
-        let most = receive.max.min(limit::RECEIVE_MESSAGES_MAX) as usize;
-        let most = most.min(queue.leases_left());
-        let (mut leases, share) = (vec![], queue.share(most, receive.max_per_key));
-        while leases.len() < most {
+        let max = receive.max.min(limit::RECEIVE_MESSAGES_MAX) as usize;
+        let max = max.min(queue.leases_left());
+        let (mut leases, share) = (vec![], queue.share(max, receive.max_per_key));
+        while leases.len() < max {
             let queue = self.queues.get_mut(&receive.queue).unwrap();
             let next = match after {
                 Some(after) => queue.next_after(1, after),
-                None => queue.next_of_one_lane(share.min(most - leases.len()), receive.nonce),
+                None => queue.next_of_one_lane(share.min(max - leases.len()), receive.nonce),
             };
             let Some(lane) = next.first().map(|it| queue.entry(*it).lane) else {
                 break;
@@ -77,7 +76,7 @@ impl Naive {
         for lease in leases.iter().filter(|_| until <= at) {
             self.end_lease(receive.queue, lease.receipt.sequence, Some(0), None);
         }
-        self.bury();
+        self.move_dead_letters();
         Outcome::Received(leases)
     }
 
@@ -92,7 +91,7 @@ impl Naive {
         queue.taken = queue.taken.max(sequence);
         if queue.is_overdue(at, &entry) {
             match entry.expires_at {
-                Some(expires_at) if expires_at <= at => self.end_life(receive.queue, sequence),
+                Some(expires_at) if expires_at <= at => self.expire(receive.queue, sequence),
                 _ => queue.remove(sequence, Exit::Expired),
             }
             return None;
@@ -114,7 +113,7 @@ impl Naive {
         let items: Vec<_> = settle
             .items
             .iter()
-            .map(|it| self.decided(id, *it))
+            .map(|it| self.resolve(id, *it))
             .collect();
         for (ordinal, Settlement { receipt, verb }) in items.iter().enumerate() {
             let holds = self.queues[&id].entries.iter().any(|entry| {
@@ -144,7 +143,7 @@ impl Naive {
             let queue = self.queues.get_mut(&id).unwrap();
             queue.totals.ack(settle.items.len() > 1);
         }
-        self.bury();
+        self.move_dead_letters();
         for receipt in late_acks {
             self.ack_dead_letter(receipt);
         }
@@ -169,8 +168,8 @@ impl Naive {
         }
     }
 
-    /// What the queue's configuration makes of the result of a push.
-    fn decided(&self, id: QueueId, Settlement { receipt, verb }: Settlement) -> Settlement {
+    /// Resolves the result of a push to a verb, by the queue's configuration.
+    fn resolve(&self, id: QueueId, Settlement { receipt, verb }: Settlement) -> Settlement {
         let (config, count) = (&self.queues[&id].config, receipt.receive_count);
         let is_last_query = config
             .transactions
@@ -192,7 +191,7 @@ impl Naive {
         Settlement { receipt, verb }
     }
 
-    /// By a receipt of an earlier lease: an ack, or an extension.
+    /// Applies a late ack or extend, and returns whether it succeeded.
     fn settles_late(&mut self, id: QueueId, receipt: &Receipt, verb: SettleVerb) -> bool {
         let (queue, sequence) = (self.queues.get_mut(&id).unwrap(), receipt.sequence);
         let mut entries = queue.entries.iter();
@@ -202,7 +201,7 @@ impl Naive {
         let is_revised = queue.format.has(Feature::LateSettlement);
         let is_overdue = entry.is_some_and(|entry| queue.is_overdue(self.at, entry));
         let has_place =
-            queue.leases_left() > 0 && entry.is_some_and(|it| queue.places_left(it.lane) > 0);
+            queue.leases_left() > 0 && entry.is_some_and(|it| queue.lane_leases_left(it.lane) > 0);
         match (verb, state) {
             (SettleVerb::Ack, None) if is_revised => sequence < queue.next,
             _ if is_early || queue.config.kind == QueueKind::Fifo => false,
@@ -229,7 +228,7 @@ impl Naive {
         let queue = self.queues.get_mut(&id).unwrap();
         match verb {
             SettleVerb::Reject if queue.config.dead_letter.is_some() => {
-                self.die(id, sequence, DeadLetterReason::Rejected, reason);
+                self.dead_letter(id, sequence, DeadLetterReason::Rejected, reason);
             }
             SettleVerb::Ack | SettleVerb::Reject => queue.ack(sequence),
             SettleVerb::Return => {
@@ -255,7 +254,7 @@ impl Naive {
         }
     }
 
-    /// Acked entries come back as new ones.
+    /// Appends acked entries again.
     pub(super) fn rewind(&mut self, rewind: &Rewind) -> Outcome {
         let at = self.at;
         let Some(queue) = self.queues.get_mut(&rewind.queue) else {
@@ -266,12 +265,12 @@ impl Naive {
         let all = std::mem::take(&mut queue.acked).into_iter();
         let (mut moved, mut next, until) = (0, None, queue.next);
         for entry in all {
-            let most = queue
+            let max = queue
                 .config
                 .max_entries
                 .filter(|_| queue.config.overflow == Overflow::Refuse);
-            let is_full = most.is_some_and(|most| queue.entries.len() as u64 >= most)
-                || queue.has_all_bytes()
+            let is_full = max.is_some_and(|max| queue.entries.len() as u64 >= max)
+                || queue.is_at_byte_limit()
                 || queue.would_drop(1, entry.payload.len)
                 || next.is_some();
             if !comes(&entry) {
@@ -280,17 +279,17 @@ impl Naive {
                 next.get_or_insert((entry.sequence, until));
                 queue.acked.push(entry);
             } else {
-                let how = (Some(0), entry.marks(), Entrance::Rewound);
-                queue.append_carried(entry.enqueued_at, at, entry.payload, how);
+                let (marks, how) = (entry.marks(), Entrance::Rewound);
+                queue.append_carried(entry.enqueued_at, at, entry.payload, Some(0), marks, how);
                 moved += 1;
             }
         }
-        // The oldest may be another one by now.
+        // The oldest acked entry may have changed.
         queue.acked_oldest = Timestamp(0);
         Outcome::Rewound(Rewound { moved, next })
     }
 
-    /// No acked entry of a queue can come back any more.
+    /// Drops a queue's rewindable entries.
     pub(crate) fn forget_acked(&mut self, id: QueueId) {
         self.queues.get_mut(&id).unwrap().acked.clear();
     }
@@ -300,7 +299,8 @@ impl Naive {
         &mut self,
         at: Timestamp,
         command: &millrace_model::Command,
-        (id, absent): (QueueId, &[u64]),
+        id: QueueId,
+        absent: &[u64],
     ) -> Outcome {
         let entries = &mut self.queues.get_mut(&id).unwrap().entries;
         let hidden = Vec::from_iter(entries.extract_if(.., |it| absent.contains(&it.sequence)));
@@ -311,7 +311,7 @@ impl Naive {
         outcome
     }
 
-    /// A lease ends without an ack.
+    /// Ends a lease without an ack.
     pub(super) fn end_lease(
         &mut self,
         id: QueueId,
@@ -328,10 +328,10 @@ impl Naive {
         let silent = queue.config.transactions;
         let entry = queue.entry(sequence);
         if rule.is_some_and(|rule| entry.receive_count >= rule.max_receives) {
-            return self.die(id, sequence, DeadLetterReason::Receives, reason);
+            return self.dead_letter(id, sequence, DeadLetterReason::Receives, reason);
         }
         if entry.expires_at.is_some_and(|expires_at| expires_at <= at) {
-            return self.end_life(id, sequence);
+            return self.expire(id, sequence);
         }
         let silent = silent.filter(|rule| entry.receive_count >= rule.max_queries);
         let delay_ms = match silent.map(|rule| rule.on_silence) {
@@ -360,18 +360,22 @@ impl Naive {
         queue.set(sequence, state);
     }
 
-    /// An entry has expired.
-    pub(super) fn end_life(&mut self, id: QueueId, sequence: u64) {
+    pub(super) fn expire(&mut self, id: QueueId, sequence: u64) {
         let queue = self.queues.get_mut(&id).unwrap();
         let rule = queue.config.dead_letter.as_ref();
         if rule.is_some_and(|rule| rule.expired) {
-            return self.die(id, sequence, DeadLetterReason::Expired, None);
+            return self.dead_letter(id, sequence, DeadLetterReason::Expired, None);
         }
         queue.remove(sequence, Exit::Expired);
     }
 
-    /// An entry becomes a dead letter.
-    fn die(&mut self, id: QueueId, sequence: u64, death: DeadLetterReason, reason: Option<String>) {
+    fn dead_letter(
+        &mut self,
+        id: QueueId,
+        sequence: u64,
+        death: DeadLetterReason,
+        reason: Option<String>,
+    ) {
         let queue = self.queues.get_mut(&id).unwrap();
         let name = queue.name.clone();
         let entry = queue.entry(sequence).clone();
@@ -389,21 +393,22 @@ impl Naive {
         self.dead.push((letter, entry));
     }
 
-    /// Those that died since the last time come to their dead-letter queues.
-    pub(super) fn bury(&mut self) {
+    /// Moves the pending dead letters to their queues.
+    pub(super) fn move_dead_letters(&mut self) {
         for (letter, entry) in std::mem::take(&mut self.dead) {
             let id = letter.queue;
             let to = self.queues[&id].dead_letter.unwrap();
-            let (to, letter) = match self.queues.contains_key(&to) {
-                true => (to, Some(letter)),
-                false => (id, None),
+            let (to, letter) = if self.queues.contains_key(&to) {
+                (to, Some(letter))
+            } else {
+                (id, None)
             };
             let target = self.queues.get_mut(&to).unwrap();
             let is_rejected = letter
                 .as_ref()
                 .is_some_and(|it| it.death == DeadLetterReason::Rejected);
-            let how = (entry.marks(), letter, Entrance::DeadLetter);
-            let sequence = target.append_anyway(self.at, entry.payload, 0, how);
+            let (marks, how) = (entry.marks(), Entrance::DeadLetter);
+            let sequence = target.append_anyway(self.at, entry.payload, 0, marks, letter, how);
             if let State::Leased { nonce, .. } = entry.state
                 && !is_rejected
                 && self.format.has(Feature::LateSettlement)

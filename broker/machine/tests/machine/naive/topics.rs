@@ -1,5 +1,5 @@
-//! The events of a topic as a list. When events go is the machine's own affair within bounds, so the
-//! list follows the machine, and says where that went too far.
+//! The model of retained events. The machine may choose, within bounds, when to drop events. So the
+//! model follows it, and asserts those bounds.
 
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::config::topic::Retention;
@@ -12,7 +12,7 @@ use millrace_model::{Answer, PayloadRef, Query, Refusal, Timestamp, TopicId};
 
 use super::{Naive, is_new};
 
-/// What is too old may stay for so long: events are dropped together.
+/// Returns how long an expired event may stay, because events are dropped in batches.
 fn grace_ms(ms: u64) -> u64 {
     (ms / 64).clamp(1, 60_000)
 }
@@ -23,16 +23,16 @@ pub(super) struct Topic {
     retention: Retention,
     events: Vec<KeptEvent>,
     totals: TopicTotals,
-    /// Events were dropped for the sake of the disk since the machine was looked at.
-    gave_way: bool,
-    /// There were more bytes than may be since the machine was looked at.
+    /// Whether disk space was freed since the last comparison.
+    freed_space: bool,
+    /// Whether the size limit was exceeded since the last comparison.
     was_over: bool,
-    /// What was accepted up to then was too old at some time.
+    /// Events accepted up to this time have been past the retention.
     too_old: Timestamp,
 }
 
 impl Topic {
-    /// Counts the next event; its sequence.
+    /// Appends an event, and returns its sequence.
     pub(super) fn accept(&mut self, at: Timestamp, payload: PayloadRef) -> u64 {
         self.last += 1;
         if self.retention.bytes > 0 {
@@ -68,25 +68,25 @@ impl Topic {
         lens.map(u64::from).sum()
     }
 
-    /// Drops what the machine has dropped, after a look whether that may be gone.
-    fn follow(&mut self, at: Timestamp, first: u64) {
+    /// Drops the events that the machine has dropped, and asserts that this was allowed.
+    fn follow_machine(&mut self, at: Timestamp, first: u64) {
         self.grow_old(at);
         let bytes = self.retention.bytes;
         while self.events.first().is_some_and(|it| it.sequence < first) {
             let oldest = self.events[0];
             let is_old = oldest.accepted_at <= self.too_old;
             let is_over = self.was_over && self.bytes() > bytes - bytes / 64;
-            let may_go = is_old || is_over || self.gave_way;
+            let may_go = is_old || is_over || self.freed_space;
             assert!(may_go, "{oldest:?} went early");
-            // What was published together may go together.
+            // Events of one log entry may be dropped together.
             let together = oldest.payload.index;
             let goes = |it: &KeptEvent| it.payload.index == together && it.sequence < first;
             self.events.retain(|it| !goes(it));
         }
-        (self.gave_way, self.was_over) = (false, false);
+        (self.freed_space, self.was_over) = (false, false);
     }
 
-    /// Nothing stays for too long once everything that is due is done.
+    /// Asserts that no event is kept too long. Only valid when no tick is due.
     fn assert_bounded(&self, at: Timestamp) {
         let Retention { ms, bytes } = self.retention;
         assert!(self.bytes() <= bytes, "{self:?}");
@@ -113,16 +113,16 @@ impl Naive {
         }
     }
 
-    /// The oldest events of some topic go.
-    pub(super) fn give_way(&mut self) {
+    /// Allows any topic to drop its oldest events.
+    pub(super) fn free_disk_space(&mut self) {
         let topics = self.topics.values_mut();
-        topics.for_each(|topic| topic.gave_way = true);
+        topics.for_each(|topic| topic.freed_space = true);
     }
 
-    /// Compares what the machine keeps of a topic; `is_idle` says that it has nothing to do now.
+    /// Compares a topic's retained events. `is_idle` means that no tick is due.
     pub(crate) fn follow_topic(&mut self, id: TopicId, kept: &KeptEvents, is_idle: bool) {
         let topic = self.topics.entry(id).or_default();
-        topic.follow(self.at, kept.first);
+        topic.follow_machine(self.at, kept.first);
         assert_eq!(topic.events, kept.events, "the events of topic {id}");
         assert_eq!(topic.last, kept.last);
         if is_idle {
@@ -130,10 +130,10 @@ impl Naive {
         }
     }
 
-    /// The machine counts a topic as the model does.
+    /// Asserts that the machine has the same statistics for a topic.
     pub(crate) fn check_totals(&self, machine: &Machine<MemoryTables>, id: TopicId) {
         let own = self.topics.get(&id).cloned().unwrap_or_default();
-        let figures = machine.topic_figures(id).unwrap_or_default();
+        let figures = machine.topic_stats(id).unwrap_or_default();
         let state = TopicState {
             published: own.last,
             retained: own.events.len() as u64,
@@ -142,7 +142,7 @@ impl Naive {
         assert_eq!((figures.state, figures.totals), (state, own.totals));
     }
 
-    /// Wherever an event is said to have gone, there is nothing else.
+    /// Asserts that each sequence in an event's decisions holds that event, or nothing.
     pub(crate) fn check_decisions(
         &self,
         machine: &Machine<MemoryTables>,
@@ -175,7 +175,7 @@ impl Naive {
         }
     }
 
-    /// The payloads of all events that topics keep.
+    /// Returns the payloads of all retained events.
     pub(super) fn kept(&self) -> impl Iterator<Item = PayloadRef> {
         let events = self.topics.values().flat_map(|topic| &topic.events);
         events.map(|event| event.payload)

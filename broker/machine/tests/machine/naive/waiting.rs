@@ -1,4 +1,4 @@
-//! Since when entries are ready, and the order that follows from it.
+//! The model of waiting times, and of the order of failing entries.
 
 use millrace_model::{Feature, Lane, QueueKind, Timestamp};
 
@@ -46,9 +46,10 @@ impl Queue {
 
     /// The time from which the counters measure the age.
     pub(super) fn first_waiting_since(&self) -> Option<Timestamp> {
-        let second = match self.config.kind.has_lanes() {
-            true => self.ready().nth(1),
-            false => self.ready().find(|it| it.sequence > self.taken),
+        let second = if self.config.kind.has_lanes() {
+            self.ready().nth(1)
+        } else {
+            self.ready().find(|it| it.sequence > self.taken)
         };
         let examined = self.ready().take(1).chain(second);
         examined.map(|it| self.ready_at(it)).min()

@@ -29,7 +29,7 @@ impl Run {
         let (deliveries, parked) = self.plan(deliveries, parks, payloads, before);
         Routed {
             payloads: payloads.len() as u32 - before,
-            decisions: plans::decisions(SubscriptionId(0), (&deliveries, &parked)),
+            decisions: plans::decisions(SubscriptionId(0), &deliveries, &parked),
             deliveries,
             parked,
             options: event_options(*asked),
@@ -39,7 +39,8 @@ impl Run {
 
     pub(super) fn replanned(
         &self,
-        (subscription, sequence): (SubscriptionId, u64),
+        subscription: SubscriptionId,
+        sequence: u64,
         (deliveries, parks, _): &Event,
         payloads: &mut Vec<Bytes>,
     ) -> Replanned {
@@ -51,7 +52,7 @@ impl Run {
         Replanned {
             sequence,
             payloads: payloads.len() as u32 - before,
-            decisions: plans::decisions(subscription, (&deliveries, &parked)),
+            decisions: plans::decisions(subscription, &deliveries, &parked),
             deliveries,
             parked,
             writes: vec![],

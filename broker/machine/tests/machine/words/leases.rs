@@ -5,8 +5,8 @@ use millrace_model::{Command, QueueId};
 
 use super::Line;
 
-/// `receive q1 max=2 nonce=1`; with `after=3` only entries behind that sequence, and with
-/// `per_key=1` one of each key.
+/// Parses `receive q1 max=2 nonce=1`. `after=3` skips the entries up to that sequence, and
+/// `per_key=1` takes one of each key.
 pub(super) fn receive(line: &Line<'_>) -> Command {
     let receive = Receive {
         queue: QueueId(line.id(0)),

@@ -4,7 +4,7 @@ use millrace_model::Timestamp;
 use millrace_model::log::command::CatalogCommand;
 
 use super::Line;
-use crate::rights;
+use crate::access;
 
 pub(super) fn wrap(line: &Line<'_>, mut command: CatalogCommand) -> CatalogCommand {
     if let Some(record) = line.option("project") {
@@ -21,7 +21,7 @@ pub(super) fn wrap(line: &Line<'_>, mut command: CatalogCommand) -> CatalogComma
     }
     if line.option("by").is_some() {
         command = CatalogCommand::By {
-            actor: rights::actor(line),
+            actor: access::actor(line),
             command: Box::new(command),
         };
     }

@@ -1,4 +1,4 @@
-//! What time does, and what is seen from outside.
+//! The model of ticks and queries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,15 @@ use super::Naive;
 use super::queue::{Queue, State};
 
 impl Naive {
-    /// Everything that is due, the queue whose work is due first being first. How much work that
-    /// was is not told: it is bounded in the machine alone.
+    /// Does all due work, earliest queue first. The model has no budget, and reports no work.
     pub(super) fn tick(&mut self) -> Outcome {
-        self.end_what_is_due();
-        self.go_on_redriving();
-        self.end_what_is_due();
+        self.run_due_work();
+        self.step_redrives();
+        self.run_due_work();
         Outcome::Ticked { work: 0 }
     }
 
-    fn end_what_is_due(&mut self) {
+    fn run_due_work(&mut self) {
         while let Some((due, id)) = self.first_due()
             && due <= self.at
         {
@@ -41,7 +40,7 @@ impl Naive {
                 _ => Some((entry.expires_at.filter(|it| *it <= at)?, entry.sequence)),
             });
             for (_, sequence) in over.collect::<BTreeSet<_>>() {
-                self.end_life(id, sequence);
+                self.expire(id, sequence);
             }
             let queue = self.queues.get_mut(&id).unwrap();
             let ms = queue
@@ -67,7 +66,7 @@ impl Naive {
                 }
             }
             queue.trim();
-            self.bury();
+            self.move_dead_letters();
         }
     }
 
@@ -92,14 +91,14 @@ impl Naive {
             .min()
     }
 
-    /// Every queue as a peek shows it.
+    /// Returns the expected result of a peek at each queue.
     pub(crate) fn peek(&self) -> BTreeMap<QueueId, Vec<Peeked>> {
         let shown = |queue: &Queue| queue.entries.iter().map(|it| it.peek(queue)).collect();
         let queues = self.queues.iter();
         queues.map(|(id, queue)| (*id, shown(queue))).collect()
     }
 
-    /// The sequences of a queue's entries that are higher than `sequence`.
+    /// Returns the sequences of a queue's entries above `sequence`.
     pub(crate) fn behind(&self, id: QueueId, sequence: Option<u64>) -> Vec<u64> {
         let all = self.queues[&id].entries.iter().map(|it| it.sequence);
         all.filter(|it| Some(*it) > sequence).collect()
@@ -128,18 +127,18 @@ impl Naive {
         }
     }
 
-    /// The machine counts a queue as the model does.
-    pub(crate) fn check_figures(&self, machine: &Machine<MemoryTables>, id: QueueId) {
+    /// Asserts that the machine has the same counters, statistics and redrives for a queue.
+    pub(crate) fn check_stats(&self, machine: &Machine<MemoryTables>, id: QueueId) {
         let answer = machine.query(&Query::Counters(id)).unwrap();
         assert_eq!(answer, Answer::Counters(self.counters(id)));
-        assert_eq!(machine.queue_figures(id), Some(self.figures(id)));
+        assert_eq!(machine.queue_stats(id), Some(self.stats(id)));
         self.check_redrives(machine, id);
     }
 
-    /// What the machine should know of a queue.
-    pub(crate) fn figures(&self, id: QueueId) -> QueueFigures {
+    /// Returns the expected statistics of a queue.
+    pub(crate) fn stats(&self, id: QueueId) -> QueueFigures {
         let (queue, counters) = (&self.queues[&id], self.counters(id));
-        let fill = |has: u64, most: Option<u64>| most.map_or(0, |most| has * 1_000_000 / most);
+        let fill = |has: u64, max: Option<u64>| max.map_or(0, |max| has * 1_000_000 / max);
         let entries = fill(counters.entries(), queue.config.max_entries);
         let state = QueueState {
             ready: counters.ready,
@@ -163,7 +162,7 @@ impl Naive {
             .map_or(vec![], |(_, events)| events.clone())
     }
 
-    /// How often each log entry is referred to.
+    /// Returns the expected reference count of each log entry.
     pub(crate) fn references(&self) -> BTreeMap<u64, u64> {
         let queues = self.queues.values();
         let entries = queues.flat_map(|queue| queue.entries.iter().chain(&queue.acked));

@@ -1,4 +1,4 @@
-//! What requests and events are known by, for a while.
+//! The model of idempotency keys and deduplication ids.
 
 use millrace_model::log::command::EventOptions;
 use millrace_model::log::outcome::Accepted;
@@ -6,34 +6,34 @@ use millrace_model::{DeduplicationKey, Feature, KeyScope, QueueId, Refusal, Time
 
 use super::Naive;
 
-/// What has a key.
+/// The owner of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ByWhat {
+pub(super) enum KeyOwner {
     Request,
     Event,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Remembered {
+pub(super) struct Record {
     scope: KeyScope,
-    by: ByWhat,
+    by: KeyOwner,
     key: DeduplicationKey,
     expires: Timestamp,
     outcome: Vec<Result<Accepted, Refusal>>,
 }
 
 /// A key with its window.
-type Asked = Option<(DeduplicationKey, u64)>;
+type KeyWindow = Option<(DeduplicationKey, u64)>;
 
 impl Naive {
-    /// What was answered to a key within its window.
-    pub(super) fn recall(
+    /// Returns the recorded result for a key, unless it has expired.
+    pub(super) fn lookup(
         &self,
         scope: KeyScope,
-        asked: Asked,
+        key_window: KeyWindow,
     ) -> Option<Result<Vec<Result<Accepted, Refusal>>, Refusal>> {
-        let (key, _) = asked?;
-        let mut seen = self.remembered.iter();
+        let (key, _) = key_window?;
+        let mut seen = self.records.iter();
         let seen = seen.find(|seen| {
             seen.scope == scope && seen.key.key == key.key && self.at < seen.expires
         })?;
@@ -44,16 +44,17 @@ impl Naive {
         })
     }
 
-    pub(super) fn remember(
+    pub(super) fn record(
         &mut self,
-        (scope, by): (KeyScope, ByWhat),
-        asked: Asked,
+        scope: KeyScope,
+        by: KeyOwner,
+        key_window: KeyWindow,
         outcome: &[Result<Accepted, Refusal>],
     ) {
-        if let Some((key, window_ms)) = asked
+        if let Some((key, window_ms)) = key_window
             && outcome.iter().any(Result::is_ok)
         {
-            self.remembered.push(Remembered {
+            self.records.push(Record {
                 scope,
                 by,
                 key,
@@ -63,31 +64,31 @@ impl Naive {
         }
     }
 
-    /// Does `accept`, unless the event's own key was seen.
+    /// Calls `accept`, unless the event's deduplication id is known.
     pub(super) fn once(
         &mut self,
         scope: KeyScope,
         options: &EventOptions,
         accept: impl FnOnce(&mut Self) -> Result<Accepted, Refusal>,
     ) -> Result<Accepted, Refusal> {
-        let asked = options.once.map(|once| (once.key, once.window_ms));
-        if let Some(seen) = self.recall(scope, asked) {
+        let key_window = options.once.map(|once| (once.key, once.window_ms));
+        if let Some(seen) = self.lookup(scope, key_window) {
             let mut first = seen?.remove(0)?;
             first.is_duplicate = true;
             return Ok(first);
         }
         let result = accept(self);
         let results = std::slice::from_ref(&result);
-        self.remember((scope, ByWhat::Event), asked, results);
+        self.record(scope, KeyOwner::Event, key_window, results);
         result
     }
 
-    /// A purge forgets the ids of the `purged` entries; at format 1, of all events of the queue.
-    /// Requests stay known.
+    /// Releases the ids of the `purged` entries, or at format 1 of all events of the queue. The
+    /// keys of requests stay.
     pub(super) fn forget_events(&mut self, queue: QueueId, purged: &[u64]) {
-        let own = (KeyScope::Queue(queue), ByWhat::Event);
+        let own = (KeyScope::Queue(queue), KeyOwner::Event);
         let is_exact = self.format.has(Feature::ExactPurge);
-        self.remembered.retain(|seen| {
+        self.records.retain(|seen| {
             let mut accepted = seen.outcome.iter().flatten();
             let is_purged = !is_exact || accepted.all(|it| purged.contains(&it.sequence));
             (seen.scope, seen.by) != own || !is_purged

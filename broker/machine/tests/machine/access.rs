@@ -1,4 +1,4 @@
-//! Words of scripts about users, teams, keys and policies.
+//! Parses the script lines about users, teams, keys and policies.
 
 use millrace_model::auth::access::PolicyOwner;
 use millrace_model::auth::audit::Actor;
@@ -9,7 +9,7 @@ use millrace_model::{Name, base::digest};
 
 use crate::words::Line;
 
-/// Who asked: `by=ann`.
+/// Parses the actor: `by=ann`.
 pub(crate) fn actor(line: &Line<'_>) -> Actor {
     Actor {
         user: line.option("by").map(|name| Name::new(name).unwrap()),
@@ -17,7 +17,7 @@ pub(crate) fn actor(line: &Line<'_>) -> Actor {
     }
 }
 
-/// The command about users, keys and policies that a line is, if it is one.
+/// Parses a command about users, keys or policies.
 pub(crate) fn command(line: &Line<'_>) -> Option<CatalogCommand> {
     Some(match line.verb {
         "put-queue-policy" => put_policy(PolicyOwner::Queue(line.name(0)), line),

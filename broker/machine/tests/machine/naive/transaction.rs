@@ -1,4 +1,4 @@
-//! The ends of transactions.
+//! The model of commits and rollbacks.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use millrace_model::log::outcome::Accepted;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
 
-use super::known::ByWhat;
+use super::deduplication::KeyOwner;
 use super::{Naive, missing};
 
 impl Naive {
@@ -17,8 +17,8 @@ impl Naive {
             return missing(id);
         }
         let (scope, once) = (KeyScope::Queue(id), conclude.once);
-        let asked = Some((once.key, once.window_ms));
-        if let Some(ended) = self.recall(scope, asked) {
+        let key_window = Some((once.key, once.window_ms));
+        if let Some(ended) = self.lookup(scope, key_window) {
             let closed = Refusal::TransactionClosed(sequence);
             return ended.map_or(Outcome::Refused(closed), Outcome::Accepted);
         }
@@ -32,8 +32,10 @@ impl Naive {
         let (mut after, full) = (self.clone(), self.full());
         for event in events() {
             let own = vec![places[0]; event.payloads as usize];
-            let plan = (&event.deliveries[..], &event.parked[..]);
-            if let Err(refusal) = after.follow((&full, false), plan, &conclude.elsewhere, &own) {
+            let (deliveries, parks) = (&event.deliveries, &event.parked);
+            if let Err(refusal) =
+                after.execute(&full, false, deliveries, parks, &conclude.elsewhere, &own)
+            {
                 return Outcome::Refused(refusal);
             }
         }
@@ -62,7 +64,7 @@ impl Naive {
                 stamp: Stamp::None,
             }));
         }
-        self.remember((scope, ByWhat::Request), asked, &results);
+        self.record(scope, KeyOwner::Request, key_window, &results);
         Outcome::Accepted(results)
     }
 
@@ -81,9 +83,15 @@ impl Naive {
         let mut to = deliveries.iter().map(|delivery| delivery.queue);
         let here = to.find(|queue| self.queues.contains_key(queue));
         let accept = |group: &mut Self| {
-            let plan = (&deliveries[..], &event.parked[..]);
             let next = here.map_or(0, |queue| group.queues[&queue].next);
-            group.follow((&BTreeSet::new(), false), plan, &conclude.elsewhere, places)?;
+            group.execute(
+                &BTreeSet::new(),
+                false,
+                &deliveries,
+                &event.parked,
+                &conclude.elsewhere,
+                places,
+            )?;
             let direct = deliveries.first().filter(|_| topic.is_none());
             let (at, topic) = (
                 group.at,
