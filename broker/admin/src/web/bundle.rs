@@ -30,7 +30,7 @@ pub struct DiagnosticBundle {
     taken_at: Timestamp,
     /// The answer of `GET /v1/cluster`.
     cluster: Value,
-    /// What `broker/cli/src/doctor/picture.rs` has saved.
+    /// What `broker/cli/src/admin/doctor/snapshot.rs` has saved.
     pages: Value,
     /// The metrics of the first node.
     metrics: String,
