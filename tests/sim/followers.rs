@@ -13,7 +13,7 @@ use millrace_model::{
     Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
     Unavailable,
 };
-use millrace_service::{ReplayOrder, ServiceError};
+use millrace_service::{CursorStatus, ReplayRequest, ServiceError, SubscriptionName};
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
 use crate::handled::End;
@@ -138,8 +138,9 @@ impl Client {
 
     /// Has a subscription go through some of the events again that it has handled.
     async fn replay(&self, follower: &str) {
-        let place = (PAST, follower);
-        let Ok((cursor, _)) = self.service.jobs().cursor(CLIENT, place).await else {
+        let place = SubscriptionName::new(PAST, follower);
+        let Ok(CursorStatus { cursor, .. }) = self.service.jobs().cursor(CLIENT, place).await
+        else {
             return;
         };
         let done = cursor.replay.map_or(cursor.next, |replay| replay.then) - 1;
@@ -151,7 +152,7 @@ impl Client {
             time: None,
         };
         let to = percent(80).then(|| done.min(from.sequence.unwrap_or(0) + below(15)));
-        let order = ReplayOrder {
+        let order = ReplayRequest {
             from,
             to,
             has_new_ids: true,
@@ -159,7 +160,7 @@ impl Client {
         // If this node dies now, nobody knows.
         self.scene.followed(follower).doubts += 1;
         let ordered = self.service.jobs().replay(CLIENT, place, order, None).await;
-        let ordered = ordered.map(|(cursor, _)| cursor);
+        let ordered = ordered.map(|status| status.cursor);
         self.scene.tell(format!(
             "node {}: {follower} is to go back: {order:?}: {ordered:?}",
             self.node
@@ -203,8 +204,8 @@ impl Client {
 
     /// Counts a subscription's pending events and timers, and records its state if there are none.
     pub(crate) async fn behind(&self, follower: &str) -> Option<u64> {
-        let place = (PAST, follower);
-        let (cursor, last) = self.service.jobs().cursor(CLIENT, place).await.ok()?;
+        let place = SubscriptionName::new(PAST, follower);
+        let CursorStatus { cursor, last } = self.service.jobs().cursor(CLIENT, place).await.ok()?;
         let timers = self
             .service
             .jobs()

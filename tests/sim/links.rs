@@ -21,7 +21,9 @@ use millrace_model::{
     BoxFuture, Event, Plan, PlanRequest, QueueConfig, QueueKind, ReplicatedLog as _, Timestamp,
     TopicConfig,
 };
-use millrace_service::{Incoming, NamedResource, Options, Precondition, ServiceError};
+use millrace_service::{
+    CursorStatus, Incoming, NamedResource, Options, Precondition, ServiceError, SubscriptionName,
+};
 use millrace_store::simulation;
 use serde_json::{Value, json};
 
@@ -232,7 +234,11 @@ impl Client {
         self.cluster.fresh().await?;
         let (messaging, catalog) = (self.service.messaging(), self.cluster.catalog());
         let acknowledged = self.scene.linked.borrow().acknowledged.clone();
-        let (cursor, last) = self.service.jobs().cursor(CLIENT, (LINKED, BUFFER)).await?;
+        let CursorStatus { cursor, last } = self
+            .service
+            .jobs()
+            .cursor(CLIENT, SubscriptionName::new(LINKED, BUFFER))
+            .await?;
         let [buffer, refused] = [BUFFER, REFUSED].map(|it| Arc::clone(&catalog.queues[it]));
         let (lag, first) = (
             cursor.lag(last),

@@ -12,7 +12,7 @@ use millrace_model::messaging::output::byte_hash;
 use millrace_model::{
     Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
 };
-use millrace_service::{EventSelection, ServiceError};
+use millrace_service::{EventSelection, ServiceError, SubscriptionName};
 use millrace_tests::{Fact, History, Outcome};
 
 use crate::client::{CLIENT, Client, name, pause, percent};
@@ -141,7 +141,7 @@ impl Client {
         let redo = self
             .service
             .rollout()
-            .last_redo(CLIENT, (PAST, CORRECTED))
+            .last_redo(CLIENT, SubscriptionName::new(PAST, CORRECTED))
             .await;
         let task = match redo {
             Ok(redo) => redo.task,

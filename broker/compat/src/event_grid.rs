@@ -91,7 +91,7 @@ pub(crate) async fn handle(mut request: AdapterRequest) -> AdapterResponse {
 
 /// Encodes an error in Azure's format, with the broker's own code.
 fn encode_error(error: &ServiceError) -> serde_json::Value {
-    let declined = error.told();
+    let declined = error.to_declined();
     json!({ "code": declined.code, "message": declined.detail })
 }
 

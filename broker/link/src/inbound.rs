@@ -180,7 +180,7 @@ impl Driver {
         } else {
             self.batch
         };
-        let sizes = [wanted, batch, limits.batch, self.pace.room()];
+        let sizes = [wanted, batch, limits.batch, self.pace.allowance()];
         let max = sizes
             .into_iter()
             .fold(free.saturating_sub(self.asked), u32::min);

@@ -269,7 +269,7 @@ impl Connection<'_, '_> {
         let id = format!("{} {}", self.record.progress.stream, entry.sequence);
         let event = Event::from_json(event).map_err(|it| ServiceError::Problems(it).into());
         Ok(worker
-            .dead_letter((&id, event), entry.sequence, &cause)
+            .dead_letter(&id, event, entry.sequence, &cause)
             .await?)
     }
 
@@ -283,7 +283,7 @@ impl Connection<'_, '_> {
             None if self.flights.is_empty() => budget.take(BATCH_BYTES_MAX).await?,
             None => return Ok(IDLE_INTERVAL),
         };
-        let most = self.batch_events.min(self.sender.pace.room());
+        let most = self.batch_events.min(self.sender.pace.allowance());
         let entries: Vec<(Peeked, Bytes)> = worker
             .service
             .messaging()

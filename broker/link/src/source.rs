@@ -13,7 +13,7 @@ use millrace_model::config::link::{ClusterTag, RemoteKind};
 use millrace_model::{
     BoxFuture, Data, Event, FormatVersion, Timestamp, base::digest, depth, limit,
 };
-use millrace_service::{Charge, Past, Pulled, ServiceError};
+use millrace_service::{Charge, Pulled, ServiceError, SourceHistory};
 use serde::de::{DeserializeOwned, Error as _};
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub(crate) struct Message {
     pub(crate) event: Event,
     /// Why it can only become a dead letter.
     pub(crate) problem: Option<ServiceError>,
-    pub(crate) past: Past,
+    pub(crate) past: SourceHistory,
     /// Whether the source says for certain that it has not delivered the message before.
     pub(crate) is_new: bool,
     pub(crate) leased_until: Instant,
@@ -79,7 +79,7 @@ impl Arrival {
         id: String,
         receipt: String,
         text: Bytes,
-        past: Past,
+        past: SourceHistory,
     ) -> serde_json::Result<Message> {
         if id.len().max(receipt.len()) > HANDLE_BYTES_MAX {
             return Err(serde_json::Error::custom("an id or receipt is too long"));
@@ -119,7 +119,7 @@ impl Arrival {
         receipt: String,
         receives: u32,
     ) -> serde_json::Result<Message> {
-        let past = Past {
+        let past = SourceHistory {
             receives: receives.saturating_sub(1),
             sent_at: Some(message.sent_at),
             letter: None,

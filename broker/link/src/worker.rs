@@ -65,7 +65,8 @@ impl Worker {
     /// Fails with `cause` if there is none.
     pub(crate) async fn dead_letter(
         &self,
-        event: (&str, Result<Event, Refused>),
+        id: &str,
+        event: Result<Event, Refused>,
         sequence: u64,
         cause: &Cause,
     ) -> Result<(), Failure> {
@@ -82,7 +83,7 @@ impl Worker {
             ));
         };
         let messaging = self.service.messaging();
-        let stored = messaging.store_rejected((&self.link, queue), event, sequence, cause);
+        let stored = messaging.store_rejected(&self.link, queue, id, event, sequence, cause);
         let BatchResult {
             duplicates,
             stopped,

@@ -219,7 +219,7 @@ impl NotificationSender {
             let ended = self
                 .service
                 .observe()
-                .end_telling(record.number, notifier, failure);
+                .end_notification(record.number, notifier, failure);
             is_done &= ended.await.is_ok();
         }
         is_done

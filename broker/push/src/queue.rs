@@ -235,7 +235,7 @@ impl Pushed {
             let allowed = {
                 let pace = self.pace.lock().await;
                 pace.ready().await;
-                pace.room()
+                pace.allowance()
             };
             let mut carried = self.accepted.open(done);
             // A probe waits for all open requests, and acks must not wait that long.

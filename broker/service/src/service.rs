@@ -21,7 +21,7 @@ use crate::limits::memory::admission::Admission;
 use crate::limits::quotas::{self, Quotas};
 use crate::messaging::MessagingState;
 use crate::messaging::metrics::Metrics;
-use crate::observe::ObserveState;
+use crate::observe::{ObserveState, Sources};
 use crate::rollout::RolloutState;
 use crate::{
     Admin, Auth, Backtests, CatalogApi, ClientConnection, Clock, Context, Entropy, Jobs,
@@ -248,16 +248,13 @@ impl Parts {
         let catalog = CatalogState::new(&auth, &messaging, reports, &ports.admin);
         let rollout = RolloutState::new(&auth, &messaging, &catalog, reports, &ports.backtests);
         let jobs = JobsState::new(&auth, &messaging, &catalog, &rollout, &metrics);
+        let sources = Sources {
+            reports,
+            watch,
+            cluster: &ports.admin,
+        };
         Self {
-            observe: ObserveState::new(
-                &auth,
-                &messaging,
-                &catalog,
-                &jobs,
-                &metrics,
-                (reports, watch),
-                &ports.admin,
-            ),
+            observe: ObserveState::new(&auth, &messaging, &catalog, &jobs, &metrics, sources),
             admin: AdminState::new(&auth, &ports.admin),
             auth,
             messaging,

@@ -172,7 +172,7 @@ impl ProtocolError for Fault {
 
 impl From<ServiceError> for Fault {
     fn from(error: ServiceError) -> Self {
-        let declined = error.told();
+        let declined = error.to_declined();
         let kind = match declined.code.as_str() {
             "queue_not_found" => {
                 return Self {

@@ -213,7 +213,7 @@ impl ProtocolError for Fault {
 
 impl From<ServiceError> for Fault {
     fn from(error: ServiceError) -> Self {
-        let declined = error.told();
+        let declined = error.to_declined();
         let kind = match declined.code.as_str() {
             // An invalid name is reported as a missing resource.
             "invalid_name" => match declined.pointer.as_deref() {

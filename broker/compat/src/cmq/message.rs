@@ -94,7 +94,7 @@ pub(super) fn incoming(
         .map(|(name, value)| (name.to_owned(), Attribute::Text(value)))
         .collect();
     // Only the body counts towards the size limit.
-    Ok(Incoming::of_size(event, bytes))
+    Ok(Incoming::with_size(event, bytes))
 }
 
 /// Checks the tags of a message or of a filter.

@@ -176,7 +176,7 @@ async fn send(
 ) -> Result<Vec<Result<Published, Fault>>, Fault> {
     let provisional: Vec<_> = events.iter().map(|it| to_result(&it.event)).collect();
     let events = events.into_iter();
-    let events = events.map(|it| Ok(Incoming::of_size(it.event, it.bytes)));
+    let events = events.map(|it| Ok(Incoming::with_size(it.event, it.bytes)));
     let deduplicates_retries = attributes::deduplicates_retries(&topic.settings.config);
     let options = Options {
         deduplication: deduplicates_retries.then(|| call.retry_key(0)).flatten(),

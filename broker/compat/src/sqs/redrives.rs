@@ -7,7 +7,7 @@ use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Queue;
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::RedriveTask;
-use millrace_service::{Principal, RedriveOrder, ServiceError};
+use millrace_service::{BackgroundRedrive, Principal, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -56,7 +56,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         Some(arn) => Some(destination(call, arn).await?),
         None => None,
     };
-    let order = RedriveOrder {
+    let order = BackgroundRedrive {
         to,
         per_second: per_second.and_then(|rate| u32::try_from(rate).ok()),
         max: None,

@@ -160,7 +160,7 @@ async fn send_all(call: &Call, queue: &Queue, all: Vec<Prepared>) -> Vec<Result<
     for (delay_seconds, prepared) in by_delay {
         let (events, sent): (Vec<_>, Vec<_>) = prepared
             .into_iter()
-            .map(|it| (Ok(Incoming::of_size(it.event, it.bytes)), it.sent))
+            .map(|it| (Ok(Incoming::with_size(it.event, it.bytes)), it.sent))
             .unzip();
         let delay_ms = delay_seconds.and_then(|seconds| u64::try_from(seconds * 1_000).ok());
         let retry_key = || call.retry_key(delay_seconds.unwrap_or(-1));

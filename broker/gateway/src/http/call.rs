@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Uri};
 use millrace_model::{Account, Name};
-use millrace_service::{Permit, Principal, Service, ServiceError};
+use millrace_service::{Permit, Principal, Service, ServiceError, SubscriptionName};
 
 use crate::http::body::{self, PendingBody, ReadOptions};
 use crate::http::exchange::Exchange;
@@ -103,8 +103,8 @@ impl Call {
     }
 
     /// Returns the path parameters `topic` and `subscription`, in this order.
-    pub fn subscription(&self) -> (&str, &str) {
-        (self.param("topic"), self.param("subscription"))
+    pub fn subscription(&self) -> SubscriptionName<'_> {
+        SubscriptionName::new(self.param("topic"), self.param("subscription"))
     }
 
     /// Parses the path parameter `sequence`.

@@ -74,7 +74,7 @@ impl From<ServiceError> for Failure {
         if let ServiceError::Bug = error {
             return Self::bug();
         }
-        let problem = error.told();
+        let problem = error.to_declined();
         let mut failure = Self::new(problem.code, problem.detail);
         if let ServiceError::Later(_, wait) = error {
             let round_up = u64::from(wait.subsec_nanos() > 0);

@@ -252,7 +252,7 @@ impl Puller {
         let quote = worker.client.redact(&stopped.error.to_string());
         let cause = Cause::new(stopped.error.code(), "the destination rejects a message");
         let (event, cause) = (Ok(message.event.clone()), cause.quoting(&quote));
-        match worker.dead_letter((&message.id, event), 0, &cause).await {
+        match worker.dead_letter(&message.id, event, 0, &cause).await {
             Ok(()) => self.finish(batch, 1).await,
             Err(failure) => {
                 let message = batch.open.remove(0);

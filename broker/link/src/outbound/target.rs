@@ -154,9 +154,9 @@ async fn find_gap(
             gap.range.get_or_insert((kept.sequence, 0)).1 = kept.sequence;
         }
     };
-    let (messaging, link) = (worker.service.messaging(), (&*worker.link, buffer));
+    let messaging = worker.service.messaging();
     gap.has_holes = messaging
-        .each_sent_after(link, receipt.position, each)
+        .each_sent_after(&worker.link, buffer, receipt.position, each)
         .await?;
     Ok(gap)
 }

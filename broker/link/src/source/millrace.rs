@@ -7,7 +7,7 @@ use millrace_model::config::link::ClusterTag;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::{QueueId, Timestamp, base::digest, limit};
-use millrace_service::Past;
+use millrace_service::SourceHistory;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -166,7 +166,7 @@ impl Leased<'_> {
         // Restored clusters, and queues of other clusters, use the same sequences.
         let (at, digest) = (self.enqueued_at, digest::of(&text).to_string());
         let id = format!("{}/{}/{}/{digest:.16}", arrival.queue, self.sequence, at.0);
-        let past = Past {
+        let past = SourceHistory {
             receives: self.receive_count.saturating_sub(1),
             sent_at: Some(at.min(arrival.now)),
             letter: self.dead_letter.map(|it| it.into_letter(arrival.now)),

@@ -39,7 +39,7 @@ struct Document<S> {
 /// A statement of a policy that users have.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct OfUser {
+struct UserPolicyDocument {
     #[serde(rename = "sid", alias = "Sid")]
     _sid: Option<String>,
     #[serde(alias = "Effect")]
@@ -77,23 +77,28 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for List<T> {
 /// # Errors
 /// A message that names the feature for which the broker has no equivalent.
 pub fn policy(document: &Value, accounts: &Accounts<'_>) -> Result<PolicyConfig, String> {
-    let document = Document::<OfUser>::deserialize(document);
+    let document = Document::<UserPolicyDocument>::deserialize(document);
     let document = document.map_err(|why| refused(&why.to_string()))?;
     let all = document.statement.0.iter().map(|it| it.convert(accounts));
     let all = all.collect::<Result<Vec<_>, _>>()?;
     check_one_account(&document.statement.0, accounts)?;
     let statements: Vec<_> = all.into_iter().flatten().collect();
-    match statements.is_empty() {
-        true => Err("the policy has no SQS, SNS or CMQ statements".to_owned()),
-        false => Ok(PolicyConfig { statements }),
+    if statements.is_empty() {
+        Err("the policy has no SQS, SNS or CMQ statements".to_owned())
+    } else {
+        Ok(PolicyConfig { statements })
     }
 }
 
 /// Refuses a policy in which several accounts could be the user's own. Rights to the resources of a
 /// partner would become rights to the user's own resources.
-fn check_one_account(statements: &[OfUser], accounts: &Accounts<'_>) -> Result<(), String> {
+fn check_one_account(
+    statements: &[UserPolicyDocument],
+    accounts: &Accounts<'_>,
+) -> Result<(), String> {
     let resources = statements.iter().flat_map(|it| &it.resource.0);
-    let ours = resources.filter(|text| things(text).is_ok_and(|found| !found.is_empty()));
+    let ours =
+        resources.filter(|text| resource_patterns(text).is_ok_and(|found| !found.is_empty()));
     let numbers = ours.map(|text| account_of(text));
     let own: BTreeSet<_> = numbers.filter(|it| accounts.is_own(it)).collect();
     match own.len() {
@@ -126,14 +131,14 @@ fn refused(why: &str) -> String {
     }
 }
 
-impl OfUser {
+impl UserPolicyDocument {
     /// Converts the statement; `None` if it is about other services.
     fn convert(&self, accounts: &Accounts<'_>) -> Result<Option<Statement>, String> {
         let effect = effect(&self.effect)?;
         let actions = actions(&self.action.0, effect)?;
         let mut resources = BTreeSet::new();
         for resource in &self.resource.0 {
-            for pattern in things(resource)? {
+            for pattern in resource_patterns(resource)? {
                 resources.insert(match accounts.other(account_of(resource))? {
                     Some(account) => pattern.replacen('/', &format!("/{account}:"), 1),
                     None => pattern,
@@ -193,9 +198,10 @@ fn networks(values: &List<String>) -> Result<Vec<IpNet>, String> {
         let network = text.parse().or_else(|_| address());
         network.map_err(|_| format!("{text:?} is neither an address nor a network"))
     };
-    match values.0.is_empty() {
-        true => Err("a condition has no address".to_owned()),
-        false => values.0.iter().map(network).collect(),
+    if values.0.is_empty() {
+        Err("a condition has no address".to_owned())
+    } else {
+        values.0.iter().map(network).collect()
     }
 }
 
@@ -207,7 +213,7 @@ fn parsed<'a, T: FromStr<Err = String>>(
 }
 
 /// The resource patterns for a resource of a cloud; empty for a resource of another service.
-fn things(text: &str) -> Result<Vec<String>, String> {
+fn resource_patterns(text: &str) -> Result<Vec<String>, String> {
     if text == "*" {
         return Ok(vec![
             "queue/*".into(),

@@ -90,7 +90,8 @@ impl Auth<'_> {
         self,
         principal: Principal,
         name: &str,
-        (action, thing): (&str, &str),
+        action: &str,
+        thing: &str,
         from: Option<IpAddr>,
     ) -> Result<bool, ServiceError> {
         let user = self.user(principal, name).await?;

@@ -75,7 +75,7 @@ impl ServiceError {
             Self::Problem(problem) => Self::Problems(problem::below(pointer, vec![problem])),
             Self::Problems(problems) => Self::Problems(problem::below(pointer, problems)),
             Self::Configuration(_) => {
-                let mut told = self.told();
+                let mut told = self.to_declined();
                 told.pointer = told.pointer.map(|own| format!("{pointer}{own}"));
                 told.errors = problem::below(pointer, told.errors);
                 Refusal::Declined(Box::new(told)).into()
@@ -146,7 +146,7 @@ impl ServiceError {
 
     /// The whole of it in words: what a client is told, and what is remembered under a key.
     #[must_use]
-    pub fn told(&self) -> Declined {
+    pub fn to_declined(&self) -> Declined {
         let mut told = Declined {
             code: self.code().to_owned(),
             detail: problem::excerpt(self.to_string()),
@@ -187,7 +187,7 @@ impl ServiceError {
         if !has_pointers || place == "/plugin" {
             return self;
         }
-        let mut told = self.told();
+        let mut told = self.to_declined();
         let errors = told.errors.iter_mut().map(|error| &mut error.pointer);
         for pointer in told.pointer.iter_mut().chain(errors) {
             let rest = pointer.strip_prefix("/plugin");
@@ -230,35 +230,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_has_the_first_place_and_all_problems() {
+    fn a_declined_error_has_the_first_pointer_and_all_problems() {
         let problem = |pointer: &str| Problem::new(pointer, "out_of_range", "must be 1 to 2");
-        let told = ServiceError::Problems(vec![problem("/a"), problem("/b")]).told();
+        let told = ServiceError::Problems(vec![problem("/a"), problem("/b")]).to_declined();
         assert_eq!(
             (told.code.as_str(), told.pointer.as_deref()),
             ("out_of_range", Some("/a"))
         );
         assert_eq!(told.errors.len(), 2);
         let refused = ConfigureError::Refused(vec![problem("/rules/0")]);
-        let told = ServiceError::Configuration(refused).told();
+        let told = ServiceError::Configuration(refused).to_declined();
         assert_eq!(told.code, "plugin_refused_config");
         assert_eq!(told.pointer.as_deref(), Some("/plugin/config/rules/0"));
         let refused = ConfigureError::Refused(vec![problem("/rules/0")]);
         let told = ServiceError::Configuration(refused)
             .below("/admission")
-            .told();
+            .to_declined();
         assert_eq!(told.code, "plugin_refused_config");
         let place = "/admission/plugin/config/rules/0";
         assert_eq!(told.pointer.as_deref(), Some(place));
         assert_eq!(told.errors[0].pointer, place);
-        let whole = ServiceError::problem("", "empty_batch", "a batch must have an event").told();
+        let whole =
+            ServiceError::problem("", "empty_batch", "a batch must have an event").to_declined();
         assert_eq!((whole.pointer, whole.errors.len()), (None, 0));
     }
 
     #[test]
-    fn what_was_told_before_is_told_again() {
-        let told = ServiceError::problem("/data", "schema_violation", "must be a number").told();
+    fn a_recorded_error_is_returned_unchanged() {
+        let told =
+            ServiceError::problem("/data", "schema_violation", "must be a number").to_declined();
         let again = ServiceError::Refused(Refusal::Declined(Box::new(told.clone())));
-        assert_eq!(again.told(), told);
+        assert_eq!(again.to_declined(), told);
         assert_eq!(again.code(), "schema_violation");
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use millrace_model::Revision;
 use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
 use millrace_model::{Catalog, Name, Refusal};
 
@@ -67,6 +68,39 @@ pub(crate) fn topic<'a>(
 pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, ServiceError> {
     let found = catalog.queues.get(name);
     found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
+}
+
+/// The name of a subscription, which is unique only within its topic.
+#[derive(Clone, Copy, Debug)]
+pub struct SubscriptionName<'a> {
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// The name of the subscription within the topic.
+    pub name: &'a str,
+}
+
+impl<'a> SubscriptionName<'a> {
+    /// Names the subscription `name` of `topic`.
+    #[must_use]
+    pub fn new(topic: &'a str, name: &'a str) -> Self {
+        Self { topic, name }
+    }
+}
+
+/// A subscription and its topic, at one revision of the catalog.
+#[derive(Clone, Copy)]
+pub(crate) struct ResolvedSubscription<'a> {
+    pub(crate) catalog: &'a Arc<Catalog>,
+    pub(crate) route: &'a Arc<TopicRoute>,
+    pub(crate) subscription: &'a Arc<Subscription>,
+}
+
+/// A subscription at the version on which a decision is based.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct VersionedSubscription {
+    pub(crate) topic: Name,
+    pub(crate) name: Name,
+    pub(crate) version: Revision,
 }
 
 /// The subscription of this name, with its topic.

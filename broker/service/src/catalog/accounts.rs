@@ -32,7 +32,7 @@ impl NamedResource for Collaborator {
         ServiceError::check(config.0.problems())
     }
 
-    /// A new entry can withdraw the permissions that the policy of a queue or topic gives.
+    /// A new entry can withdraw permissions that the policy of a queue or topic grants.
     fn create_revokes(&self) -> bool {
         true
     }

@@ -23,7 +23,7 @@ const PROBE_EVENTS: u32 = 64;
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum characters of a plugin's result to quote in an error.
-const ANSWER_CHARS_MAX: usize = 200;
+const QUOTE_CHARS_MAX: usize = 200;
 
 /// The permissions of a version that was just stored.
 #[derive(Debug)]
@@ -49,8 +49,12 @@ impl CatalogApi<'_> {
     /// Compares the permissions of a newly stored version with those of the version in use (see
     /// `in_use`), under the same configuration. If the plugin is unused, the report is based on the
     /// version's description alone.
-    pub async fn sheet(self, principal: Principal, version: &PluginVersion) -> PermissionReport {
-        let sheet = self.sheet_in_place(principal, version).await;
+    pub async fn permission_report(
+        self,
+        principal: Principal,
+        version: &PluginVersion,
+    ) -> PermissionReport {
+        let sheet = self.compare_with_version_in_use(principal, version).await;
         sheet.unwrap_or_else(|| PermissionReport {
             permissions: Permissions::new(&version.description, None),
             present: None,
@@ -58,13 +62,17 @@ impl CatalogApi<'_> {
     }
 
     /// Returns `None` on any error: the version is already stored, so the request must succeed.
-    async fn sheet_in_place(
+    async fn compare_with_version_in_use(
         self,
         principal: Principal,
         version: &PluginVersion,
     ) -> Option<PermissionReport> {
         let catalog = self.context.fresh().await.ok()?;
-        let (topic, subscription, present) = in_use(&catalog, &version.name)?;
+        let InUse {
+            topic,
+            subscription,
+            binding: present,
+        } = in_use(&catalog, &version.name)?;
         let name = topic.name.as_str();
         let resource = match subscription {
             Some(own) => Resource::Subscription(name, own.name.as_str()),
@@ -86,7 +94,7 @@ impl CatalogApi<'_> {
         let to = subscription.map(|own| &own.settings.config.to);
         let stages = subscription.map(|own| own.settings.config.stages());
         let stages = stages.unwrap_or(topic.settings.config.stages());
-        let permissions = self.compare_permissions((stages, to), &wanted);
+        let permissions = self.compare_permissions(stages, to, &wanted);
         Some(PermissionReport {
             permissions: permissions.await.ok()??,
             present: Some(VersionInUse {
@@ -114,11 +122,11 @@ impl CatalogApi<'_> {
             to,
             ..Wanted::of(wanted)
         };
-        self.authorize_wanted(principal, &wanted).await?;
-        let present = self.deployable(principal, target).await?;
-        let wanted = present.propose(&self.context.log().catalog(), &wanted)?;
-        let present = (present.stages(), present.destinations());
-        let permissions = self.compare_permissions(present, &wanted);
+        self.authorize_version(principal, &wanted).await?;
+        let current = self.deployable(principal, target).await?;
+        let wanted = current.propose(&self.context.log().catalog(), &wanted)?;
+        let permissions =
+            self.compare_permissions(current.stages(), current.destinations(), &wanted);
         permissions.await?.ok_or_else(|| {
             let detail = "name at least one plugin: only plugins have permissions";
             ServiceError::problem("/plugins", "out_of_range", detail)
@@ -130,14 +138,15 @@ impl CatalogApi<'_> {
     /// `None` for an admission plugin.
     pub(crate) async fn compare_permissions(
         self,
-        (present, to): (&[PluginBinding], Option<&Destinations>),
+        current: &[PluginBinding],
+        to: Option<&Destinations>,
         wanted: &Proposed,
     ) -> Result<Option<Permissions>, ServiceError> {
         let catalog = self.context.fresh().await?;
         let each = self.check_stages(&catalog, wanted, to).await?;
         let is_new = |stage: &PluginBinding| {
-            let mut present = present.iter();
-            present.all(|own| (&own.name, &own.version) != (&stage.name, &stage.version))
+            let mut current = current.iter();
+            current.all(|own| (&own.name, &own.version) != (&stage.name, &stage.version))
         };
         let stages = wanted.pipeline.iter().zip(&each);
         let new = stages.filter(|(stage, _)| is_new(stage));
@@ -147,7 +156,7 @@ impl CatalogApi<'_> {
             return Ok(all);
         };
         let mut granted = Vec::new();
-        for stage in present {
+        for stage in current {
             // If the current version fails its own check, skip the comparison.
             match self.check_plugin(&catalog, stage, to).await {
                 Ok(own) => granted.push(own),
@@ -164,12 +173,13 @@ impl CatalogApi<'_> {
     /// are not in `accepted`.
     pub(crate) async fn check_consent(
         self,
-        present: (&[PluginBinding], Option<&Destinations>),
+        current: &[PluginBinding],
+        to: Option<&Destinations>,
         wanted: &Proposed,
         accepted: &[String],
     ) -> Result<Option<Permissions>, ServiceError> {
         check_accepted(accepted)?;
-        let permissions = self.compare_permissions(present, wanted).await?;
+        let permissions = self.compare_permissions(current, to, wanted).await?;
         let mut added: Vec<_> = permissions.iter().flat_map(|it| it.added.clone()).collect();
         added.retain(|one| !accepted.contains(one));
         if added.is_empty() {
@@ -185,10 +195,10 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         topic: &str,
-        present: Option<&Subscription>,
+        current: Option<&Subscription>,
         config: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
-        let own = present.map(|it| it.settings.config.all_plugins());
+        let own = current.map(|it| it.settings.config.all_plugins());
         let own: Vec<_> = own.into_iter().flatten().collect();
         let wanted = config.located_plugins();
         let new: Vec<_> = wanted.filter(|(_, it)| !own.contains(it)).collect();
@@ -266,14 +276,14 @@ impl CatalogApi<'_> {
         let Ok(tried) = tried else { return Ok(()) };
         for (tried, id) in tried?.iter().zip(ids) {
             // Skip failures: they have already been confirmed on a fresh instance.
-            let fails = |answer: &PluginAnswer| matches!(answer, PluginAnswer::Reject(_));
+            let fails = |result: &PluginAnswer| matches!(result, PluginAnswer::Reject(_));
             if let Some(alone) = tried.alone.as_ref().filter(|alone| !fails(alone))
                 && !fails(&tried.answer)
             {
-                let (answer, alone) = (text(&tried.answer), text(alone));
+                let (result, alone) = (quote(&tried.answer), quote(alone));
                 // Results can contain event data, so quoting them requires permission to peek.
                 let first = match self.auth().authorize(principal, Action::Peek, kept).await {
-                    Ok(()) => format!("{answer} for event {id} in a batch, but {alone}"),
+                    Ok(()) => format!("{result} for event {id} in a batch, but {alone}"),
                     Err(_) => "one result for an event in a batch, but another".to_owned(),
                 };
                 let detail = format!(
@@ -287,8 +297,8 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Refuses an entry of `accept` that is no permission. One that is not needed is harmless: a
-/// repeated request has such entries.
+/// Refuses an entry of `accept` that is not a permission. Unneeded permissions are allowed, because
+/// a repeated request has them.
 fn check_accepted(accepted: &[String]) -> Result<(), ServiceError> {
     let is_permission = |entry: &String| match entry.split_once(':') {
         Some((kind, _)) => ["world", "import", "destination", "attribute"].contains(&kind),
@@ -305,8 +315,12 @@ fn check_accepted(accepted: &[String]) -> Result<(), ServiceError> {
     ))
 }
 
-/// Where versions of a plugin run: for a subscription, or for the topic itself.
-type InUse<'t> = (&'t Topic, Option<&'t Subscription>, &'t PluginBinding);
+/// A use of a plugin: in a subscription, or in the admission of the topic.
+struct InUse<'t> {
+    topic: &'t Topic,
+    subscription: Option<&'t Subscription>,
+    binding: &'t PluginBinding,
+}
 
 /// Finds where a plugin is used: the subscription with the latest deployment among those that use
 /// it, or else the first topic that uses it for admission.
@@ -316,21 +330,29 @@ fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
         let own = route.subscriptions.values();
         own.flat_map(move |one| {
             let stages = one.settings.config.stages().iter();
-            stages.map(move |present| (&*route.topic, Some(&**one), present))
+            stages.map(move |binding| InUse {
+                topic: &route.topic,
+                subscription: Some(one),
+                binding,
+            })
         })
     });
-    let own = all.filter(|(.., present)| present.name == *plugin);
-    let last = own.max_by_key(|(_, one, _)| Some(one.as_ref()?.deployments.last()?.revision));
+    let own = all.filter(|it| it.binding.name == *plugin);
+    let last = own.max_by_key(|it| Some(it.subscription?.deployments.last()?.revision));
     last.or_else(|| {
         let mut topics = catalog.topics.values().map(|route| &*route.topic);
         topics.find_map(|topic| {
             let mut stages = topic.settings.config.stages().iter();
-            Some((topic, None, stages.find(|it| it.name == *plugin)?))
+            Some(InUse {
+                topic,
+                subscription: None,
+                binding: stages.find(|it| it.name == *plugin)?,
+            })
         })
     })
 }
 
-fn text(answer: &PluginAnswer) -> String {
-    let text = serde_json::to_string(answer).unwrap_or_default();
-    text.chars().take(ANSWER_CHARS_MAX).collect()
+fn quote(result: &PluginAnswer) -> String {
+    let text = serde_json::to_string(result).unwrap_or_default();
+    text.chars().take(QUOTE_CHARS_MAX).collect()
 }

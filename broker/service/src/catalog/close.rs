@@ -5,13 +5,13 @@ use millrace_model::log::command::{CatalogCommand, Close, CloseIf, Expect};
 use millrace_model::{Catalog, Feature, Name, Timestamp};
 
 use crate::auth::access::Action;
-use crate::catalog::detach::{leading_only_to, sources};
+use crate::catalog::detach::{exclusive_subscriptions, sources};
 use crate::catalog::resource;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::{CatalogApi, Precondition, Principal, ServiceError};
 
-/// Permission to delete, which a [`Close`] gave.
+/// The result of a successful [`Close`], which permits the deletion until a deadline.
 #[derive(Clone, Copy)]
 pub(crate) struct Closed {
     /// `None` at format 1, where the deletion rests on the caller's read.
@@ -19,7 +19,7 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// The deletion, in a form that the catalog refuses once the queue may be open again.
+    /// Wraps the deletion, so that the catalog refuses it once the queue may be open again.
     pub(crate) fn guard(self, deletion: CatalogCommand) -> CatalogCommand {
         match self.deadline {
             Some(deadline) => CatalogCommand::Before {
@@ -95,7 +95,8 @@ impl CatalogApi<'_> {
             .context
             .locate(name.as_str(), |catalog, queue| async move {
                 if catalog.has(Feature::ClosedDeletes) && is_used(&catalog, &queue.name) {
-                    // It stays open for its publishers, and the catalog names what uses it.
+                    // Leave the queue open for its publishers. The catalog refuses the deletion,
+                    // and names the resources that use the queue.
                     let deadline = Some(Timestamp(0));
                     return Ok(Ok((Some(Closed { deadline }), queue)));
                 }
@@ -115,6 +116,6 @@ impl CatalogApi<'_> {
 }
 
 fn is_used(catalog: &Catalog, queue: &Name) -> bool {
-    let subscriptions = leading_only_to(catalog, queue);
+    let subscriptions = exclusive_subscriptions(catalog, queue);
     subscriptions.is_none_or(|all| !all.is_empty()) || !sources(catalog, queue).is_empty()
 }

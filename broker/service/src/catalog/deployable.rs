@@ -33,7 +33,7 @@ pub struct PluginTarget<'a> {
 }
 
 impl<'a> PluginTarget<'a> {
-    /// The resource whose permissions apply.
+    /// Returns the resource whose permissions apply.
     pub(crate) fn resource(self) -> Resource<'a> {
         match self.subscription {
             Some(name) => Resource::Subscription(self.topic, name),
@@ -74,13 +74,13 @@ impl Deployable {
         }
     }
 
-    /// Identifies it in scores and backtests.
+    /// Returns the id under which scores and backtests are recorded.
     pub(crate) fn id(&self) -> SubscriptionId {
         let subscription = self.subscription.as_ref();
         subscription.map_or_else(|| self.topic.admission_id(), |it| it.id)
     }
 
-    /// The version of the configuration that holds its plugins.
+    /// Returns the version of the configuration that holds the plugins.
     pub(crate) fn revision(&self) -> Revision {
         let subscription = self.subscription.as_ref();
         subscription.map_or(self.topic.settings.version, |it| it.settings.version)
@@ -95,7 +95,7 @@ impl Deployable {
         self.phase().in_force(self.stages())
     }
 
-    /// The stored version. During a trial it is the one that a rollback restores.
+    /// Returns the stored version. During a trial it is the one that a rollback restores.
     pub(crate) fn stages(&self) -> &[PluginBinding] {
         match &self.subscription {
             Some(subscription) => subscription.settings.config.stages(),
@@ -110,13 +110,13 @@ impl Deployable {
         }
     }
 
-    /// `None` for an admission.
+    /// Returns `None` for an admission.
     pub(crate) fn destinations(&self) -> Option<&Destinations> {
         let subscription = self.subscription.as_ref();
         subscription.map(|it| &it.settings.config.to)
     }
 
-    /// Its deployments, oldest first.
+    /// Returns the deployments, oldest first.
     pub(crate) fn history(&self) -> Cow<'_, [Deployment]> {
         match &self.subscription {
             Some(subscription) => Cow::Borrowed(&subscription.deployments),
@@ -124,12 +124,12 @@ impl Deployable {
         }
     }
 
-    /// The deployment whose two versions are being compared.
+    /// Returns the deployment whose two versions are being compared.
     pub(crate) fn on_trial(&self) -> Option<DeploymentId> {
         Deployment::on_trial(self.id(), &self.history())
     }
 
-    /// The content of the stored version.
+    /// Returns the content of the stored version.
     pub(crate) fn routing(&self) -> Routing {
         match &self.subscription {
             Some(subscription) => subscription.settings.config.routing(),
@@ -137,25 +137,25 @@ impl Deployable {
         }
     }
 
-    /// The content of the version on trial.
+    /// Returns the content of the version on trial.
     pub(crate) fn tried(&self) -> Option<Routing> {
         self.canary().map(|it| it.routing(&self.routing()))
     }
 
-    /// The content of the version [`Self::in_force`].
+    /// Returns the content of the version [`Self::in_force`].
     pub(crate) fn baseline(&self) -> Routing {
         let switched = matches!(self.phase(), Phase::GuardedSwitch(_));
         let tried = self.tried().filter(|_| switched);
         tried.unwrap_or_else(|| self.routing())
     }
 
-    /// Whether a version has another filter or other destinations than the stored one.
-    pub(crate) fn has_other_ends(&self, other: &Routing) -> bool {
+    /// Returns whether a version has another filter or other destinations than the stored one.
+    pub(crate) fn has_other_filter_or_destinations(&self, other: &Routing) -> bool {
         let own = self.routing();
         (&own.filter, &own.to) != (&other.filter, &other.to)
     }
 
-    /// Its numbered versions.
+    /// Returns the numbered versions.
     ///
     /// # Errors
     /// `upgrade_first` while the numbers are not stored, and so can change.
@@ -167,17 +167,18 @@ impl Deployable {
         })
     }
 
-    /// The content of a kept version.
+    /// Returns the content of a kept version.
     pub(crate) fn version(&self, catalog: &Catalog, number: u64) -> Result<Routing, ServiceError> {
         let versions = self.versions(catalog)?;
         let found = versions.get(number).map(|it| it.routing.clone());
         found.ok_or_else(|| {
-            let detail = match (1..=versions.last).contains(&number) {
-                true => format!("version {number} is no longer kept"),
-                false => format!(
+            let detail = if (1..=versions.last).contains(&number) {
+                format!("version {number} is no longer kept")
+            } else {
+                format!(
                     "there is no version {number}: the last is {}",
                     versions.last
-                ),
+                )
             };
             ServiceError::problem("/use_version", "version_not_found", detail)
         })
@@ -190,8 +191,8 @@ impl Deployable {
         wanted: &Wanted<'_>,
     ) -> Result<Proposed, ServiceError> {
         let base = match wanted.number {
-            Some(number) => Proposed::of_routing(self.version(catalog, number)?),
-            None if !wanted.names_stages() => Proposed::of_routing(self.baseline()),
+            Some(number) => Proposed::from_routing(self.version(catalog, number)?),
+            None if !wanted.names_stages() => Proposed::from_routing(self.baseline()),
             None => {
                 let inherited = self.phase().inherited(self.stages(), &wanted.stages);
                 let mut proposed = Proposed::new(&wanted.stages, inherited)?;
@@ -214,7 +215,7 @@ impl Deployable {
     ) -> Result<Proposed, ServiceError> {
         let base = match self.tried() {
             _ if wanted.number.is_some() => return self.propose(catalog, wanted),
-            _ if !wanted.names_stages() => Proposed::of_routing(self.routing()),
+            _ if !wanted.names_stages() => Proposed::from_routing(self.routing()),
             Some(tried) if phase::names(&wanted.stages, &tried.stages) => {
                 let mut proposed = Proposed::new(&wanted.stages, &tried.stages)?;
                 (proposed.filter, proposed.to) = (tried.filter, tried.to);
@@ -259,7 +260,7 @@ impl Deployable {
         Ok(proposed)
     }
 
-    /// A copy with other versions, which is not stored yet.
+    /// Returns a copy with this version and canary, which is not stored yet.
     pub(crate) fn with(&self, routing: Routing, canary: Option<Canary>) -> Self {
         let mut next = self.clone();
         if let Some(subscription) = &mut next.subscription {
@@ -304,18 +305,21 @@ impl CatalogApi<'_> {
                 .await?;
             return self.check_admission(&catalog, config).await;
         };
-        let names = (next.topic.name.clone(), subscription.name.clone());
-        let (mut config, any) = (
-            subscription.settings.config.clone(),
-            Precondition::default(),
-        );
-        // The caller has not shown that it knows the token.
+        let mut config = subscription.settings.config.clone();
+        let any = Precondition::default();
+        // The caller has not shown that it knows the unsubscribe token, so check without it.
         if let Some(it) = &mut config.notification
             && let Some(link) = it.link_without_token()
         {
             it.unsubscribe_url = Some(link.to_owned());
         }
-        let checked = self.check_subscription(principal, &names, &config, &any);
+        let checked = self.check_subscription(
+            principal,
+            &next.topic.name,
+            &subscription.name,
+            &config,
+            &any,
+        );
         checked.await.map(drop)
     }
 
@@ -349,7 +353,7 @@ impl CatalogApi<'_> {
         Ok(Deployable::new(topic, Some(&stored.thing)))
     }
 
-    /// The score of a deployment on trial, summed over all nodes that respond.
+    /// Returns the score of a deployment on trial, summed over all nodes that respond.
     pub(crate) async fn score(self, on_trial: Option<DeploymentId>) -> Option<Score> {
         let scores = self.state.reports.scores(on_trial?).await;
         let mut all = Score::default();
@@ -358,16 +362,16 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Refuses the parts of a canary's guard that could never apply. `present` is the version beside
-/// it, and `parent` the JSON Pointer of the object that has the guard.
+/// Refuses the parts of a canary's guard that could never apply. `current` is the version that the
+/// canary is compared with, and `parent` the JSON Pointer of the object that has the guard.
 pub(crate) fn check_guard(
-    present: &[PluginBinding],
+    current: &[PluginBinding],
     canary: &Canary,
     parent: &str,
 ) -> Result<(), ServiceError> {
     let (field, detail) = if canary.migrates && canary.guard != Guard::default() {
         ("", "a version that migrates the state is not compared")
-    } else if canary.guard.fuel_p99_ratio.is_some() && present.is_empty() {
+    } else if canary.guard.fuel_p99_ratio.is_some() && current.is_empty() {
         let detail = "there is no current plugin whose fuel could be compared";
         ("/fuel_p99_ratio", detail)
     } else {

@@ -8,13 +8,14 @@ use millrace_model::{Catalog, Name, Revision};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::base::lookup::VersionedSubscription;
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Tag};
 
-/// Most tries to delete a queue while new subscriptions lead to it.
+/// The maximum number of attempts to delete a queue while new subscriptions are added to it.
 const ATTEMPTS_MAX: usize = 4;
 
 impl CatalogApi<'_> {
-    /// The queues whose dead letters come to a queue, by name.
+    /// Lists the queues that have `queue` as their dead-letter queue, sorted by name.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, or an availability error.
@@ -30,12 +31,12 @@ impl CatalogApi<'_> {
         Ok(sources(&catalog, &lookup::queue(&catalog, queue)?.name))
     }
 
-    /// Deletes a queue with everything in it. First removes the subscriptions and dead-letter rules
-    /// that refer to it. Whoever asks must have the rights for all of that.
+    /// Deletes a queue and its messages, after removing the subscriptions and dead-letter rules
+    /// that refer to it. The caller needs the permissions for all of these changes.
     ///
     /// # Errors
-    /// `queue_not_found`, `in_use` when something leads to other places as well, or an availability
-    /// error.
+    /// `queue_not_found`, `in_use` if a subscription has other destinations as well, or an
+    /// availability error.
     pub async fn delete_used_queue(
         self,
         principal: Principal,
@@ -49,7 +50,7 @@ impl CatalogApi<'_> {
             match deleted.await {
                 Err(error) if error.code() == "in_use" && attempt < ATTEMPTS_MAX => {
                     match self.detach(principal, &name).await {
-                        // Somebody changed a subscription meanwhile: the next attempt looks again.
+                        // A subscription has changed meanwhile. The next attempt reads it again.
                         Err(error) if error.code() == "precondition_failed" => {}
                         detached => detached?,
                     }
@@ -62,13 +63,18 @@ impl CatalogApi<'_> {
     async fn detach(self, principal: Principal, name: &Name) -> Result<(), ServiceError> {
         let catalog = self.context.fresh().await?;
         // Checked before the first change: a queue that stays must keep getting events.
-        let Some(subscriptions) = leading_only_to(&catalog, name) else {
+        let Some(subscriptions) = exclusive_subscriptions(&catalog, name) else {
             return Ok(());
         };
         self.may_detach(principal, &catalog, name, &subscriptions)
             .await?;
-        for (topic, subscription, version) in subscriptions {
-            self.delete_subscription(principal, topic, subscription, &unchanged(version))
+        for VersionedSubscription {
+            topic,
+            name,
+            version,
+        } in subscriptions
+        {
+            self.delete_subscription(principal, topic, name, &unchanged(version))
                 .await?;
         }
         for source in sources(&catalog, name) {
@@ -84,16 +90,16 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Refuses whoever lacks a right for one of the steps of `detach`.
+    /// Authorizes all steps of `detach`, before the first is taken.
     async fn may_detach(
         self,
         principal: Principal,
         catalog: &Catalog,
         name: &Name,
-        subscriptions: &[(Name, Name, Revision)],
+        subscriptions: &[VersionedSubscription],
     ) -> Result<(), ServiceError> {
-        for (topic, subscription, _) in subscriptions {
-            let resource = Resource::Subscription(topic.as_str(), subscription.as_str());
+        for VersionedSubscription { topic, name, .. } in subscriptions {
+            let resource = Resource::Subscription(topic.as_str(), name.as_str());
             self.auth()
                 .authorize(principal, Action::Delete, resource)
                 .await?;
@@ -113,7 +119,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The queues whose dead letters come to a queue, by name.
+/// Returns the queues that have `queue` as their dead-letter queue, sorted by name.
 pub(crate) fn sources(catalog: &Catalog, queue: &Name) -> Vec<Name> {
     if !catalog.is_used(queue) {
         return Vec::new();
@@ -125,7 +131,7 @@ pub(crate) fn sources(catalog: &Catalog, queue: &Name) -> Vec<Name> {
     all.map(|queue| queue.name.clone()).collect()
 }
 
-/// The precondition that a resource still has the version on which a decision rests.
+/// Builds the precondition that a resource still has this version.
 pub(crate) fn unchanged(version: Revision) -> Precondition {
     Precondition {
         matches: vec![Tag::Version(version)],
@@ -133,12 +139,12 @@ pub(crate) fn unchanged(version: Revision) -> Precondition {
     }
 }
 
-/// Topics, names and versions of the subscriptions that keep a queue, if all of them lead to it
-/// alone and no schedule, link or notifier needs the queue.
-pub(crate) fn leading_only_to(
+/// Returns the subscriptions that deliver to a queue and prevent its deletion. Returns `None` if
+/// one of them has another destination too, or if a schedule, link or notifier needs the queue.
+pub(crate) fn exclusive_subscriptions(
     catalog: &Catalog,
     queue: &Name,
-) -> Option<Vec<(Name, Name, Revision)>> {
+) -> Option<Vec<VersionedSubscription>> {
     let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
     let mut schedules = catalog.schedules.values();
     let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
@@ -161,8 +167,11 @@ pub(crate) fn leading_only_to(
                 if !subscription.destinations_in_use().all(is_it) {
                     return None;
                 }
-                let (topic, version) = (route.topic.name.clone(), subscription.settings.version);
-                found.push((topic, subscription.name.clone(), version));
+                found.push(VersionedSubscription {
+                    topic: route.topic.name.clone(),
+                    name: subscription.name.clone(),
+                    version: subscription.settings.version,
+                });
             }
         }
     }

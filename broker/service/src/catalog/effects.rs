@@ -15,11 +15,12 @@ use millrace_model::jobs::cursor::Start;
 use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig, TopicConfig};
 
 use crate::auth::access::{Action, Resource};
-use crate::catalog::detach::leading_only_to;
+use crate::catalog::detach::exclusive_subscriptions;
+use crate::messaging::retained::SequenceRange;
 use crate::{CatalogApi, Principal, ServiceError};
 
 impl CatalogApi<'_> {
-    /// Authorizes what the broker would do with a queue that gets this configuration.
+    /// Authorizes the effects that this configuration would have on a queue and its messages.
     pub(crate) async fn authorize_queue_effects(
         self,
         principal: Principal,
@@ -33,8 +34,9 @@ impl CatalogApi<'_> {
             self.auth()
                 .authorize(principal, Action::Delete, queue)
                 .await?;
-            for (topic, own, _) in leading_only_to(catalog, name).unwrap_or_default() {
-                let resource = Resource::Subscription(topic.as_str(), own.as_str());
+            for subscription in exclusive_subscriptions(catalog, name).unwrap_or_default() {
+                let resource =
+                    Resource::Subscription(subscription.topic.as_str(), subscription.name.as_str());
                 self.auth()
                     .authorize(principal, Action::Delete, resource)
                     .await?;
@@ -45,7 +47,7 @@ impl CatalogApi<'_> {
             self.auth()
                 .check_not_denied(principal, Action::Ack, queue)?;
         }
-        // A new queue has no messages of others.
+        // A new queue has no messages yet that could be diverted or dropped.
         let Some(before) = before else {
             return Ok(());
         };
@@ -97,7 +99,8 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Authorizes what a subscription with this configuration would reveal.
+    /// Authorizes the access to past events, and to the unsubscribe token, that this configuration
+    /// would give.
     pub(crate) async fn authorize_subscription_effects(
         self,
         principal: Principal,
@@ -119,8 +122,7 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Authorizes what a link with this configuration would do with credentials that are stored, or
-    /// with a source that needs none.
+    /// Authorizes the effects of a link that reuses stored credentials, or whose source needs none.
     pub(crate) async fn authorize_link_effects(
         self,
         principal: Principal,
@@ -154,8 +156,8 @@ impl CatalogApi<'_> {
         self.auth().authorize(principal, action, resource).await
     }
 
-    /// Authorizes delivering a topic's events from `start` on. Events that are there already need
-    /// `topic:peek`: they can be read where they are delivered.
+    /// Authorizes delivering a topic's events from `start` on. Past events need `topic:peek`, since
+    /// they can be read at their destination.
     pub(crate) async fn authorize_start(
         self,
         principal: Principal,
@@ -169,7 +171,7 @@ impl CatalogApi<'_> {
         {
             return Ok(());
         }
-        let (first, last) = self.messaging().beginning(route, start).await?;
+        let SequenceRange { first, last } = self.messaging().resolve_start(route, start).await?;
         if first.max(1) > last {
             return Ok(());
         }
@@ -215,7 +217,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Whether a link puts what this queue or topic rejects into a dead-letter queue.
+/// Returns whether an inbound link dead-letters the events that this queue or topic rejects.
 fn keeps_rejected(catalog: &Catalog, local: DestinationRef<'_>) -> bool {
     let mut links = catalog.links.values().map(|it| &it.settings.config);
     links.any(|it| {
@@ -223,12 +225,12 @@ fn keeps_rejected(catalog: &Catalog, local: DestinationRef<'_>) -> bool {
     })
 }
 
-/// Whether a limit is new or lower than before.
+/// Returns whether a limit is new or lower than before.
 fn is_lower(before: Option<u64>, after: Option<u64>) -> bool {
     after.is_some_and(|after| before.is_none_or(|before| after < before))
 }
 
-/// Whether the queue would be deleted sooner. A queue with `push` is never idle.
+/// Returns whether the queue would be deleted sooner. A queue with `push` is never idle.
 fn expires_queue(before: Option<&QueueConfig>, after: &QueueConfig) -> bool {
     let active = |config: &QueueConfig| config.idle_seconds.filter(|_| config.push.is_none());
     is_lower(before.and_then(|it| it.idle_seconds), after.idle_seconds)
@@ -239,7 +241,8 @@ fn keeps_expired(config: &QueueConfig) -> bool {
     config.dead_letter.as_ref().is_some_and(|it| it.expired)
 }
 
-/// Whether messages would go to another dead-letter queue, or go there without being received.
+/// Returns whether messages would go to another dead-letter queue, or go there without being
+/// received.
 fn diverts_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
     let is_elsewhere = after.dead_letter.is_some() && queue(before) != queue(after);
@@ -247,7 +250,7 @@ fn diverts_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     is_elsewhere || keeps_expired(after) && is_sooner
 }
 
-/// Whether messages would be deleted that stay under the present configuration.
+/// Returns whether messages would be deleted that the current configuration keeps.
 fn drops_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     let expires = !keeps_expired(after) && is_lower(before.ttl_seconds, after.ttl_seconds);
     let is_tighter = before.overflow != Overflow::DropOldest
@@ -259,7 +262,7 @@ fn drops_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     expires || overflows || becomes_transactional
 }
 
-/// Whether the token that ends the subscription would go to new consumers.
+/// Returns whether the token that ends the subscription would go to new consumers.
 fn redirects_token(before: &SubscriptionConfig, after: &SubscriptionConfig) -> bool {
     let (Some(old), Some(new)) = (&before.notification, &after.notification) else {
         return false;

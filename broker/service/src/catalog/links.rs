@@ -16,12 +16,12 @@ use crate::messaging::plugin_state::has_timers;
 
 impl NamedResource for Link {
     fn stored_name(_: &Context, name: Name) -> Result<Name, ServiceError> {
-        let most = Parts::LINK_NAME_BYTES_MAX;
-        if name.as_str().len() > most {
+        let max = Parts::LINK_NAME_BYTES_MAX;
+        if name.as_str().len() > max {
             return Err(ServiceError::problem(
                 "link",
                 "invalid_name",
-                format!("the name of a link may have at most {most} characters"),
+                format!("the name of a link may have at most {max} characters"),
             ));
         }
         Ok(name)
@@ -31,7 +31,7 @@ impl NamedResource for Link {
         ServiceError::check(config.problems())?;
         for resource in Vec::from_iter(config.uses()) {
             match (config.direction, resource) {
-                // Whoever chooses the target can read the events there.
+                // A caller who chooses the target can read the events there.
                 (Direction::Outbound, DestinationRef::Topic(topic)) => {
                     change
                         .authorize(Action::Peek, Resource::Topic(topic.as_str()))
@@ -77,10 +77,7 @@ impl NamedResource for Link {
         let Some(parts) = config.parts(change.name) else {
             return Ok(());
         };
-        let (subscription, names) = (
-            config.subscription(&parts),
-            (parts.topic, parts.subscription),
-        );
+        let subscription = config.subscription(&parts);
         let with_shipped = change.api.context.fresh_with_shipped().await?;
         if has_timers(&with_shipped, subscription.stages()) {
             let detail = "a link cannot run a plugin with timers: run it in a subscription that \
@@ -91,11 +88,12 @@ impl NamedResource for Link {
                 detail,
             ));
         }
-        let (present, _) = change
+        let checked = change
             .api
             .check_subscription(
                 Principal::BROKER,
-                &names,
+                &parts.topic,
+                &parts.subscription,
                 &subscription,
                 &Precondition::default(),
             )
@@ -104,8 +102,8 @@ impl NamedResource for Link {
             .api
             .check_new_plugins(
                 change.principal,
-                names.0.as_str(),
-                present.as_deref(),
+                parts.topic.as_str(),
+                checked.present.as_deref(),
                 &subscription,
             )
             .await

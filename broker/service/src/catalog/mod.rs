@@ -1,4 +1,8 @@
 //! Configuration: named resources (see [`resource`]), subscriptions and plugins.
+//!
+//! A change is validated and authorized here against a fresh catalog, and is then committed as a
+//! command. The state machine checks the command's precondition again, so a conditional change
+//! cannot overwrite a concurrent one.
 
 mod accounts;
 pub(crate) mod candidate;

@@ -19,13 +19,13 @@ use crate::{CatalogApi, Principal, Put, ServiceError};
 pub struct MoveStatus {
     /// The resource, by its full name.
     pub resource: Movable,
-    /// Its move, while that is in progress.
+    /// The move, while it is in progress.
     pub moving: Option<Moving>,
-    /// The group that it is in, or moves to.
+    /// The group that the resource is in, or is moving to.
     pub group: GroupId,
-    /// The queues that move together, this one included; none when the queue does not move.
+    /// The queues that move together, including this one. Empty without a move.
     pub together: Vec<Arc<Queue>>,
-    /// How many of their entries are not there yet, if that can be told.
+    /// The number of their entries that have not arrived yet, if it is known.
     pub entries_left: Option<u64>,
 }
 
@@ -34,8 +34,8 @@ impl CatalogApi<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `topic_not_found`, `single_group`, `unknown_group`, `move_in_progress`,
-    /// `cluster_conflict` if the target lacks the disk space,
-    /// `groups_differ` if an open transaction needs the present group, or an availability error.
+    /// `cluster_conflict` if the target lacks the disk space, `groups_differ` if an open
+    /// transaction needs the current group, or an availability error.
     pub async fn move_resource(
         self,
         principal: Principal,
@@ -45,7 +45,7 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::MoveQueue, Resource::Cluster)
             .await?;
-        // The cluster is that of all accounts.
+        // Groups are shared by all accounts, so the move uses full names.
         let (resource, context) = (
             resource.full(self.context.account()),
             self.context.unscoped(),
@@ -149,7 +149,8 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Begins a move that includes a queue of `transactions`, unless it would strand one.
+    /// Begins a move that includes a queue of `transactions`, unless an open transaction could then
+    /// no longer be committed.
     async fn move_with(
         self,
         principal: Principal,
@@ -163,8 +164,9 @@ impl CatalogApi<'_> {
         }
         self.messaging().check_may_leave(transactions, from).await?;
         self.begin_move(principal, name, to).await?;
-        // A prepare may have come between the check and the move. It shows once all entries have
-        // arrived, and later prepares see the move. A longer move goes on without this check.
+        // A transaction may have been prepared between the check and the move. It is visible once
+        // all entries have arrived, and later prepares see the move. A move that takes longer than
+        // the wait continues without this check.
         if self.await_together(&[Movable::Queue(name.clone())]).await
             && let Err(error) = self.messaging().check_may_leave(transactions, from).await
             && error.code() == "groups_differ"
@@ -175,7 +177,7 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Whether queues can move here, and to that group.
+    /// Refuses a target that is not a data group, and any move in a cluster with only one.
     fn check_target(self, to: GroupId) -> Result<(), ServiceError> {
         let groups = self.context.log().data_groups();
         if groups.len() < 2 {
@@ -195,14 +197,14 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// How many entries of a queue are not where it moves to, if that can be told.
+    /// Counts the entries of a moving queue that have not arrived yet; `None` if that is unknown.
     pub(crate) async fn entries_left(self, queue: &Queue) -> Option<u64> {
         if queue.moving.is_some_and(|moving| !moving.leaves) {
             let counters = self.context.read(queue.group, Query::Counters(queue.id));
             let counters: QueueCounters = counters.await.ok()?.ok()?;
             return Some(counters.ready + counters.leased + counters.delayed);
         }
-        // Before the new group has begun with it, all are where they were.
+        // Until the new group has adopted the move, only the old one can count the entries.
         for group in [queue.group, queue.delivered_to()] {
             if let Ok(Ok(left)) = self.context.read(group, Query::Moving(queue.id)).await {
                 return Some(left);
@@ -212,7 +214,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The buffers of the links that read `resource`, if it is a topic.
+/// Returns the buffers of the links that read `resource`, if it is a topic.
 fn buffers_of(catalog: &Catalog, resource: &Movable) -> impl Iterator<Item = Movable> {
     let parts = catalog.links.values().filter_map(|it| it.parts());
     let own = parts.filter(move |it| matches!(resource, Movable::Topic(name) if *name == it.topic));

@@ -1,7 +1,7 @@
 //! The state of a deployment: which version handles the events of a subscription or admission.
 //!
 //! A configuration stores the version from before a trial as `plugin`, and the new one as `canary`,
-//! even if the new one handles all events. Ask [`Phase`] instead of reading those fields.
+//! even if the new one handles all events. Use [`Phase`] instead of reading those fields.
 
 use millrace_model::SubscriptionConfig;
 use millrace_model::config::pipeline::label;
@@ -28,7 +28,11 @@ pub(crate) enum Phase<'c> {
 }
 
 /// The fields `plugin` and `canary` of a configuration.
-pub(super) type Versions<'c> = (&'c [PluginBinding], Option<&'c Canary>);
+#[derive(Clone, Copy)]
+pub(super) struct Plugins<'c> {
+    pub(super) stages: &'c [PluginBinding],
+    pub(super) canary: Option<&'c Canary>,
+}
 
 impl<'c> Phase<'c> {
     pub(crate) fn of(canary: Option<&'c Canary>) -> Self {
@@ -41,7 +45,7 @@ impl<'c> Phase<'c> {
         }
     }
 
-    /// The version in force, given the `stored` one. It is the baseline of a backtest.
+    /// Returns the version in force, given the `stored` one. It is the baseline of a backtest.
     pub(crate) fn in_force(self, stored: &'c [PluginBinding]) -> &'c [PluginBinding] {
         match self {
             Self::GuardedSwitch(it) => it.stages(),
@@ -78,8 +82,9 @@ impl<'c> Phase<'c> {
         }
     }
 
-    /// The version whose configurations a backtest or redo of `wanted` inherits: that of the trial
-    /// if only it has these plugin versions, or else the one in force.
+    /// Returns the version whose configurations a backtest or redo of `wanted` inherits. That is
+    /// the trial version if it alone has the requested plugin versions, and otherwise the one in
+    /// force.
     pub(crate) fn inherited(
         self,
         stored: &'c [PluginBinding],
@@ -113,7 +118,7 @@ impl<'c> Phase<'c> {
         }
     }
 
-    /// The version that is being compared.
+    /// Returns the version that is being compared.
     pub(crate) fn trial(self) -> Option<&'c Canary> {
         match self {
             Self::Shadow(it) | Self::Canary(it) | Self::GuardedSwitch(it) => Some(it),
@@ -121,28 +126,28 @@ impl<'c> Phase<'c> {
         }
     }
 
-    /// Whether a version handles events that its guard can still roll back.
+    /// Returns whether a version handles events that its guard can still roll back.
     pub(crate) fn is_guarded(self) -> bool {
         matches!(self, Self::Canary(_) | Self::GuardedSwitch(_))
     }
 }
 
-/// Whether a request names the plugin versions of `stages`, whatever their configurations.
+/// Returns whether a request names the plugin versions of `stages`, whatever their configurations.
 pub(super) fn names(wanted: &Candidates<'_>, stages: &[PluginBinding]) -> bool {
     let named = wanted.stages().iter().map(|it| (&it.name, &it.version));
     stages.iter().map(|it| (&it.name, &it.version)).eq(named)
 }
 
-/// Refuses a new configuration whose change of plugins would not hold.
-pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<(), ServiceError> {
-    let Some(canary) = before.1 else {
+/// Refuses a change of plugins that the open trial would overwrite, or that would skip a migration.
+pub(super) fn check_change(before: Plugins<'_>, after: Plugins<'_>) -> Result<(), ServiceError> {
+    let Some(canary) = before.canary else {
         return Ok(());
     };
-    let (version, is_changed) = (label(canary.stages()), before.0 != after.0);
-    let kept = after.1.filter(|it| it.stages() == canary.stages());
-    let skips_migration = match after.1 {
+    let (version, is_changed) = (label(canary.stages()), before.stages != after.stages);
+    let kept = after.canary.filter(|it| it.stages() == canary.stages());
+    let skips_migration = match after.canary {
         Some(_) => kept.is_some_and(|it| !it.migrates),
-        None => is_changed && after.0 == canary.stages(),
+        None => is_changed && after.stages == canary.stages(),
     };
     match kept {
         Some(_) if is_changed => Err(open(format!(
@@ -178,8 +183,9 @@ pub(super) fn check_own_parts(
     )))
 }
 
-/// The version with these plugins, for a request that names no filter and no destinations. It has
-/// those of the trial if only that has these plugins, or else those in force.
+/// Returns the version with these plugins, for a request that names no filter and no destinations.
+/// Those come from the trial version if it alone has these plugins, and otherwise from the one in
+/// force.
 pub(crate) fn routing_of(config: &SubscriptionConfig, stages: &[PluginBinding]) -> Routing {
     let phase = Phase::of(config.canary.as_ref());
     let is_tried = phase.trial().is_some_and(|it| it.stages() == stages);
@@ -218,7 +224,11 @@ mod tests {
             migrates: true,
             ..trial.clone()
         };
-        let allows = |after| check_change((&old, Some(&migration)), (&old, after)).is_ok();
+        let with = |canary| Plugins {
+            stages: &old,
+            canary,
+        };
+        let allows = |after| check_change(with(Some(&migration)), with(after)).is_ok();
         assert_eq!(
             [Some(&trial), Some(&migration), None].map(allows),
             [false, true, true]

@@ -1,4 +1,4 @@
-//! Checks the plugins of a version together: the stages of a pipeline, or none.
+//! Resolves and checks the plugins of a requested version, which has any number of stages.
 
 use millrace_model::config::pipeline::{Fields, PluginBinding};
 use millrace_model::config::plugin::World;
@@ -12,24 +12,24 @@ use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::{CatalogApi, Principal, ServiceError};
 
-/// A version that a request asks for, with the place of each stage in the request.
+/// A requested version, with the JSON Pointer of each stage in the request.
 #[derive(Debug)]
 pub(crate) struct Proposed {
     pub(crate) pipeline: Pipeline,
-    /// Its destinations, if they can differ from those of the stored version.
+    /// The destinations, if they can differ from those of the stored version.
     pub(crate) to: Option<Destinations>,
-    /// Its filter, if it has `to`.
+    /// The filter. It applies only if `to` is set.
     pub(crate) filter: Option<FilterConfig>,
     pointers: Vec<String>,
 }
 
 impl Proposed {
-    /// Resolves the candidates for a subscription or topic that has `present` now.
+    /// Resolves the candidates for a subscription or topic that has `current` now.
     pub(crate) fn new(
         wanted: &Candidates<'_>,
-        present: &[PluginBinding],
+        current: &[PluginBinding],
     ) -> Result<Self, ServiceError> {
-        let pipeline = wanted.resolve(present);
+        let pipeline = wanted.resolve(current);
         let pipeline = pipeline.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let pointers = (0..pipeline.len()).map(|at| wanted.pointer(at)).collect();
         Ok(Self {
@@ -40,13 +40,13 @@ impl Proposed {
         })
     }
 
-    /// A version whose stages are complete.
+    /// Builds a version from stages that already have their configurations.
     pub(crate) fn of(fields: Fields<'_, PluginBinding>) -> Self {
-        Self::of_located(fields.located().collect())
+        Self::from_located(fields.located().collect())
     }
 
     /// As [`Self::of`], for stages with their JSON Pointers.
-    pub(crate) fn of_located(stages: Vec<(String, &PluginBinding)>) -> Self {
+    pub(crate) fn from_located(stages: Vec<(String, &PluginBinding)>) -> Self {
         let (pointers, stages) = stages.into_iter().map(|(at, it)| (at, it.clone())).unzip();
         Self {
             pipeline: Pipeline(stages),
@@ -57,7 +57,7 @@ impl Proposed {
     }
 
     /// As [`Self::of`], for stages that the request does not name.
-    pub(crate) fn of_stages(stages: &[PluginBinding]) -> Self {
+    pub(crate) fn from_stages(stages: &[PluginBinding]) -> Self {
         let (plugin, plugins) = Pipeline::from(stages).into_fields();
         Self::of(Fields {
             parent: "",
@@ -66,9 +66,9 @@ impl Proposed {
         })
     }
 
-    /// As [`Self::of_stages`], with a filter and destinations.
-    pub(crate) fn of_routing(routing: Routing) -> Self {
-        let stages = Self::of_stages(&routing.stages);
+    /// As [`Self::from_stages`], with a filter and destinations.
+    pub(crate) fn from_routing(routing: Routing) -> Self {
+        let stages = Self::from_stages(&routing.stages);
         Self {
             to: routing.to,
             filter: routing.filter,
@@ -76,7 +76,7 @@ impl Proposed {
         }
     }
 
-    /// The content of the version.
+    /// Returns the content of the version.
     pub(crate) fn routing(&self) -> Routing {
         Routing {
             filter: self.filter.clone(),
@@ -85,7 +85,7 @@ impl Proposed {
         }
     }
 
-    /// Each stage with its JSON Pointer.
+    /// Returns each stage with its JSON Pointer.
     pub(crate) fn located(&self) -> impl Iterator<Item = (&String, &PluginBinding)> {
         self.pointers.iter().zip(self.pipeline.iter())
     }
@@ -93,7 +93,7 @@ impl Proposed {
 
 impl CatalogApi<'_> {
     /// Validates a request for a version, and authorizes the use of each plugin that it names.
-    pub(crate) async fn authorize_wanted(
+    pub(crate) async fn authorize_version(
         self,
         principal: Principal,
         wanted: &Wanted<'_>,
@@ -160,12 +160,12 @@ impl CatalogApi<'_> {
 /// Limits the configurations of all stages to the size of one. The size of a request does not
 /// bound them, since each stage may inherit the same configuration.
 fn check_config_bytes(stages: &[PluginBinding]) -> Result<(), ServiceError> {
-    let most = limit::PLUGIN_CONFIG_BYTES_MAX;
+    let max = limit::PLUGIN_CONFIG_BYTES_MAX;
     let sizes = stages.iter().map(|it| it.config.0.to_string().len());
-    if stages.len() < 2 || sizes.sum::<usize>() <= most {
+    if stages.len() < 2 || sizes.sum::<usize>() <= max {
         return Ok(());
     }
-    let detail = format!("the configurations of all stages must be at most {most} bytes in total");
+    let detail = format!("the configurations of all stages must be at most {max} bytes in total");
     Err(ServiceError::problem("/plugins", "out_of_range", detail))
 }
 

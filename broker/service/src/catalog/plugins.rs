@@ -1,4 +1,4 @@
-//! Plugin versions: list, show, check, put, delete.
+//! Lists, checks, stores and deletes plugin versions.
 
 use std::sync::Arc;
 
@@ -19,28 +19,28 @@ use crate::{CatalogApi, Principal, Put, ServiceError, Span, schema};
 /// A plugin with its versions, in order of their text.
 #[derive(Clone, Debug)]
 pub struct PluginVersions {
-    /// Its name.
+    /// The name of the plugin.
     pub name: Name,
-    /// Its versions.
+    /// The stored or shipped versions.
     pub versions: Vec<Arc<PluginVersion>>,
 }
 
-/// A part of the list of plugins.
+/// A page of the list of plugins.
 #[derive(Debug)]
 pub struct PluginList {
-    /// The stored plugins by name, one more than [`Span::limit`] if there is one.
+    /// The stored plugins by name, one more than [`Span::limit`] if the list continues.
     pub stored: Vec<PluginVersions>,
     /// On the first page, the shipped versions that the account has not replaced. See
     /// [`crate::is_stored`].
     pub shipped: Vec<Arc<PluginVersion>>,
 }
 
-/// What a component is, without being stored.
+/// The description of a component that was checked without being stored.
 #[derive(Debug)]
 pub struct CheckedComponent {
-    /// What the component says of itself.
+    /// The component's digest, and its description of itself.
     pub inspection: Inspection,
-    /// Its size, in bytes.
+    /// The size of the component, in bytes.
     pub bytes: u64,
 }
 
@@ -81,7 +81,7 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Shows a plugin with its stored versions, or with the shipped ones if it has none.
+    /// Returns a plugin with its stored versions, or with the shipped ones if it has none.
     ///
     /// # Errors
     /// `plugin_not_found`, or an availability error.
@@ -107,7 +107,7 @@ impl CatalogApi<'_> {
         Ok(PluginVersions { name, versions })
     }
 
-    /// Shows a stored or shipped version.
+    /// Returns a stored or shipped version.
     ///
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, or an availability error.
@@ -125,7 +125,7 @@ impl CatalogApi<'_> {
         self.context.plugin(&catalog, name, version)
     }
 
-    /// The bytes of a version's component, with their room.
+    /// Returns the bytes of a version's component, with the memory reserved for the response.
     ///
     /// # Errors
     /// `plugin_not_found`, `overloaded`, or an availability error.
@@ -149,11 +149,10 @@ impl CatalogApi<'_> {
         Ok((component.await??, charge))
     }
 
-    /// Stores a version under this name, whatever the component calls itself.
+    /// Stores a version under this name, regardless of the name in the component's description.
     ///
     /// # Errors
-    /// `invalid_version`, `invalid_component`, `already_exists`, or what keeps the component from
-    /// being compiled or the catalog from being changed.
+    /// `invalid_version`, `invalid_component`, `already_exists`, or an availability error.
     pub async fn put_plugin(
         self,
         principal: Principal,
@@ -180,7 +179,8 @@ impl CatalogApi<'_> {
         self.auth().put_with(principal, command, vec![rest]).await
     }
 
-    /// Hands over a component but for its last part, which goes with the version.
+    /// Commits all parts of a component but the last, and returns that one. It is committed
+    /// together with the version.
     async fn put_parts(self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
         let mut offset = 0;
         while component.len() > limit::COMPONENT_PART_BYTES {
@@ -202,10 +202,10 @@ impl CatalogApi<'_> {
         Ok(component)
     }
 
-    /// Says what a component is, and stores nothing.
+    /// Compiles and describes a component without storing it.
     ///
     /// # Errors
-    /// `invalid_component`, or what keeps the component from being compiled.
+    /// `invalid_component`, or an availability error.
     pub async fn check_plugin_component(
         self,
         principal: Principal,
@@ -239,7 +239,7 @@ impl CatalogApi<'_> {
             .await
     }
 
-    /// How a configuration violates the schema of a plugin version.
+    /// Validates a configuration against the schema of a plugin version.
     pub(crate) async fn config_problems(
         self,
         version: &Arc<PluginVersion>,
@@ -264,7 +264,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Checks the text of a plugin version: asked before a component is read.
+/// Checks the syntax of a plugin version. Call it before the component is read.
 ///
 /// # Errors
 /// `invalid_version`.

@@ -1,4 +1,4 @@
-//! Finds and pauses the push queues that this node serves.
+//! Pauses a push queue at the request of its endpoint.
 
 use millrace_model::catalog::Queue;
 
@@ -6,8 +6,7 @@ use crate::catalog::detach::unchanged;
 use crate::{CatalogApi, Principal, ServiceError};
 
 impl CatalogApi<'_> {
-    /// Pauses the pushes of a queue: its endpoint wants no more. Not if somebody has changed the
-    /// queue meanwhile.
+    /// Pauses the pushes of a queue, unless its configuration has changed since `queue` was read.
     ///
     /// # Errors
     /// As `CatalogApi::put`.

@@ -17,15 +17,15 @@ use crate::catalog::resource::{Change, NamedResource, Stored};
 use crate::context::commit::GroupResult;
 use crate::{CatalogApi, Principal, ServiceError, Span};
 
-/// A queue with what is in it.
+/// A queue with its counters.
 #[derive(Debug)]
 pub struct CountedQueue {
-    /// The queue.
+    /// The queue's name, configuration and placement.
     pub queue: Arc<Queue>,
-    /// How many entries it has, by state.
+    /// The number of entries in each state.
     pub counters: QueueCounters,
-    /// Entries that are still to be handed over to the new group of the queue; `None` if that is
-    /// not known, or the queue does not move.
+    /// The number of entries that have not reached the queue's new group; `None` if that is
+    /// unknown, or the queue is not moving.
     pub entries_left: Option<u64>,
 }
 
@@ -150,7 +150,7 @@ impl NamedResource for Queue {
 }
 
 impl CatalogApi<'_> {
-    /// Shows a queue with its counters.
+    /// Returns a queue with its counters.
     ///
     /// # Errors
     /// As [`Self::get`]; `queue_moving`, or an availability error.

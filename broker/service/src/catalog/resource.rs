@@ -18,7 +18,8 @@ use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::{Context, Precondition, Principal, Put, ServiceError, Span};
 
-/// A put may first wait for a move, and then start one.
+/// How often a put is retried after [`NamedResource::resolve`]. It may first wait for a move, and
+/// then start one.
 const RESOLUTIONS_MAX: usize = 2;
 
 /// How the catalog stores a kind of resource.
@@ -32,22 +33,22 @@ pub trait Stored: CatalogEntry + Send + Sync + 'static {
     /// The format feature that a put or delete needs.
     const FEATURE: Option<Feature> = None;
 
-    /// The resource as policies name it.
+    /// Returns the resource as policies name it.
     fn resource(name: &str) -> Resource<'_>;
 
-    /// Its name.
+    /// Returns the stored name.
     fn name(&self) -> &Name;
 
-    /// Its configuration and version.
+    /// Returns the configuration and its version.
     fn settings(&self) -> &Versioned<Self::Config>;
 
     /// Looks up one resource.
     fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>>;
 
-    /// The resources in `span`, and one more if the list continues.
+    /// Returns the resources in `span`, and one more if the list continues.
     fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>>;
 
-    /// The command that creates or updates the resource.
+    /// Returns the command that creates or updates the resource.
     ///
     /// # Errors
     /// The command cannot express the configuration.
@@ -58,7 +59,7 @@ pub trait Stored: CatalogEntry + Send + Sync + 'static {
         expect: Expect,
     ) -> Result<CatalogCommand, ServiceError>;
 
-    /// The command that deletes the resource.
+    /// Returns the command that deletes the resource.
     fn delete_command(name: Name, expect: Expect) -> CatalogCommand;
 }
 
@@ -88,7 +89,7 @@ pub trait NamedResource: Stored {
         ready(Ok(()))
     }
 
-    /// Adds to the command what only other nodes know.
+    /// Adds data from other nodes to the command, such as the score of a canary.
     fn annotate(
         _change: Change<'_>,
         _catalog: &Catalog,
@@ -107,7 +108,7 @@ pub trait NamedResource: Stored {
         ready(Ok(false))
     }
 
-    /// Waits for what a stored change needs to take effect.
+    /// Waits until a stored change has taken effect.
     fn take_effect(_change: Change<'_>) -> impl Future<Output = ()> + Send {
         ready(())
     }
@@ -120,12 +121,13 @@ pub trait NamedResource: Stored {
         Ok(())
     }
 
-    /// Whether creating this resource can take permissions away, and so waits like an update.
+    /// Returns whether creating this resource can take permissions away, and so waits like an
+    /// update.
     fn create_revokes(&self) -> bool {
         false
     }
 
-    /// The error for a name that the catalog does not have.
+    /// Returns the error for a name that the catalog does not have.
     fn not_found(name: &str) -> ServiceError {
         lookup::missing(Self::KIND, name, Self::NOT_FOUND)
     }
@@ -143,7 +145,7 @@ pub trait NamedResource: Stored {
         Ok(name)
     }
 
-    /// The resource under the name that clients use.
+    /// Returns the resource under the name that clients use.
     fn shown(self: Arc<Self>) -> Arc<Self> {
         self
     }
@@ -308,7 +310,7 @@ impl CatalogApi<'_> {
         self.owner(is_global).fresh().await
     }
 
-    /// The context whose catalog holds a resource.
+    /// Returns the context whose catalog holds a resource.
     fn owner(self, is_global: bool) -> Context {
         if is_global {
             self.context.unscoped()
@@ -318,14 +320,15 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The precondition in the form that the state machine checks again when it applies the command.
+/// Converts a precondition to the form that the state machine checks again when it applies the
+/// command.
 pub(super) fn expect<R: Stored>(
     catalog: &Catalog,
     name: &Name,
     precondition: &Precondition,
 ) -> Result<Expect, ServiceError> {
-    let present = R::find(catalog, name.as_str());
-    precondition.expect(present.map(|it| it.settings().version))
+    let current = R::find(catalog, name.as_str());
+    precondition.expect(current.map(|it| it.settings().version))
 }
 
 impl<C: NamedConfig> Stored for Named<C>

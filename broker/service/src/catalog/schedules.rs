@@ -8,7 +8,7 @@ use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{Catalog, Feature, Timestamp};
 
 use crate::catalog::resource::{Change, NamedResource};
-use crate::messaging::transactions::checked;
+use crate::messaging::transactions::check_for_destination;
 use crate::{CatalogApi, Incoming, ServiceError};
 use times::Times;
 
@@ -49,14 +49,15 @@ impl NamedResource for Schedule {
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
         let event = event::at(name, &config.event, now);
-        let event = event.and_then(|event| checked(catalog, &config.to, Incoming::new(event)));
+        let event = event
+            .and_then(|event| check_for_destination(catalog, &config.to, Incoming::new(event)));
         event.map_err(|error| error.below("/event"))?;
         Ok(())
     }
 }
 
 impl CatalogApi<'_> {
-    /// When a schedule publishes its next event, if ever.
+    /// Returns when a schedule publishes its next event, if ever.
     pub async fn next_run(self, config: &ScheduleConfig) -> Option<Timestamp> {
         let times = Times::read(self.context.account(), config).await;
         let times = times.ok().filter(|_| config.enabled)?;

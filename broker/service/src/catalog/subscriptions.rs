@@ -1,4 +1,4 @@
-//! Subscriptions: list, show, put, delete.
+//! Lists, checks, stores and deletes subscriptions.
 
 use std::sync::Arc;
 
@@ -18,10 +18,21 @@ use crate::catalog::deployable::check_guard;
 use crate::catalog::pipeline::{self, Proposed};
 use crate::catalog::{phase, timers};
 use crate::messaging::plugin_state::is_stateful;
-use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
+use crate::{
+    CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed, SubscriptionName,
+};
+
+/// The state of the catalog against which the put of a subscription was checked.
+pub(super) struct CheckedPut {
+    /// `None` if the put creates the subscription.
+    pub(super) present: Option<Arc<Subscription>>,
+    /// The precondition that the state machine checks again when it applies the put.
+    expect: Expect,
+}
 
 impl CatalogApi<'_> {
-    /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if there is one.
+    /// Lists the subscriptions of a topic by name, one more than [`Span::limit`] if the list
+    /// continues.
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, or an availability error.
@@ -43,7 +54,7 @@ impl CatalogApi<'_> {
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
     }
 
-    /// Shows a subscription.
+    /// Returns a subscription.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or an availability error.
@@ -60,12 +71,12 @@ impl CatalogApi<'_> {
         Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
     }
 
-    /// The queue that a subscription leads to, for whoever consumes by the name of the
-    /// subscription.
+    /// Returns the queue that a subscription delivers to, for clients that consume by subscription
+    /// name.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, or an availability error;
-    /// `invalid_value` when the subscription leads elsewhere as well.
+    /// `invalid_value` unless the only destination is a queue.
     pub async fn queue_of_subscription(
         self,
         principal: Principal,
@@ -90,11 +101,11 @@ impl CatalogApi<'_> {
         }
     }
 
-    /// Creates, changes or confirms a subscription; its plugin has taken its configuration then.
+    /// Creates or updates a subscription, after its plugins have accepted their configurations.
     ///
     /// # Errors
-    /// What is wrong with the configuration, `plugin_refused_config`, `impure_plugin`, what its
-    /// names do not find, `precondition_failed`, or an availability error.
+    /// A validation error, `plugin_refused_config`, `impure_plugin`, `*_not_found` for a resource
+    /// that the configuration names, `precondition_failed`, or an availability error.
     pub async fn put_subscription(
         self,
         principal: Principal,
@@ -103,31 +114,36 @@ impl CatalogApi<'_> {
         mut config: SubscriptionConfig,
         precondition: &Precondition,
     ) -> Result<Put<Subscription>, ServiceError> {
-        let names = (topic, name);
-        let found = self.check_subscription(principal, &names, &config, precondition);
-        let found = found.await?;
-        if let Some(present) = &found.0 {
-            let stored = present.settings.config.filter.as_ref();
-            config.filter = FilterConfig::following(config.filter.as_ref(), stored);
-            skip_finished_migration(present, &mut config);
-            self.check_timers_fit((names.0.as_str(), names.1.as_str()), &config)
-                .await?;
-        }
-        self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
+        let checked = self
+            .check_subscription(principal, &topic, &name, &config, precondition)
             .await?;
-        self.write_subscription(principal, names, config, found)
+        if let Some(current) = &checked.present {
+            let stored = current.settings.config.filter.as_ref();
+            config.filter = FilterConfig::following(config.filter.as_ref(), stored);
+            skip_finished_migration(current, &mut config);
+            let subscription = SubscriptionName::new(topic.as_str(), name.as_str());
+            self.check_timers_fit(subscription, &config).await?;
+        }
+        self.check_new_plugins(
+            principal,
+            topic.as_str(),
+            checked.present.as_deref(),
+            &config,
+        )
+        .await?;
+        self.write_subscription(principal, topic, name, config, checked)
             .await
     }
 
-    /// Refuses a configuration that `principal` may not set, or that does not hold. Gives the
-    /// present subscription, and what must still be so when the configuration is written.
+    /// Authorizes and validates the put of a subscription, without storing it.
     pub(super) async fn check_subscription(
         self,
         principal: Principal,
-        (topic, name): &(Name, Name),
+        topic: &Name,
+        name: &Name,
         config: &SubscriptionConfig,
         precondition: &Precondition,
-    ) -> Result<(Option<Arc<Subscription>>, Expect), ServiceError> {
+    ) -> Result<CheckedPut, ServiceError> {
         let resource = Resource::Subscription(topic.as_str(), name.as_str());
         self.auth()
             .authorize(principal, Action::Put, resource)
@@ -168,18 +184,23 @@ impl CatalogApi<'_> {
             self.check_stages(&catalog, &Proposed::of(fields), Some(to))
                 .await?;
         }
-        check_memory(&catalog, config)?;
+        check_stateful_settings(&catalog, config)?;
         timers::check_versions(&catalog, config)?;
-        Ok((route.subscriptions.get(name).cloned(), expect))
+        Ok(CheckedPut {
+            present: stored.cloned(),
+            expect,
+        })
     }
 
     async fn write_subscription(
         self,
         principal: Principal,
-        (topic, name): (Name, Name),
+        topic: Name,
+        name: Name,
         mut config: SubscriptionConfig,
-        (present, expect): (Option<Arc<Subscription>>, Expect),
+        checked: CheckedPut,
     ) -> Result<Put<Subscription>, ServiceError> {
+        let CheckedPut { present, expect } = checked;
         config.normalize();
         let ends = present.filter(|it| it.settings.config.canary != config.canary);
         let ends = ends.and_then(|it| Deployment::on_trial(it.id, &it.deployments));
@@ -224,8 +245,8 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Delete, resource)
             .await?;
-        let present = version(&*self.context.fresh().await?, &topic, &name);
-        let expect = precondition.expect(present)?;
+        let current = version(&*self.context.fresh().await?, &topic, &name);
+        let expect = precondition.expect(current)?;
         let command = CatalogCommand::DeleteSubscription {
             topic,
             name,
@@ -234,9 +255,11 @@ impl CatalogApi<'_> {
         self.auth().delete(principal, command).await
     }
 
-    /// Checks a binding: the version exists, it is of a world that can be used there, its schema
-    /// takes the configuration, which is not too large, and so does the plugin itself. Gives what
-    /// the plugin may do. Without destinations it is to admit events to a topic.
+    /// Checks a binding, and returns the plugin's permissions. `to` is `None` for an admission
+    /// plugin.
+    ///
+    /// The version must exist and have a suitable world. Its configuration must be within the size
+    /// limit, match the plugin's schema, and be accepted by the plugin itself.
     pub(crate) async fn check_plugin(
         self,
         catalog: &Catalog,
@@ -279,8 +302,8 @@ fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
 
 /// Replaces a migration that has already run by its result, so that a file which is applied again
 /// does not convert the state twice.
-fn skip_finished_migration(present: &Subscription, config: &mut SubscriptionConfig) {
-    if let [.., begun, ended] = &present.deployments[..]
+fn skip_finished_migration(current: &Subscription, config: &mut SubscriptionConfig) {
+    if let [.., begun, ended] = &current.deployments[..]
         && (ended.old_state, &ended.canary) == (OldState::Migrate, &None)
         && config.migration() == Some(&ended.pipeline[..])
         && config.stages() == &begun.pipeline[..]
@@ -290,16 +313,16 @@ fn skip_finished_migration(present: &Subscription, config: &mut SubscriptionConf
     }
 }
 
-/// Limits the paths of filters. One that the subscription has, or had, may exceed the limit.
+/// Limits the paths of new filters. A current or former filter of the subscription is exempt.
 fn check_new_filters(
-    present: Option<&Subscription>,
+    current: Option<&Subscription>,
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let kept = present.iter().flat_map(|it| &it.versions.kept);
+    let kept = current.iter().flat_map(|it| &it.versions.kept);
     let known = kept.map(|it| &it.routing.filter);
     let known = Vec::from_iter(
         known
-            .chain(present.map(|it| &it.settings.config.filter))
+            .chain(current.map(|it| &it.settings.config.filter))
             .flatten(),
     );
     let problem = |filter: Option<&FilterConfig>| {
@@ -322,8 +345,11 @@ fn check_effective(
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
     if let Some(before) = before {
-        let versions = [before, config].map(|it| (it.stages(), it.canary.as_ref()));
-        phase::check_change(versions[0], versions[1])?;
+        let [old, new] = [before, config].map(|it| phase::Plugins {
+            stages: it.stages(),
+            canary: it.canary.as_ref(),
+        });
+        phase::check_change(old, new)?;
         phase::check_own_parts(before, config)?;
     }
     match &config.canary {
@@ -336,27 +362,30 @@ fn check_effective(
 
 /// Refuses settings under which a stateful plugin cannot work: it needs the events in order, each
 /// once.
-fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), ServiceError> {
+fn check_stateful_settings(
+    catalog: &Catalog,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
     let migrates = |plugin: &PluginBinding| {
         let version = catalog.plugin(&plugin.name, &plugin.version);
         version.is_some_and(|version| version.description.migrates)
     };
-    let present = is_stateful(catalog, config.stages());
+    let current = is_stateful(catalog, config.stages());
     let canary = config.canary.as_ref();
     let next = canary.is_some_and(|it| is_stateful(catalog, it.stages()));
-    let remembers = present || next;
+    let has_state = current || next;
     let is_tried = canary.is_some_and(|it| !it.migrates);
     let migration = config.migration();
-    let (pointer, detail) = if remembers && config.run.is_at_publish() {
+    let (pointer, detail) = if has_state && config.run.is_at_publish() {
         ("/run", "a stateful plugin requires `run: from_events`")
-    } else if remembers && canary.is_some_and(|it| it.fallback) {
+    } else if has_state && canary.is_some_and(|it| it.fallback) {
         let detail = "a stateful plugin cannot have a fallback, which would give one key to both \
                       versions";
         ("/canary/fallback", detail)
     } else if migration.is_some_and(|stages| !stages.iter().any(migrates)) {
         let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)
-    } else if is_tried && present != next && !catalog.has(Feature::MixedTrials) {
+    } else if is_tried && current != next && !catalog.has(Feature::MixedTrials) {
         let detail = format!(
             "a trial of a stateful and a stateless version requires format {}, but the cluster is \
              at format {}: finish its upgrade",

@@ -1,4 +1,5 @@
-//! Hides the controller's placement from requests that need several resources in one group.
+//! Moves resources that a request needs in one group, so that clients need not know where the
+//! controller has placed them.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::base::error::ServiceError;
 /// How long a request waits for moves.
 const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
-/// The resource, followed by all that must move with it.
+/// Returns the resource, followed by all resources that must move with it.
 pub(super) fn with_ties(catalog: &Catalog, resource: &Movable) -> Result<Vec<Movable>, Refusal> {
     let mut all = Vec::from_iter(catalog.tied(resource.clone()));
     if all.len() > limit::MOVE_TIED_MAX {
@@ -37,7 +38,7 @@ fn are_together(catalog: &Catalog, resources: &[Movable]) -> bool {
         .all(|(group, moving)| moving.is_none() && *home.get_or_insert(group) == group)
 }
 
-/// Whether the controller has resources in several groups.
+/// Returns whether balancing is on, and has placed resources in several groups.
 fn is_spread(catalog: &Catalog) -> bool {
     catalog.layout.balancing.is_some() && catalog.placement.groups().nth(1).is_some()
 }
@@ -59,7 +60,8 @@ impl CatalogApi<'_> {
             .await??)
     }
 
-    /// Waits until resources, given by their full names, rest in one group.
+    /// Waits until resources, given by their full names, are in one group and not moving. Returns
+    /// false after a timeout.
     pub(super) async fn await_together(self, resources: &[Movable]) -> bool {
         let (until, mut attempt) = (Instant::now() + ARRIVAL_MAX, 0);
         while Instant::now() < until && !self.is_dry_run() {
@@ -108,7 +110,7 @@ impl CatalogApi<'_> {
             return;
         }
         let resources = Vec::from_iter(catalog.tied(queue));
-        // The queue and its dead-letter queue.
+        // Move at most the queue and its dead-letter queue.
         if resources.len() > 2 {
             return;
         }

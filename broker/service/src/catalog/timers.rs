@@ -1,7 +1,8 @@
-//! Refuses the changes that a subscription's timers cannot follow.
+//! Refuses changes of a subscription that are incompatible with its timers.
 //!
-//! A timer finishes in a version that fits its setters (`millrace_model::rollout::version`). A
-//! migration is the exception: it hands all timers to the new version.
+//! A timer fires in a version that is compatible with those that set it
+//! (`millrace_model::rollout::version`). A migration is the exception: it hands all timers to the
+//! new version.
 
 mod format_3;
 
@@ -14,38 +15,45 @@ use millrace_model::{Catalog, Feature, SubscriptionConfig, limit};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::messaging::plugin_state::has_timers;
-use crate::{CatalogApi, ServiceError};
+use crate::{CatalogApi, ServiceError, SubscriptionName};
 
 const BOTH_SIDES: &str = "the versions differ both before the plugin with timers (filter or \
                           stages) and after it (stages or destinations), so a pending timer would \
                           get a part of each";
 
-/// What surrounds the stage with timers in one version.
+/// The parts of a version before the stage with timers (`filter`, `before`), and after it.
 struct Sides {
-    before: (Option<FilterConfig>, Vec<PluginBinding>),
-    after: (Vec<PluginBinding>, Option<Destinations>),
+    filter: Option<FilterConfig>,
+    before: Vec<PluginBinding>,
+    after: Vec<PluginBinding>,
+    to: Option<Destinations>,
 }
 
 impl Sides {
-    /// `None` without timers.
-    fn of(catalog: &Catalog, Routing { filter, stages, to }: Routing) -> Option<Self> {
+    /// Splits a version at its stage with timers; `None` if it has none.
+    fn of(catalog: &Catalog, routing: Routing) -> Option<Self> {
+        let Routing { filter, stages, to } = routing;
         let before = earlier_stages(catalog, &stages)?;
         Some(Self {
-            before: (filter, before.to_vec()),
-            after: (stages[before.len() + 1..].to_vec(), to),
+            filter,
+            before: before.to_vec(),
+            after: stages[before.len() + 1..].to_vec(),
+            to,
         })
     }
 
-    fn of_canary(catalog: &Catalog, config: &SubscriptionConfig) -> Option<Self> {
+    fn from_canary(catalog: &Catalog, config: &SubscriptionConfig) -> Option<Self> {
         Self::of(catalog, config.canary.as_ref()?.routing(&config.routing()))
     }
 
     fn both_differ(&self, other: &Self) -> bool {
-        self.before != other.before && self.after != other.after
+        let input_differs = self.filter != other.filter || self.before != other.before;
+        let output_differs = self.after != other.after || self.to != other.to;
+        input_differs && output_differs
     }
 }
 
-/// The stages before the one with timers, if there is one.
+/// Returns the stages before the one with timers, if there is one.
 fn earlier_stages<'v>(
     catalog: &Catalog,
     stages: &'v [PluginBinding],
@@ -68,14 +76,14 @@ pub(super) fn check_versions(
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
     let canary = config.canary.as_ref();
-    let present = Sides::of(catalog, config.routing());
-    let next = Sides::of_canary(catalog, config);
-    if present.is_some() || next.is_some() {
+    let current = Sides::of(catalog, config.routing());
+    let next = Sides::from_canary(catalog, config);
+    if current.is_some() || next.is_some() {
         check_feature(catalog, Feature::Timers, "a plugin with timers")?;
     }
     let shares = canary.is_some_and(|it| (1..100).contains(&it.share_percent));
     let takes_timers = canary.is_some_and(|it| it.migrates || format_3::takes_timers(catalog, it));
-    match (present, next) {
+    match (current, next) {
         (Some(_), None) | (None, Some(_)) if shares => conflict(
             "/canary/share_percent",
             "only one of the two versions has timers, so they cannot share the events: use a \
@@ -89,21 +97,22 @@ pub(super) fn check_versions(
     }
 }
 
-/// Explains the limit that the catalog enforces on the versions with timers.
+/// Checks the limit on versions with timers. The catalog enforces it too, with a less helpful
+/// error.
 fn check_count(
     catalog: &Catalog,
     versions: &Versions,
     next: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let (stored, most) = (next.routing(), limit::TIMED_VERSIONS_MAX);
+    let (stored, max) = (next.routing(), limit::TIMED_VERSIONS_MAX);
     let deciding = next.canary.as_ref().filter(|it| it.share_percent > 0);
     let new = deciding.map(|it| it.routing(&stored)).unwrap_or(stored);
     let is_new = versions.number_of(&new).is_none() && has_timers(catalog, &new.stages);
-    if versions.timed.len() < most || !is_new {
+    if versions.timed.len() < max || !is_new {
         return Ok(());
     }
     let detail = format!(
-        "{most} versions already have timers: wait until those of one version have fired, or deploy \
+        "{max} versions already have timers: wait until those of one version have fired, or deploy \
          with `--adopt-timers` if no redaction has moved since"
     );
     Err(ServiceError::problem("", "limit_reached", detail))
@@ -113,26 +122,25 @@ impl CatalogApi<'_> {
     /// Refuses a change that keeps the state, if the subscription's timers could mix two versions.
     pub(crate) async fn check_timers_fit(
         self,
-        (topic, name): (&str, &str),
+        subscription: SubscriptionName<'_>,
         next: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
+        let SubscriptionName { topic, name } = subscription;
         let mut catalog = self.context.fresh_with_shipped().await?;
-        let Ok((route, present)) = lookup::subscription(&catalog, topic, name) else {
+        let Ok((route, current)) = lookup::subscription(&catalog, topic, name) else {
             return Ok(());
         };
         if !catalog.has(Feature::Versions) {
-            return self
-                .check_unnumbered(&catalog, (route, present), next)
-                .await;
+            return self.check_unnumbered(&catalog, route, current, next).await;
         }
-        let (timed, migrates) = (present.versions.timed.len(), next.migration().is_some());
-        // The background job may not have come to these versions yet.
+        let (timed, migrates) = (current.versions.timed.len(), next.migration().is_some());
+        // The background job may not have released the unused versions yet.
         if timed >= limit::TIMED_VERSIONS_MAX || (migrates && timed > 1) {
             self.release_versions(topic, name).await?;
             catalog = self.context.fresh_with_shipped().await?;
         }
         let versions = &lookup::subscription(&catalog, topic, name)?.1.versions;
-        let Some(new) = Sides::of_canary(&catalog, next).filter(|_| migrates) else {
+        let Some(new) = Sides::from_canary(&catalog, next).filter(|_| migrates) else {
             return check_count(&catalog, versions, next);
         };
         let mut timed = versions.timed.iter().filter_map(|it| versions.get(*it));

@@ -86,19 +86,22 @@ impl NamedResource for Topic {
             .authorize_topic_effects(change.principal, catalog, change.name, config)
             .await?;
         change.api.check_admission(catalog, config).await?;
-        let present = Self::find(catalog, change.name.as_str());
+        let current = Self::find(catalog, change.name.as_str());
         if let Some(after) = &config.webhook {
-            let before = present.as_ref();
+            let before = current.as_ref();
             let before = before.and_then(|it| it.settings.config.webhook.as_deref());
             check_webhook(change, catalog, before, after).await?;
         }
-        let Some(present) = present else {
+        let Some(current) = current else {
             return Ok(());
         };
-        let versions = [&present.settings.config, config];
-        let [before, after] = versions.map(|it| (it.stages(), it.admission_canary.as_ref()));
+        let versions = [&current.settings.config, config];
+        let [before, after] = versions.map(|it| phase::Plugins {
+            stages: it.stages(),
+            canary: it.admission_canary.as_ref(),
+        });
         phase::check_change(before, after)?;
-        let is_new = |plugin| present.settings.config.all_plugins().all(|it| it != plugin);
+        let is_new = |plugin| current.settings.config.all_plugins().all(|it| it != plugin);
         let new: Vec<_> = config.located_plugins().filter(|it| is_new(it.1)).collect();
         for (pointer, plugin) in new {
             let (api, topic) = (change.api, change.name.as_str());
@@ -111,10 +114,10 @@ impl NamedResource for Topic {
     /// Records the score of a canary that the change ends.
     async fn annotate(change: Change<'_>, catalog: &Catalog, command: &mut CatalogCommand) {
         if let CatalogCommand::PutTopic { config, cause, .. } = command
-            && let Some(present) = Self::find(catalog, change.name.as_str())
-            && present.settings.config.admission_canary != config.admission_canary
+            && let Some(current) = Self::find(catalog, change.name.as_str())
+            && current.settings.config.admission_canary != config.admission_canary
         {
-            let on_trial = Deployable::new(&present, None).on_trial();
+            let on_trial = Deployable::new(&current, None).on_trial();
             let score = change.api.score(on_trial).await;
             cause.score = score.map(|score| score.figures());
         }
@@ -149,15 +152,15 @@ impl CatalogApi<'_> {
         auth.delete(principal, command).await
     }
 
-    /// A topic in this node's copy of the catalog. The caller must already be authorized.
+    /// Looks up a topic in this node's copy of the catalog. The caller must already be authorized.
     #[must_use]
     pub fn known_topic(self, name: &str) -> Option<Arc<Topic>> {
         let catalog = self.context.log().catalog();
         catalog.topics.get(name).map(|it| Arc::clone(&it.topic))
     }
 
-    /// Whether a topic has subscriptions as far as this node knows, for whoever has published to
-    /// it.
+    /// Returns whether a topic has subscriptions in this node's copy of the catalog. The caller
+    /// must already be authorized to publish to it.
     #[must_use]
     pub fn has_subscriptions(self, topic: &Topic) -> bool {
         let catalog = self.context.log().catalog();
@@ -210,7 +213,7 @@ impl CatalogApi<'_> {
             check_canary_format(catalog, canary)?;
             check_guard(config.stages(), canary, "/admission_canary")?;
         }
-        for version in config.admission_versions().map(Proposed::of_located) {
+        for version in config.admission_versions().map(Proposed::from_located) {
             let stages = self.check_stages(catalog, &version, None).await?;
             if stages.len() > 1 || stages.iter().any(|it| it.world != World::Admission) {
                 let what = "a filter, transform or pipeline at admission";
@@ -228,7 +231,8 @@ impl CatalogApi<'_> {
     }
 }
 
-/// Checks a new or changed webhook. Whoever chooses its secret, or what is signed, can publish.
+/// Checks a new or changed webhook. Choosing its secret or signature scheme amounts to publishing,
+/// and needs that permission.
 async fn check_webhook(
     change: Change<'_>,
     catalog: &Catalog,

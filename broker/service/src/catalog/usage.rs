@@ -17,17 +17,18 @@ use millrace_model::{Catalog, GroupId, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
+use crate::messaging::retained::SequenceRange;
 use crate::{CatalogApi, Principal, ServiceError, Span};
 
-/// Most questions that a list asks at one time.
-const QUESTIONS_MAX: usize = 64;
+/// The maximum number of concurrent queries of one list.
+const CONCURRENT_QUERIES_MAX: usize = 64;
 
-/// How many events a topic has.
+/// The event counts of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicUsage {
     /// Events that the topic has accepted since it was created.
     pub published: u64,
-    /// Events that the topic keeps.
+    /// Events that the topic retains.
     pub kept: u64,
 }
 
@@ -35,7 +36,7 @@ pub struct TopicUsage {
 pub type Subscribed = (Arc<TopicRoute>, Arc<Subscription>);
 
 impl CatalogApi<'_> {
-    /// Counts the entries of `queues`, which a list with `prefix` has found.
+    /// Counts the entries of `queues`, which must come from a list with `prefix`.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
@@ -50,10 +51,10 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, Resource::Queue(&all))
             .await?;
         let count = |queue: Arc<Queue>| async move { self.count(&queue).await };
-        Ok(each(queues, |queue| queue.group, count).await)
+        Ok(count_each(queues, |queue| queue.group, count).await)
     }
 
-    /// Counts the events of `topics`, which a list with `prefix` has found.
+    /// Counts the events of `topics`, which must come from a list with `prefix`.
     ///
     /// # Errors
     /// As [`Self::queue_usage`].
@@ -73,7 +74,7 @@ impl CatalogApi<'_> {
             }
             Ok(Ok(self.events_of(&topic).await?))
         };
-        Ok(each(topics, |topic| topic.group, count).await)
+        Ok(count_each(topics, |topic| topic.group, count).await)
     }
 
     /// Counts the events of one topic.
@@ -90,15 +91,16 @@ impl CatalogApi<'_> {
     }
 
     async fn events_of(self, topic: &Topic) -> Result<TopicUsage, ServiceError> {
-        let (first, last) = self.messaging().retained_range(topic).await?;
+        let SequenceRange { first, last } = self.messaging().retained_range(topic).await?;
         Ok(TopicUsage {
             published: last,
             kept: (last + 1).saturating_sub(first),
         })
     }
 
-    /// Counts the parked events of `subscriptions`, each up to [`limit::PAGE_ITEMS_MAX`], which a
-    /// list with `prefix` has found: of those of `topic`, or else of those of all topics.
+    /// Counts the parked events of each of `subscriptions`, up to [`limit::PAGE_ITEMS_MAX`]. They
+    /// must come from a list with `prefix`, which applies to subscription names if `topic` is set,
+    /// and to topic names otherwise.
     ///
     /// # Errors
     /// As [`Self::queue_usage`].
@@ -118,20 +120,20 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, resource)
             .await?;
         let count = |(route, subscription): Subscribed| async move {
-            let question = Query::Parked {
+            let query = Query::Parked {
                 subscription: subscription.id,
                 after: None,
                 limit: limit::PAGE_ITEMS_MAX,
             };
             let parked: Result<Vec<ParkedEvent>, _> =
-                self.context.read(route.topic.group, question).await?;
+                self.context.read(route.topic.group, query).await?;
             Ok(parked.map(|events| events.len() as u64))
         };
-        Ok(each(subscriptions, |(route, _)| route.topic.group, count).await)
+        Ok(count_each(subscriptions, |(route, _)| route.topic.group, count).await)
     }
 
-    /// Lists the subscriptions of all topics, by topic and name, one more than [`Span::limit`] if
-    /// there is one. The prefix is that of the topics, and `after` is `TOPIC/NAME`.
+    /// Lists the subscriptions of all topics by topic and name, one more than [`Span::limit`] if
+    /// the list continues. The prefix applies to topic names, and `after` is `TOPIC/NAME`.
     ///
     /// # Errors
     /// An availability error.
@@ -148,7 +150,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The wanted part of the subscriptions of all topics.
+/// Returns the page `span` of the subscriptions of all topics.
 fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
     let (topic, name) = span.after.split_once('/').unwrap_or((span.after, ""));
     let from = Bound::Included(topic.max(span.prefix));
@@ -167,26 +169,27 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
     found.take(span.limit as usize + 1).collect()
 }
 
-/// Counts each of `things`. A group that does not answer is asked no more.
-async fn each<T: Clone, C, F>(
-    things: &[T],
+/// Counts each of `resources`. After a group has failed to respond, its other resources are
+/// skipped.
+async fn count_each<T: Clone, C, F>(
+    resources: &[T],
     group: impl Fn(&T) -> GroupId,
     count: impl Fn(T) -> F,
 ) -> Vec<Option<C>>
 where
     F: Future<Output = GroupResult<C>>,
 {
-    let (mut counts, mut silent) = (Vec::with_capacity(things.len()), BTreeSet::new());
-    for some in things.chunks(QUESTIONS_MAX) {
-        let asked = some.iter().map(|thing| {
-            let question = (!silent.contains(&group(thing))).then(|| count(thing.clone()));
-            async move { Some(question?.await) }
+    let (mut counts, mut unavailable) = (Vec::with_capacity(resources.len()), BTreeSet::new());
+    for chunk in resources.chunks(CONCURRENT_QUERIES_MAX) {
+        let queries = chunk.iter().map(|resource| {
+            let query = (!unavailable.contains(&group(resource))).then(|| count(resource.clone()));
+            async move { Some(query?.await) }
         });
-        for (thing, answer) in some.iter().zip(join_all(asked).await) {
-            if matches!(answer, Some(Err(_))) {
-                silent.insert(group(thing));
+        for (resource, result) in chunk.iter().zip(join_all(queries).await) {
+            if matches!(result, Some(Err(_))) {
+                unavailable.insert(group(resource));
             }
-            counts.push(answer.and_then(Result::ok).and_then(Result::ok));
+            counts.push(result.and_then(Result::ok).and_then(Result::ok));
         }
     }
     counts

@@ -16,14 +16,14 @@ use crate::base::lookup;
 use crate::catalog::CatalogState;
 use crate::catalog::deployable::Deployable;
 use crate::context::part::OwnedPart;
-use crate::limits::memory::{answer_bytes, cut};
+use crate::limits::memory::{cut, response_bytes};
 use crate::{CatalogApi, Leadership, PluginTarget, Principal, ServiceError, Supervisor, Task};
 
-/// Most pages of timers that a request reads.
+/// The maximum number of pages of timers that a request reads.
 const LISTED_PAGES_MAX: usize = 100;
 
 /// The shortest interval between two searches for a subscription's timers.
-const RELEASE_EVERY: Duration = Duration::from_secs(2);
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The interval is at least this many times as long as the search.
 const PAUSE_RATIO: u32 = 50;
@@ -35,35 +35,32 @@ pub struct VersionList {
     pub versions: Versions,
     /// The deployments, oldest first.
     pub history: Vec<Deployment>,
-    /// Which of them have timers.
+    /// The timers, by version.
     pub timers: PendingTimers,
 }
 
 /// The pending and parked timers of a subscription.
 #[derive(Debug, Default)]
 pub struct PendingTimers {
-    /// Their number.
+    /// The number of pending timers.
     pub pending: u64,
-    /// The parked ones, which are counted only while several versions have timers.
+    /// The number of parked timers. They are counted only while several versions have timers.
     pub parked: u64,
-    /// Their numbers by the version in which they will fire, or for which they wait.
+    /// The number of timers by the version in which they will fire, or for which they wait.
     pub by_version: BTreeMap<u64, u64>,
-    /// Those that finish in a version which handles no new events.
+    /// The number of timers that will fire in a version which handles no new events.
     pub behind: u64,
-    /// Those that were set behind another filter or other earlier stages than the newest version
-    /// has.
+    /// The number of timers that were set behind another filter or other earlier stages than the
+    /// newest version has.
     pub other_input: u64,
     /// Whether there were too many to count them all by version.
     pub is_partial: bool,
 }
 
-/// Numbers of timers, by their setters.
+/// The number of timers for each list of versions that have set them.
 type Tally = BTreeMap<Vec<u64>, u64>;
 
-/// A subscription with its topic.
-type Place<'p> = (&'p TopicRoute, &'p Subscription);
-
-/// The version that would finish a timer now.
+/// Returns the version in which a timer with these setters would fire now.
 fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
     let set_it = versions.deciding().filter(|it| setters.contains(it)).last();
     let drawn = set_it.or(versions.deciding().next())?;
@@ -71,7 +68,7 @@ fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
     found.or(setters.last().copied())
 }
 
-/// The former versions that no timer of `tally` needs.
+/// Returns the former versions that no timer of `tally` needs.
 fn unneeded(versions: &Versions, tally: &Tally) -> Vec<u64> {
     let finishers = tally.keys().filter_map(|it| finisher(versions, it));
     let needed = BTreeSet::from_iter(tally.keys().flatten().copied().chain(finishers));
@@ -112,13 +109,13 @@ impl CatalogApi<'_> {
         let found = Deployable::find(&catalog, target)?;
         let versions = found.versions(&catalog)?.into_owned();
         let mut timers = PendingTimers::default();
-        if let Some(own) = found
+        if let Some(subscription) = found
             .subscription
             .as_deref()
             .filter(|_| !versions.timed.is_empty())
         {
             let route = lookup::topic(&catalog, target.topic)?;
-            timers = self.pending_timers((route, own)).await?;
+            timers = self.pending_timers(route, subscription).await?;
         }
         Ok(VersionList {
             versions,
@@ -127,17 +124,28 @@ impl CatalogApi<'_> {
         })
     }
 
-    async fn pending_timers(self, place: Place<'_>) -> Result<PendingTimers, ServiceError> {
-        let (versions, own) = (&place.1.versions, (place.0.topic.group, place.1.id));
+    async fn pending_timers(
+        self,
+        route: &TopicRoute,
+        subscription: &Subscription,
+    ) -> Result<PendingTimers, ServiceError> {
+        let versions = &subscription.versions;
         let none = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
-        let pending = self.messaging().timers_of(own, none).await?.size.keys;
+        let pending = self
+            .messaging()
+            .timers_of(route.topic.group, subscription.id, none)
+            .await?
+            .size
+            .keys;
         if versions.timed.len() == 1 {
             let tally = Tally::from([(versions.timed.clone(), pending)]);
             return Ok(PendingTimers::of(versions, &tally, pending));
         }
         let (mut tally, mut after) = (Tally::new(), None);
         for _ in 0..LISTED_PAGES_MAX {
-            after = self.tally_pending(place, after, &mut tally).await?;
+            after = self
+                .tally_pending(route, subscription, after, &mut tally)
+                .await?;
             if after.is_none() {
                 break;
             }
@@ -145,7 +153,9 @@ impl CatalogApi<'_> {
         let (counted, mut sequence) = (tally.values().sum::<u64>(), None);
         let other_input = PendingTimers::of(versions, &tally, pending).other_input;
         for _ in 0..LISTED_PAGES_MAX / 10 {
-            sequence = self.tally_parked(place, sequence, &mut tally).await?;
+            sequence = self
+                .tally_parked(route, subscription, sequence, &mut tally)
+                .await?;
             if sequence.is_none() {
                 break;
             }
@@ -161,7 +171,8 @@ impl CatalogApi<'_> {
     /// Counts a page of pending timers, and returns its last key.
     async fn tally_pending(
         self,
-        (route, own): Place<'_>,
+        route: &TopicRoute,
+        subscription: &Subscription,
         after: Option<String>,
         tally: &mut Tally,
     ) -> Result<Option<String>, ServiceError> {
@@ -172,12 +183,14 @@ impl CatalogApi<'_> {
         });
         let page = self
             .messaging()
-            .timers_of((route.topic.group, own.id), wanted);
+            .timers_of(route.topic.group, subscription.id, wanted);
         let entries = page.await?.entries;
         let last = entries.last().map(|(key, _)| key.clone());
         for entry in entries {
-            let event = Timer::from_entry(entry).event(&route.topic.name, &own.name);
-            *tally.entry(own.versions.setters(&event)).or_default() += 1;
+            let event = Timer::from_entry(entry).event(&route.topic.name, &subscription.name);
+            *tally
+                .entry(subscription.versions.setters(&event))
+                .or_default() += 1;
             tokio::task::coop::consume_budget().await;
         }
         Ok(last)
@@ -186,25 +199,29 @@ impl CatalogApi<'_> {
     /// Counts the timers in a page of the parked list, and returns its last sequence.
     async fn tally_parked(
         self,
-        (route, own): Place<'_>,
+        route: &TopicRoute,
+        subscription: &Subscription,
         after: Option<u64>,
         tally: &mut Tally,
     ) -> Result<Option<u64>, ServiceError> {
-        let (group, most) = (route.topic.group, limit::PAGE_ITEMS_MAX);
+        let (group, max) = (route.topic.group, limit::PAGE_ITEMS_MAX);
         let mut page = self
             .messaging()
-            .parked_page(group, own.id, after, most)
+            .parked_page(group, subscription.id, after, max)
             .await?;
         cut(&mut page, |it| it.payload);
         let places = Vec::from_iter(page.iter().map(|it| it.payload));
         let _charge = self
             .context
-            .charge(answer_bytes(places.iter().copied()))
+            .charge(response_bytes(places.iter().copied()))
             .await?;
         for text in self.context.log().payloads(group, places).await? {
-            let is_timer = |it: &Event| timer::is_event_of(it, &route.topic.name, &own.name);
+            let is_timer =
+                |it: &Event| timer::is_event_of(it, &route.topic.name, &subscription.name);
             if let Some(event) = Event::from_stored(text).ok().filter(is_timer) {
-                *tally.entry(own.versions.setters(&event)).or_default() += 1;
+                *tally
+                    .entry(subscription.versions.setters(&event))
+                    .or_default() += 1;
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -217,23 +234,26 @@ impl CatalogApi<'_> {
         topic: &str,
         name: &str,
     ) -> Result<(), ServiceError> {
-        // Once the topic's group knows the versions, a former one sets no timers of its own accord.
+        // Wait for the topic's group to adopt the catalog. From then on, a former version sets
+        // timers only when one of its own fires.
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, own) = lookup::subscription(&catalog, topic, name)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         let mut tally = Tally::new();
-        let is_open = |tally: &Tally| !unneeded(&own.versions, tally).is_empty();
+        let is_open = |tally: &Tally| !unneeded(&subscription.versions, tally).is_empty();
         // A timer can pass its setters on to a key that was read already, so all are read twice.
         for _ in 0..2 {
             let (mut key, mut sequence) = (None, None);
             while is_open(&tally) {
-                key = self.tally_pending((route, own), key, &mut tally).await?;
+                key = self
+                    .tally_pending(route, subscription, key, &mut tally)
+                    .await?;
                 if key.is_none() {
                     break;
                 }
             }
             while is_open(&tally) {
                 sequence = self
-                    .tally_parked((route, own), sequence, &mut tally)
+                    .tally_parked(route, subscription, sequence, &mut tally)
                     .await?;
                 if sequence.is_none() {
                     break;
@@ -245,9 +265,9 @@ impl CatalogApi<'_> {
         }
         let command = CatalogCommand::ReleaseVersions {
             topic: route.topic.name.clone(),
-            name: own.name.clone(),
-            numbers: unneeded(&own.versions, &tally),
-            expect: Expect::Version(own.settings.version),
+            name: subscription.name.clone(),
+            numbers: unneeded(&subscription.versions, &tally),
+            expect: Expect::Version(subscription.settings.version),
         };
         let proposal = Proposal::bare(command.into());
         let released = self
@@ -265,7 +285,7 @@ impl CatalogApi<'_> {
 async fn run(api: OwnedPart<CatalogState>, task: Task) {
     let (api, mut open, mut seen) = (api.part(), BTreeMap::new(), None);
     let mut pauses = BTreeMap::<SubscriptionId, Instant>::new();
-    while task.pause(RELEASE_EVERY).await {
+    while task.pause(RELEASE_INTERVAL).await {
         let leadership = api.context.leadership();
         if leadership.has_changed(&mut seen) {
             open = with_former_versions(&leadership.catalog);

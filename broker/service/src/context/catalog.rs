@@ -9,8 +9,8 @@ use crate::base::lookup;
 use crate::{Context, ServiceError};
 
 impl Context {
-    /// The catalog with every change that was acknowledged before, through whatever node: for what
-    /// shows or changes it.
+    /// Returns a catalog with every change that any node has acknowledged. Use it to show or change
+    /// the configuration.
     ///
     /// # Errors
     /// `account_not_found`, or an availability error.
@@ -23,8 +23,9 @@ impl Context {
         Ok(self.log().catalog())
     }
 
-    /// This node's copy of the catalog, which is enough for commands that a group checks again. If
-    /// `is_there` fails, a fresh catalog: the thing may have been created through another node.
+    /// Returns this node's copy of the catalog, which is enough for commands that a group checks
+    /// again. If `is_there` is false for it, returns a fresh one, since the resource may have been
+    /// created through another node.
     pub(crate) async fn catalog_with(
         &self,
         is_there: impl Fn(&Catalog) -> bool,
@@ -36,19 +37,19 @@ impl Context {
         self.fresh().await
     }
 
-    /// The queue of this name, from [`Self::catalog_with`].
+    /// Returns the queue of this name, from [`Self::catalog_with`].
     pub(crate) async fn queue(&self, name: &str) -> Result<Arc<Queue>, ServiceError> {
         let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
         lookup::queue(&catalog, name).cloned()
     }
 
-    /// The topic of this name, from [`Self::catalog_with`].
+    /// Returns the topic of this name, from [`Self::catalog_with`].
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>, ServiceError> {
         let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
         Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
     }
 
-    /// The subscription of this name, from [`Self::catalog_with`].
+    /// Returns the subscription of this name, from [`Self::catalog_with`].
     pub(crate) async fn subscription(
         &self,
         topic: &str,
@@ -59,13 +60,14 @@ impl Context {
         Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
     }
 
-    /// The data groups that a new topic or queue may be placed in: none to name when there is one.
+    /// Returns the data groups that a new topic or queue may be placed in. Empty if there is only
+    /// one.
     pub(crate) fn placement_groups(&self) -> Vec<GroupId> {
         let groups = self.log().data_groups();
         if groups.len() > 1 { groups } else { Vec::new() }
     }
 
-    /// A queue as this node knows it, for whoever has got something from it already.
+    /// Looks up a queue in this node's copy of the catalog. The caller must already be authorized.
     #[must_use]
     pub fn known_queue(&self, name: &str) -> Option<Arc<Queue>> {
         self.log().catalog().queues.get(name).cloned()

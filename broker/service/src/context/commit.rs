@@ -41,7 +41,7 @@ impl Context {
         self.commit(group, Proposal::bare(command))
     }
 
-    /// Commits any command; `read` takes what belongs to it from the outcome.
+    /// Commits any command. `read` extracts the command's result from the outcome.
     pub(crate) fn commit_any<T>(
         &self,
         group: GroupId,
@@ -65,14 +65,15 @@ impl Context {
             let bounded = self.bounded_elsewhere(group, &addressed, is_repair);
             (self.relay_of(group, addressed, &bounded), bounded)
         };
-        let _guards = match is_repair && !bounded.is_empty() {
-            true => Box::pin(self.lock_for_repair(&bounded)).await,
-            false => Vec::new(),
+        let _guards = if is_repair && !bounded.is_empty() {
+            Box::pin(self.lock_for_repair(&bounded)).await
+        } else {
+            Vec::new()
         };
         if !bounded.is_empty() {
             proposal.command = Box::pin(self.with_vacancies(&bounded, proposal.command)).await?;
         }
-        let committing = self.log().commit(group, readable(proposal)?);
+        let committing = self.log().commit(group, check_readable(proposal)?);
         let result = match committing.await? {
             Outcome::Refused(refusal) => return Ok(Err(refusal)),
             outcome => read(outcome),
@@ -99,7 +100,7 @@ impl Context {
     }
 }
 
-/// Whether all events of a command were accepted before. A cursor's step may be either.
+/// Returns whether all events of a command were accepted before. A cursor's step may be either.
 fn is_repair(command: &Command) -> bool {
     match command {
         Command::RedriveParked(_)
@@ -113,7 +114,7 @@ fn is_repair(command: &Command) -> bool {
 
 /// The content of one variant of [`Answer`].
 pub(crate) trait QueryResult: Sized {
-    /// `None` for another variant.
+    /// Returns `None` for another variant.
     fn of(answer: Answer) -> Option<Self>;
 }
 
@@ -152,18 +153,27 @@ query_results! {
     Vacancy => millrace_model::messaging::intake::Vacancy,
 }
 
-impl QueryResult for (Cursor, u64) {
+/// The cursor of a subscription, and the end of its topic.
+#[derive(Debug)]
+pub struct CursorStatus {
+    /// The position and state size of the subscription.
+    pub cursor: Cursor,
+    /// The sequence of the last event of the topic.
+    pub last: u64,
+}
+
+impl QueryResult for CursorStatus {
     fn of(answer: Answer) -> Option<Self> {
         match answer {
-            Answer::Cursor(cursor, last) => Some((cursor, last)),
+            Answer::Cursor(cursor, last) => Some(Self { cursor, last }),
             _ => None,
         }
     }
 }
 
 /// Refuses a change of the catalog that replicas could not read from the log. Takes the proposal by
-/// value: a future that borrows it keeps room for a copy, and so does every long poll.
-fn readable(proposal: Proposal) -> Result<Proposal, ServiceError> {
+/// value, because a borrow would keep a copy in the future of every caller, including long polls.
+fn check_readable(proposal: Proposal) -> Result<Proposal, ServiceError> {
     if let Command::Catalog(command) = &proposal.command {
         command.check_readable().map_err(|error| {
             let detail = format!("the configuration cannot be stored: {error}");

@@ -16,24 +16,30 @@ use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
 use crate::{Context, ServiceError};
 
-/// Deliveries, as queues with the groups that they are addressed to, and with whether a partition
-/// was chosen.
-pub(super) type Addressed = BTreeSet<(QueueId, GroupId, bool)>;
+/// The distinct destinations of a command's deliveries.
+pub(super) type Addressed = BTreeSet<Address>;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Address {
+    pub(super) queue: QueueId,
+    group: GroupId,
+    /// Whether the plan has already chosen a partition of the queue.
+    has_partition: bool,
+}
 
 impl Context {
-    /// The deliveries of `command` in group `home`. Empty if none of them can leave that group.
+    /// Returns the destinations of `command` in group `home`. Empty if no delivery can leave that
+    /// group.
     pub(super) fn addressed(&self, home: GroupId, command: &Command) -> Addressed {
         let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
             let catalog = self.full_catalog();
             if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
                 return Addressed::new();
             }
-            let addressed = deliveries.flatten().map(|it| {
-                (
-                    it.target(),
-                    elsewhere.queue(it.target()).unwrap_or(home),
-                    it.partition.is_some(),
-                )
+            let addressed = deliveries.flatten().map(|delivery| Address {
+                queue: delivery.target(),
+                group: elsewhere.queue(delivery.target()).unwrap_or(home),
+                has_partition: delivery.partition.is_some(),
             });
             addressed.collect()
         };
@@ -66,7 +72,11 @@ impl Context {
                     .is_some_and(|id| catalog.placement.partitions.contains_key(&id));
                 it.to
                     .zip(it.group.or(is_partitioned.then_some(home)))
-                    .map(|(id, group)| (id, group, false))
+                    .map(|(queue, group)| Address {
+                        queue,
+                        group,
+                        has_partition: false,
+                    })
                     .into_iter()
                     .collect()
             }
@@ -78,8 +88,8 @@ impl Context {
         }
     }
 
-    /// What the response to a command must wait for: its deliveries to FIFO queues, and to
-    /// `bounded` ones. Call it before the commit.
+    /// Returns the deliveries that the response to a command must wait for: those to FIFO queues,
+    /// and to `bounded` ones. Call it before the commit.
     pub(super) fn relay_of(
         &self,
         home: GroupId,
@@ -90,12 +100,12 @@ impl Context {
             return None;
         }
         let catalog = self.full_catalog();
-        let queues = addressed.into_iter().filter_map(|(id, group, is_routed)| {
-            let queue = catalog.queue(id)?;
-            let may_pass =
-                queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
-            let is_direct = queue.moving.is_none() && queue.group == group && !may_pass;
-            (is_ordered(queue) || bounded.iter().any(|it| it.id == id))
+        let queues = addressed.into_iter().filter_map(|address| {
+            let queue = catalog.queue(address.queue)?;
+            let may_pass = queue.partitioning.raised_from.is_some()
+                || (queue.is_partitioned() && !address.has_partition);
+            let is_direct = queue.moving.is_none() && queue.group == address.group && !may_pass;
+            (is_ordered(queue) || bounded.iter().any(|it| it.id == address.queue))
                 .then_some((queue, is_direct))
         });
         relay(home, queues)
@@ -154,12 +164,12 @@ impl Context {
     }
 }
 
-/// Whether a queue is a FIFO queue, or the buffer of a link, which promises the same order.
+/// Returns whether a queue is a FIFO queue, or the buffer of a link, which promises the same order.
 fn is_ordered(queue: &Queue) -> bool {
     queue.settings.config.kind == QueueKind::Fifo || queue.owner.is_some()
 }
 
-/// The relay for `queues`, each with whether it is reached directly.
+/// Builds the relay for `queues`, each of which comes with whether it is reached directly.
 fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>) -> Option<Relay> {
     let (mut direct, mut forwarded) = (Vec::new(), Vec::new());
     for (queue, is_direct) in queues {

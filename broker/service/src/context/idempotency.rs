@@ -17,7 +17,7 @@ use crate::{Context, ServiceError};
 pub struct IdempotencyKey([u8; 16]);
 
 impl IdempotencyKey {
-    /// The key of a request to `path` with this body.
+    /// Derives the key of a request to `path` with this body.
     #[must_use]
     pub fn new(key: &[u8], path: &str, body: &[u8]) -> Self {
         let mut digester = Digester::default();
@@ -26,7 +26,7 @@ impl IdempotencyKey {
         Self::of(&digester)
     }
 
-    /// The key of one of the commands of the request.
+    /// Derives the key of one command of a request that needs several.
     pub(crate) fn step(self, number: u64) -> Self {
         let mut digester = Digester::default();
         digester.row(&self.0, &number.to_be_bytes());
@@ -66,7 +66,7 @@ pub(crate) enum Execution<T> {
 }
 
 impl<T> Execution<T> {
-    /// The result of a command that had no key.
+    /// Returns the result of a command that had no key.
     pub(crate) fn first(self) -> Result<T, ServiceError> {
         match self {
             Self::First(result) => Ok(result),
@@ -78,7 +78,7 @@ impl<T> Execution<T> {
 }
 
 impl Execution<u64> {
-    /// The result of a command that counts what it did.
+    /// Returns the result of a command that counts what it did.
     pub(crate) fn count(self) -> Result<u64, ServiceError> {
         match self {
             Self::First(count) => Ok(count),
@@ -87,7 +87,7 @@ impl Execution<u64> {
     }
 }
 
-/// The numbers of a record whose length is known.
+/// Returns the numbers of a record whose length is known.
 pub(crate) fn numbers<const N: usize>(record: &[u64]) -> Result<[u64; N], ServiceError> {
     let numbers = record.try_into();
     numbers.map_err(|_| ServiceError::bug("an idempotency key holds the record of another command"))
@@ -163,8 +163,8 @@ impl Context {
         self.commit_keyed(self.queue_target(queue, key), &[], Proposal::bare(command))
     }
 
-    /// Remembers `context` under the key of a topic, unless the key was seen. Returns the context
-    /// of the first request.
+    /// Records `context` under a topic's key, unless the key was seen. Returns the context of the
+    /// first request.
     pub(crate) async fn first_context(
         &self,
         target: Target,
@@ -183,8 +183,8 @@ impl Context {
         Ok(first.await??)
     }
 
-    /// The record that a topic has under the key, if any.
-    pub(crate) async fn earlier_record(
+    /// Returns the record that a topic has under the key, if any.
+    pub(crate) async fn find_earlier_record(
         &self,
         target: Target,
     ) -> Result<Option<Vec<u64>>, ServiceError> {
@@ -207,8 +207,8 @@ impl Context {
         }))
     }
 
-    /// The results that `group` has recorded for an idempotency key, one for each event. With
-    /// `has_left`, the queue must have left that group.
+    /// Returns the results that `group` has recorded for an idempotency key, one for each event.
+    /// With `has_left`, the query is refused until the topic or queue has left that group.
     pub(crate) async fn results_of_key(
         &self,
         group: GroupId,

@@ -17,8 +17,14 @@ pub struct Leadership {
     pub(crate) awaits_hold: bool,
 }
 
+/// An earlier [`Leadership`], which does not keep its catalog alive.
+pub(crate) struct SeenLeadership {
+    catalog: Weak<Catalog>,
+    groups: BTreeSet<GroupId>,
+}
+
 impl Leadership {
-    /// Whether pushes, schedules, links and the deletion of idle queues are suspended.
+    /// Returns whether pushes, schedules, links and the deletion of idle queues are suspended.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.awaits_hold || self.catalog.recovery.is_held()
@@ -39,26 +45,28 @@ impl Leadership {
         self.data_groups().next().is_some()
     }
 
-    /// The queues in the led groups that need background work: see [`Catalog::tended_queues`].
+    /// Returns the queues in the led groups that need background work: see
+    /// [`Catalog::tended_queues`].
     pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         let queues = self.catalog.tended_queues();
         queues.filter(|queue| self.groups.contains(&queue.group))
     }
 
-    /// Whether the catalog or the groups differ from `seen`, which is then updated. Catalogs are
-    /// compared by identity, because changes of the alarm log do not raise the revision.
-    pub(crate) fn has_changed(
-        &self,
-        seen: &mut Option<(Weak<Catalog>, BTreeSet<GroupId>)>,
-    ) -> bool {
+    /// Returns whether the catalog or the groups differ from `seen`, which is then updated.
+    /// Catalogs are compared by identity, because changes of the alarm log do not raise the
+    /// revision.
+    pub(crate) fn has_changed(&self, seen: &mut Option<SeenLeadership>) -> bool {
         let now = Arc::downgrade(&self.catalog);
-        let before = seen.replace((now.clone(), self.groups.clone()));
-        before.is_none_or(|(catalog, groups)| !catalog.ptr_eq(&now) || groups != self.groups)
+        let before = seen.replace(SeenLeadership {
+            catalog: now.clone(),
+            groups: self.groups.clone(),
+        });
+        before.is_none_or(|it| !it.catalog.ptr_eq(&now) || it.groups != self.groups)
     }
 }
 
 impl Context {
-    /// The current leadership of this node, with the catalog of all accounts. Cheap.
+    /// Returns the current leadership of this node, with the catalog of all accounts. Cheap.
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         let status = self.log().status();

@@ -11,7 +11,7 @@ impl Context {
         catalog.recovery.at(catalog.version)
     }
 
-    /// The nonce of a receive without a name.
+    /// Draws the nonce for a receive that is not a named attempt.
     pub(crate) fn nonce(&self) -> u64 {
         self.recovery()
             .mark(self.entropy().number() & !Receive::AGAIN)

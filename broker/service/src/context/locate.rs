@@ -36,14 +36,14 @@ pub(crate) enum Binding {
 
 /// How long a request is retried.
 #[derive(Default)]
-struct Patience {
+struct RetryBudget {
     until: Option<Instant>,
     late_retries: u32,
 }
 
-impl Patience {
-    /// A change of the configuration is no wait for a move, so it gets a few retries even after a
-    /// slow group has used up the time.
+impl RetryBudget {
+    /// Returns whether to retry. A stale plan gets a few retries even after a slow group has used
+    /// up the time, because it is not caused by waiting for a move.
     fn allows_retry(&mut self, refusal: &Refusal) -> bool {
         const LATE_RETRIES_MAX: u32 = 3;
         let now = Instant::now();
@@ -71,7 +71,7 @@ impl Context {
         self.locate_as(name, Binding::Name, work)
     }
 
-    /// Makes this node's catalog know the partition of a sequence, if the queue has it.
+    /// Refreshes this node's catalog if it lacks the partition of `sequence`.
     pub(crate) async fn learn_partition(
         &self,
         name: &str,
@@ -98,7 +98,7 @@ impl Context {
         F: Future<Output = GroupResult<T>>,
     {
         let mut catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
-        let mut patience = Patience::default();
+        let mut budget = RetryBudget::default();
         let mut attempt = 0;
         loop {
             let begun = Instant::now();
@@ -134,9 +134,9 @@ impl Context {
             );
             if begun.elapsed() >= MOVE_MAX {
                 // The attempt was a long poll, not a wait for the move: reset the deadline.
-                (patience, attempt) = (Patience::default(), 0);
+                (budget, attempt) = (RetryBudget::default(), 0);
             }
-            if !may_be_elsewhere || !patience.allows_retry(&refusal) {
+            if !may_be_elsewhere || !budget.allows_retry(&refusal) {
                 return Err(refusal.into());
             }
             attempt += 1;
@@ -146,7 +146,7 @@ impl Context {
     }
 }
 
-/// The refusal `queue_moving` for the queue of this name.
+/// Returns the refusal `queue_moving` for the queue of this name.
 pub(crate) fn moving(name: &str) -> Refusal {
     Refusal::QueueMoving(name.to_owned().into())
 }
@@ -158,11 +158,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_raise_after_a_long_wait_is_retried() {
         let (moves, stale) = (moving("q"), Refusal::StalePlan(millrace_model::Revision(1)));
-        let mut patience = Patience::default();
-        assert!(patience.allows_retry(&moves));
+        let mut budget = RetryBudget::default();
+        assert!(budget.allows_retry(&moves));
         tokio::time::advance(MOVE_MAX).await;
-        assert!(patience.allows_retry(&stale));
-        assert!(!patience.allows_retry(&moves));
-        assert!((0..3).any(|_| !patience.allows_retry(&stale)));
+        assert!(budget.allows_retry(&stale));
+        assert!(!budget.allows_retry(&moves));
+        assert!((0..3).any(|_| !budget.allows_retry(&stale)));
     }
 }

@@ -1,4 +1,8 @@
 //! The context of a request: its account scope, and its access to the replicated log.
+//!
+//! Commands and queries of all parts of the service pass through here. A scoped context sees only
+//! its account's resources (`scope`), requests follow a queue that moves (`locate`), and deliveries
+//! to other groups keep their order (`fifo_order`) and their queues' limits (`vacancies`).
 
 mod catalog;
 pub(crate) mod commit;
@@ -57,7 +61,7 @@ struct Budgets {
     node: Arc<Node>,
     responses: MemoryBudget,
     request: Option<InFlightRequest>,
-    /// With the budgets that it has replaced, which keep the request counted.
+    /// The project, and the budgets that these replace. Holding those keeps the request counted.
     project: Option<(ProjectRecord, Arc<Budgets>)>,
 }
 
@@ -110,17 +114,19 @@ impl Context {
         Self { budgets, scope }
     }
 
-    /// This context with a response budget of its own, so that its slow readers delay no others.
+    /// Returns this context with a response budget of its own, so that its slow readers delay no
+    /// others.
     pub(crate) fn isolated(&self, response_bytes: usize) -> Self {
         self.with_budgets(MemoryBudget::new(response_bytes), None)
     }
 
-    /// This context for a request that counts against quotas until the last clone is dropped.
+    /// Returns this context for a request that counts against quotas until the last clone is
+    /// dropped.
     pub(crate) fn metered(&self, request: InFlightRequest) -> Self {
         self.with_budgets(self.responses().clone(), Some(request))
     }
 
-    /// This context for a request that writes a resource of a project.
+    /// Returns this context for a request that writes a resource of a project.
     pub(crate) fn for_project(&self, record: ProjectRecord) -> Self {
         let budgets = Arc::new(Budgets {
             node: Arc::clone(&self.budgets.node),
@@ -132,7 +138,7 @@ impl Context {
         Self { budgets, scope }
     }
 
-    /// The record that a put in this context stores.
+    /// Returns the project record that a put in this context stores.
     pub(crate) fn project(&self) -> Option<&ProjectRecord> {
         self.budgets.project.as_ref().map(|(record, _)| record)
     }
@@ -148,7 +154,7 @@ impl Context {
         Self { budgets, scope }
     }
 
-    /// This context scoped to an account, which need not exist.
+    /// Returns this context scoped to an account, which need not exist.
     pub(crate) fn within(&self, account: Account) -> Self {
         let scope = if account.is_default() {
             Scope::DefaultAccount
@@ -159,7 +165,7 @@ impl Context {
         Self { budgets, scope }
     }
 
-    /// This context for all accounts at once.
+    /// Returns this context for all accounts at once.
     pub(crate) fn unscoped(&self) -> Self {
         Self {
             budgets: Arc::clone(&self.budgets),
@@ -179,13 +185,13 @@ impl Context {
         }
     }
 
-    /// The account of the request; the default account if the context is unscoped.
+    /// Returns the account of the request; the default account if the context is unscoped.
     #[must_use]
     pub fn account(&self) -> Account {
         self.scope().map_or(Account::DEFAULT, AccountScope::account)
     }
 
-    /// The replicated log as the account sees it.
+    /// Returns the replicated log as the account sees it.
     pub(crate) fn log(&self) -> &dyn ReplicatedLog {
         match self.scope() {
             Some(scope) => scope,
@@ -193,7 +199,7 @@ impl Context {
         }
     }
 
-    /// The router as the account sees it.
+    /// Returns the router as the account sees it.
     pub(crate) fn router(&self) -> &dyn Router {
         match self.scope() {
             Some(scope) => scope,
@@ -201,7 +207,7 @@ impl Context {
         }
     }
 
-    /// The plugin versions that are part of the binary.
+    /// Returns the plugin versions that are part of the binary.
     pub(crate) fn shipped(&self) -> &'static [ShippedPlugin] {
         (self.node().shipped)()
     }
@@ -218,18 +224,19 @@ impl Context {
         }
     }
 
-    /// This node's copy of the catalog of all accounts.
+    /// Returns this node's copy of the catalog of all accounts.
     pub(crate) fn full_catalog(&self) -> Arc<Catalog> {
         self.node().log.catalog()
     }
 
-    /// The revision of the catalog at this node. Every effective change raises it.
+    /// Returns the revision of the catalog at this node. Every effective change raises it.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.full_catalog().revision
     }
 
-    /// The format version of the cluster, which determines the features that all nodes support.
+    /// Returns the format version of the cluster, which determines the features that all nodes
+    /// support.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         self.full_catalog().version
@@ -243,26 +250,26 @@ impl Context {
         Ok(self.node().log.cluster_tag().ok_or(Unavailable::NoQuorum)?)
     }
 
-    /// The number of this node.
+    /// Returns the number of this node.
     #[must_use]
     pub fn node_number(&self) -> u64 {
         self.node().log.status().node
     }
 
-    /// The node that this one forwards the topic's publishes to, if any.
+    /// Returns the node that this one forwards the topic's publishes to, if any.
     #[must_use]
     pub fn topic_leader(&self, topic: &Topic) -> Option<u64> {
         self.node().log.remote_leader(topic.group)
     }
 
-    /// The node that this one forwards the queue's requests to. Partitions have several.
+    /// Returns the node that this one forwards the queue's requests to. Partitions have several.
     #[must_use]
     pub fn queue_leader(&self, name: &str) -> Option<u64> {
         let queue = self.known_queue(name).filter(|it| !it.is_partitioned())?;
         self.node().log.remote_leader(queue.group)
     }
 
-    /// The version of the link with this full name, as far as this node knows.
+    /// Returns the version of the link with this full name, as far as this node knows.
     #[must_use]
     pub fn link_version(&self, name: &millrace_model::Name) -> Option<millrace_model::Revision> {
         Some(self.full_catalog().links.get(name)?.settings.version)
@@ -283,19 +290,19 @@ impl Context {
         ))
     }
 
-    /// The wall clock.
+    /// Returns the wall clock.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.node().clock
     }
 
-    /// The source of random numbers and ids.
+    /// Returns the source of random numbers and ids.
     #[must_use]
     pub fn entropy(&self) -> &Entropy {
         &self.node().entropy
     }
 
-    /// The memory budget for responses that clients have not read yet.
+    /// Returns the memory budget for responses that clients have not read yet.
     #[must_use]
     pub fn responses(&self) -> &MemoryBudget {
         &self.budgets.responses
@@ -327,9 +334,10 @@ impl Context {
     }
 
     fn payer(&self, account: Account) -> Payer {
-        match self.full_catalog().accounts.is_empty() {
-            true => Payer::Sole,
-            false => Payer::Shared(account),
+        if self.full_catalog().accounts.is_empty() {
+            Payer::Sole
+        } else {
+            Payer::Shared(account)
         }
     }
 
@@ -352,7 +360,7 @@ impl Context {
         self.node().stopping.send_replace(true);
     }
 
-    /// Whether [`Self::stop`] has been called.
+    /// Returns whether [`Self::stop`] has been called.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         *self.node().stopping.borrow()

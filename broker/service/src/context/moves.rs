@@ -1,4 +1,4 @@
-//! Requests that meet a topic or queue while it moves.
+//! Waits for topics and queues that are moving between groups.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::base::backoff::wait;
 use crate::base::error::ServiceError;
 
 impl Context {
-    /// Gives the move of a queue some time to end, for a request that sees only what has arrived.
+    /// Waits a limited time for a queue's move to end, for requests that miss entries in transit.
     pub(crate) async fn await_arrival(&self, queue: &str) -> Result<(), ServiceError> {
         let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
         loop {
@@ -29,8 +29,8 @@ impl Context {
         }
     }
 
-    /// A fresh catalog that the group of `topic` agrees with, for requests about the topic's
-    /// events, cursors, plugin state and parked lists. Waits while those are being copied.
+    /// Returns a fresh catalog that the group of `topic` has adopted, for requests about the
+    /// topic's events, cursors, plugin state and parked lists. Waits while those are being copied.
     pub(crate) async fn fresh_for_topic(&self, topic: &str) -> Result<Arc<Catalog>, ServiceError> {
         let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
         loop {
@@ -50,11 +50,12 @@ impl Context {
         }
     }
 
-    /// Whether the new group of a moving resource can decide on these keys: the old group has
-    /// frozen it, and knows none that the new one lacks.
+    /// Returns whether the new group of a moving resource can deduplicate these keys: the old group
+    /// has frozen the resource, and has no record of them that the new group lacks.
     pub(crate) async fn keys_have_arrived(
         &self,
-        (from, to): (GroupId, GroupId),
+        from: GroupId,
+        to: GroupId,
         scope: KeyScope,
         keys: Vec<DeduplicationKey>,
     ) -> Result<bool, ServiceError> {

@@ -19,12 +19,12 @@ impl<'a, S> Part<'a, S> {
         Self { context, state }
     }
 
-    /// This part in another context, such as that of another account.
+    /// Returns this part in another context, such as that of another account.
     pub(crate) fn with(self, context: &'a Context) -> Self {
         Self { context, ..self }
     }
 
-    /// An owned copy, for a task or stream that outlives the call.
+    /// Returns an owned copy, for a task or stream that outlives the call.
     pub(crate) fn owned(self) -> OwnedPart<S> {
         OwnedPart {
             context: self.context.clone(),

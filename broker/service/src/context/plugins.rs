@@ -7,8 +7,8 @@ use millrace_model::{Catalog, Name, PluginVersion, Refusal};
 use crate::{Context, ServiceError, ShippedPlugin};
 
 impl Context {
-    /// [`Self::fresh`] as it would be with all shipped versions stored. It is for checking a
-    /// request that may name one: plugins cannot run on events with this catalog.
+    /// Returns a fresh catalog with all shipped versions added. Use it only to check a request:
+    /// plugins cannot run on events with this catalog.
     ///
     /// # Errors
     /// As [`Self::fresh`].
@@ -37,7 +37,7 @@ impl Context {
         }
     }
 
-    /// The stored version with this name and number, or else the shipped one.
+    /// Returns the stored version with this name and number, or else the shipped one.
     ///
     /// # Errors
     /// `plugin_not_found`.
@@ -53,7 +53,7 @@ impl Context {
         found.ok_or_else(|| self.plugin_not_found(name, format!("{name}@{version}")))
     }
 
-    /// The error for the plugin or version `wanted`, which suggests a similar shipped version.
+    /// Builds the error for a missing plugin or version, and suggests a similar shipped version.
     pub(crate) fn plugin_not_found(&self, name: &Name, wanted: String) -> ServiceError {
         let error = ServiceError::from(Refusal::PluginNotFound(wanted));
         let Some(similar) = self
@@ -63,7 +63,7 @@ impl Context {
         else {
             return error;
         };
-        let mut declined = error.told();
+        let mut declined = error.to_declined();
         declined.detail = format!("{error}; the broker ships with {}", similar.label());
         Refusal::Declined(Box::new(declined)).into()
     }

@@ -29,12 +29,12 @@ use millrace_model::{
     TopicId, Unavailable,
 };
 
-/// The ledger and the router as one account has them.
+/// The replicated log and the router, restricted to one account.
 pub(crate) struct AccountScope {
     account: Account,
     log: Arc<dyn ReplicatedLog>,
     router: Arc<dyn Router>,
-    /// What the account saw last.
+    /// The account's view of the catalog, cached until the catalog changes.
     seen: Mutex<Arc<Catalog>>,
 }
 
@@ -56,7 +56,7 @@ impl AccountScope {
         self.account
     }
 
-    /// Gives a command full names. Refuses what names things of others.
+    /// Gives a command full names. Refuses one that names resources of another account.
     fn expand(&self, command: &mut CatalogCommand) -> Result<(), Refusal> {
         let expanded = self.account.expand(command);
         expanded.map_err(|foreign| Refusal::OtherAccount(foreign.to_string()))
@@ -87,7 +87,7 @@ impl AccountScope {
         logs
     }
 
-    /// The lines that plugins of the account wrote.
+    /// Keeps only the lines of the account's plugins, and shortens their names.
     fn own_lines(&self, log: &mut NodeLog) {
         let owner = |name: &str| Account::split(name).0.unwrap_or_default();
         log.lines.retain(|line| owner(&line.plugin) == self.account);
@@ -99,7 +99,7 @@ impl AccountScope {
         }
     }
 
-    /// The plugin version under its full name.
+    /// Returns the plugin version under its full name.
     fn full_version(&self, mut version: Arc<PluginVersion>) -> Arc<PluginVersion> {
         if !self.account.is_default() {
             let name = version.name.full(self.account);
@@ -125,7 +125,8 @@ impl AccountScope {
                 *route = Arc::clone(full);
             }
             for one in subscriptions {
-                // What is foreign here was authorized, and has its full name.
+                // Destinations in other accounts were authorized earlier, and already have full
+                // names.
                 let _ = self.account.expand(Arc::make_mut(one));
             }
         }
@@ -219,12 +220,12 @@ impl ReplicatedLog for AccountScope {
     }
 
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        let answered = self.log.query(group, query);
+        let queried = self.log.query(group, query);
         if self.account.is_default() {
-            return answered;
+            return queried;
         }
         Box::pin(async move {
-            let mut answer = answered.await?;
+            let mut answer = queried.await?;
             match &mut answer {
                 Answer::Peeked(entries) => entries
                     .iter_mut()

@@ -1,8 +1,9 @@
 //! Keeps commands within the limits of queues in other groups.
 //!
-//! A delivery that has entered an outbox can no longer be refused. So the command takes along the
-//! vacancies of such queues, and its response waits for its deliveries, which the next command then
-//! counts. Repairs through one node take turns; other concurrent commands see the same vacancy.
+//! A delivery that has entered an outbox can no longer be refused. So the command carries the free
+//! capacity (vacancy) of such queues, and its response waits for its deliveries, so that the next
+//! command counts them. Repairs through one node run one at a time; other concurrent commands see
+//! the same vacancy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,8 +38,9 @@ impl Context {
         guards
     }
 
-    /// The addressed queues whose limits group `home` may not know. For new events these are only
-    /// those that balancing keeps with their topics, and that a move has separated for now.
+    /// Returns the addressed queues whose limits group `home` may not know. For new events these
+    /// are only the queues that balancing keeps with their topics, and that a move has temporarily
+    /// separated.
     pub(super) fn bounded_elsewhere(
         &self,
         home: GroupId,
@@ -58,7 +60,7 @@ impl Context {
                 .is_some_and(|it| !it.is_partitioned());
             catalog.layout.balancing.is_some() && queue.is_limited() && is_whole
         };
-        let queues = addressed.iter().filter_map(|(id, ..)| catalog.queue(*id));
+        let queues = addressed.iter().filter_map(|it| catalog.queue(it.queue));
         queues
             .filter(|it| it.group != home || it.moving.is_some())
             .filter(|it| {
@@ -84,7 +86,8 @@ impl Context {
         }))
     }
 
-    /// `None` if the queue has been deleted.
+    /// Reads the vacancy of a queue, and returns it with the queue's id and name. `None` if the
+    /// queue has been deleted.
     async fn vacancy(
         &self,
         mut queue: Arc<Queue>,

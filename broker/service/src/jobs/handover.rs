@@ -1,5 +1,5 @@
-//! Ends the raise of a queue's partitions, once the old ones have nothing left of the keys that
-//! moved. Until then, events of those keys pass through their old partitions.
+//! Finishes an increase (raise) of a queue's partitions, once the old partitions have no messages
+//! left of the keys that moved. Until then, events of those keys pass through their old partitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +23,15 @@ impl Jobs<'_> {
     /// Watches the raised queues, while this node leads the catalog.
     pub fn run_handovers(self, supervisor: &Supervisor) {
         let context = self.context.unscoped();
-        supervisor.spawn_each("handovers", Stop::Cancel, raised, move |ids, _| {
+        supervisor.spawn_each("handovers", Stop::Cancel, raised_queues, move |ids, _| {
             run(context.clone(), ids)
         });
     }
 }
 
-/// The ids of the partitions of each raised queue. Another raise restarts its task.
-fn raised(leadership: &Leadership) -> BTreeMap<(QueueId, u32), Vec<QueueId>> {
+/// Returns the partition ids of each raised queue. The key includes their number, so that another
+/// raise restarts the task.
+fn raised_queues(leadership: &Leadership) -> BTreeMap<(QueueId, u32), Vec<QueueId>> {
     let catalog = &leadership.catalog;
     let ids = catalog
         .placement
@@ -54,7 +55,7 @@ async fn run(context: Context, ids: Vec<QueueId>) {
     join_all(
         ids[..ids.len() - 1]
             .iter()
-            .map(|id| handed_over(&context, *id, count)),
+            .map(|id| await_handover(&context, *id, count)),
     )
     .await;
     // Deliveries that were passed on must arrive before later ones take the direct route.
@@ -80,7 +81,7 @@ async fn run(context: Context, ids: Vec<QueueId>) {
     }
 }
 
-async fn handed_over(context: &Context, queue: QueueId, count: u32) {
+async fn await_handover(context: &Context, queue: QueueId, count: u32) {
     let mut from = Handover::Entries(0);
     loop {
         let Some(group) = context.full_catalog().queue(queue).map(|it| it.group) else {

@@ -10,18 +10,19 @@ use millrace_model::catalog::Queue;
 use millrace_model::log::command::{CatalogCommand, CloseIf, Expect};
 use millrace_model::{Query, QueueConfig, QueueId, Timestamp};
 
-use crate::catalog::detach::{leading_only_to, sources, unchanged};
+use crate::base::lookup::VersionedSubscription;
+use crate::catalog::detach::{exclusive_subscriptions, sources, unchanged};
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
 use crate::{Jobs, Leadership, Principal, ServiceError, Supervisor, Task};
 
-/// How often the node looks for queues whose time is over.
+/// How often the node checks for expired timers.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Pause before a queue that could not be deleted is looked at again, in milliseconds.
-const TRY_AGAIN_MS: u64 = 60_000;
+/// The pause before another attempt to delete a queue, in milliseconds.
+const RETRY_MS: u64 = 60_000;
 
-/// Each queue that can become idle, with the earliest time at which it may be.
+/// Each queue that can become idle, with the earliest time at which it may expire.
 type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
 
 impl Jobs<'_> {
@@ -31,7 +32,7 @@ impl Jobs<'_> {
         supervisor.spawn_while("idle_queues", is_wanted, self.owned(), run);
     }
 
-    /// Deletes a queue, or tells when its time is over.
+    /// Deletes a queue if it is idle. Returns the time at which to check it again.
     async fn end_if_idle(self, queue: &Queue, now: Timestamp) -> Result<Timestamp, ServiceError> {
         let query = Query::LastUse(queue.id);
         let used_at = self.context.read::<Timestamp>(queue.group, query);
@@ -49,16 +50,21 @@ impl Jobs<'_> {
         let expect =
             unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
         let sources = sources(&catalog, &queue.name);
-        let subscriptions = leading_only_to(&catalog, &queue.name);
+        let subscriptions = exclusive_subscriptions(&catalog, &queue.name);
         let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
-            return Ok(now.plus_ms(TRY_AGAIN_MS));
+            return Ok(now.plus_ms(RETRY_MS));
         };
         let idle = CloseIf::IdleFor(idle_ms(queue));
         let Some(closed) = self.catalog().close(&catalog, queue, idle).await?? else {
-            // A consumer came back. The next round reads when.
+            // A consumer has received meanwhile. The next round reads the time of that receive.
             return Ok(now);
         };
-        for (topic, name, version) in subscriptions {
+        for VersionedSubscription {
+            topic,
+            name,
+            version,
+        } in subscriptions
+        {
             let deletion = CatalogCommand::DeleteSubscription {
                 topic,
                 name,
@@ -75,7 +81,7 @@ impl Jobs<'_> {
             .await?;
         let seconds = queue.settings.config.idle_seconds;
         tracing::info!(queue = %queue.name, seconds, "deleted idle queue");
-        Ok(now.plus_ms(TRY_AGAIN_MS))
+        Ok(now.plus_ms(RETRY_MS))
     }
 }
 
@@ -90,20 +96,21 @@ async fn run(jobs: OwnedPart<JobsState>, task: Task) {
             *until = jobs.end_if_idle(queue, now).await.unwrap_or_else(|error| {
                 let (queue, code) = (&queue.name, error.code());
                 tracing::debug!(%queue, code, "cannot delete idle queue");
-                now.plus_ms(TRY_AGAIN_MS)
+                now.plus_ms(RETRY_MS)
             });
         }
     }
 }
 
-/// A queue with an endpoint is never idle: nothing is received while the endpoint is busy, away or
-/// paused, but the messages are still wanted. The same holds for a paused queue.
+/// Returns whether a queue can expire. A push queue cannot: nothing is received while its endpoint
+/// is busy, down or paused, but the messages are still needed. The same holds for a paused queue.
 fn can_be_idle(config: &QueueConfig) -> bool {
     config.idle_seconds.is_some() && config.push.is_none() && !config.paused
 }
 
-/// The timers of led queues. A timer restarts whenever the catalog has rewritten its queue. That
-/// includes a move there and back, since a move does not hand over the time of the last receive.
+/// Returns the timers of the queues that this node leads. A timer restarts whenever the catalog has
+/// rewritten its queue. That includes a move there and back, since a move does not transfer the
+/// time of the last receive.
 fn carried_over(timers: &Timers, leadership: &Leadership, now: Timestamp) -> Timers {
     let timer = |queue: Arc<Queue>| {
         let running = timers.get(&queue.id);

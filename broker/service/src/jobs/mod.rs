@@ -1,4 +1,8 @@
 //! Background work: cursors, schedules, redrives and the deletion of idle queues.
+//!
+//! Each job runs on the leader of the group that owns its data. Around a change of leader it can
+//! briefly run on two nodes, so its commands are idempotent, or conditional on a version or
+//! position.
 
 pub(crate) mod cursor;
 mod handover;

@@ -7,17 +7,17 @@ use millrace_model::{Name, Query, Refusal, limit};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::messaging::dead_letters::to_same_kind;
+use crate::messaging::dead_letters::check_same_kind;
 use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
 
-/// The order for a redrive that goes on by itself.
+/// The parameters of a redrive that runs in the background.
 #[derive(Clone, Debug)]
-pub struct RedriveOrder {
-    /// Where the dead letters go, in place of the queues that they came from.
+pub struct BackgroundRedrive {
+    /// The queue to move the dead letters to. By default each returns to its source queue.
     pub to: Option<Name>,
-    /// Most messages a second.
+    /// The maximum number of messages per second.
     pub per_second: Option<u32>,
-    /// Most messages.
+    /// The maximum number of messages in total.
     pub max: Option<u64>,
 }
 
@@ -32,27 +32,32 @@ impl Jobs<'_> {
         self,
         principal: Principal,
         queue: &str,
-        order: &RedriveOrder,
+        request: &BackgroundRedrive,
         key: Option<IdempotencyKey>,
     ) -> Result<RedriveTask, ServiceError> {
         self.auth()
             .authorize(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        if let Some(to) = &order.to {
+        if let Some(to) = &request.to {
             self.messaging()
                 .authorize_moving(principal, queue, to)
                 .await?;
         }
-        let most = limit::REDRIVES_PER_SECOND_MAX.into();
-        ServiceError::check_range("/per_second", order.per_second.unwrap_or(1).into(), 1, most)?;
-        ServiceError::check_range("/max", order.max.unwrap_or(1), 1, u64::MAX)?;
+        let rate_max = limit::REDRIVES_PER_SECOND_MAX.into();
+        ServiceError::check_range(
+            "/per_second",
+            request.per_second.unwrap_or(1).into(),
+            1,
+            rate_max,
+        )?;
+        ServiceError::check_range("/max", request.max.unwrap_or(1), 1, u64::MAX)?;
         self.auth()
             .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
         let catalog = self.context.fresh().await?;
-        if let Some((from, to)) = catalog.queues.get(queue).zip(order.to.as_ref()) {
-            // A request that will be refused moves nothing.
-            to_same_kind(from, lookup::queue(&catalog, to.as_str())?)?;
+        if let Some((from, to)) = catalog.queues.get(queue).zip(request.to.as_ref()) {
+            // Check first, so that a request which will be refused moves no queue.
+            check_same_kind(from, lookup::queue(&catalog, to.as_str())?)?;
             let tasks = self.redrives(Principal::BROKER, queue).await?;
             // The first call may only wait for a move that is under way.
             for _ in 0..2 {
@@ -61,15 +66,15 @@ impl Jobs<'_> {
                 }
             }
         }
-        if order.to.is_none() {
+        if request.to.is_none() {
             self.messaging().check_paced_redrive(queue)?;
         }
         let started = self.context.locate(queue, |catalog, queue| async move {
-            let to = order.to.as_ref();
+            let to = request.to.as_ref();
             let to = to.map(|name| lookup::queue(&catalog, name.as_str()));
             let to = to.transpose()?;
             if let Some(to) = to {
-                to_same_kind(&queue, to)?;
+                check_same_kind(&queue, to)?;
             }
             if let Some(far) = to.filter(|to| to.group != queue.group) {
                 let reason = format!(
@@ -82,8 +87,8 @@ impl Jobs<'_> {
             let start = StartRedrive {
                 queue: queue.id,
                 to: to.map(|to| (to.id, to.name.clone())),
-                per_second: order.per_second,
-                max: order.max,
+                per_second: request.per_second,
+                max: request.max,
             };
             self.context.commit_once(&queue, key, start).await
         });
@@ -96,7 +101,7 @@ impl Jobs<'_> {
         }
     }
 
-    /// Cancels a redrive. What has moved stays where it is.
+    /// Cancels a redrive. Messages that it has moved stay where they are.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `redrive_not_found`, `queue_moving`, or an availability
@@ -120,7 +125,7 @@ impl Jobs<'_> {
         stopped.await
     }
 
-    /// The last redrives of a queue, the oldest first.
+    /// Lists the recent redrives of a queue, oldest first.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `queue_moving`, or an availability error.
@@ -138,7 +143,7 @@ impl Jobs<'_> {
         found.await
     }
 
-    /// One of them.
+    /// Returns the redrive with this id.
     ///
     /// # Errors
     /// As [`Self::redrives`], and `redrive_not_found`.

@@ -25,15 +25,16 @@ use crate::{
 };
 use resume::key;
 
-/// Longest sleep: the clock of the system may be set meanwhile.
+/// The longest sleep, since the system clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// How long the node tries to publish an event that fails: at least until the next one is due,
-/// within these bounds, in milliseconds.
-const TRIED_MS: (u64, u64) = (60_000, 3_600_000);
+/// A failing event is retried until the next one is due, but for no less than this and no longer
+/// than [`RETRY_MS_MAX`].
+const RETRY_MS_MIN: u64 = 60_000;
+const RETRY_MS_MAX: u64 = 3_600_000;
 
-/// How much longer the key of an event is remembered than it may be needed, in milliseconds.
-const REMEMBERED_MORE_MS: u64 = 3_600_000;
+/// How much longer than necessary the idempotency key of an event is stored, in milliseconds.
+const KEY_MARGIN_MS: u64 = 3_600_000;
 
 impl Jobs<'_> {
     /// Publishes the events of all schedules while this node leads the catalog.
@@ -118,7 +119,7 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: 
     let (mut done, began) = (schedule.settings.updated_at, jobs.context.clock().now());
     loop {
         let now = jobs.context.clock().now();
-        if let Some(at) = times.owed(config.missed, done, now) {
+        if let Some(at) = times.next_due(config.missed, done, now) {
             let accepted = jobs.last_accepted(&schedule, &times, at, began).await;
             if accepted.is_none() {
                 publish_one(jobs, &schedule, &times, at, &task).await;
@@ -134,7 +135,7 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: 
     }
 }
 
-/// Publishes one event, again and again until it is accepted or it is time to give up.
+/// Publishes one event, and retries until it is accepted or the deadline has passed.
 async fn publish_one(
     jobs: Jobs<'_>,
     schedule: &Schedule,
@@ -143,7 +144,7 @@ async fn publish_one(
     task: &Task,
 ) {
     let next = times.after(at);
-    let until_next = next.map_or(TRIED_MS.1, |next| next.since(at));
+    let until_next = next.map_or(RETRY_MS_MAX, |next| next.since(at));
     // How far back a new leader looks for missed events.
     let back = match schedule.settings.config.missed {
         Missed::All | Missed::One if next.is_none() => LAST_MISSED_MS,
@@ -152,34 +153,34 @@ async fn publish_one(
     };
     let options = Options {
         deduplication: Some(key(&schedule.name, at)),
-        window_ms: Some(until_next.max(back) + REMEMBERED_MORE_MS),
+        window_ms: Some(until_next.max(back) + KEY_MARGIN_MS),
         ..Options::default()
     };
-    // From now on: an event that was missed may be hours late already.
+    // Count from now, since a missed event may be hours late already.
     let now = jobs.context.clock().now();
-    let until = now.plus_ms(until_next.clamp(TRIED_MS.0, TRIED_MS.1));
-    // Nodes that are away are no reason to lose an event that shall not be missed.
+    let until = now.plus_ms(until_next.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
+    // If missed events are to be made up for, outlast an outage of the cluster too.
     let until_reached = match schedule.settings.config.missed {
         Missed::All => until.max(now.plus_ms(MISSED_MS)),
         Missed::One => until.max(now.plus_ms(until_next)),
         Missed::Skip => until,
     };
     let mut pause = Duration::from_millis(100);
-    let mut is_told = false;
-    while let Err(denied) = task
+    let mut has_logged = false;
+    while let Err(error) = task
         .catch_panic(jobs.publish_due(schedule, at, options))
         .await
     {
-        // While there is no leader, all schedules wait, and other lines tell why.
-        let is_away = matches!(denied, ServiceError::Unavailable(_));
-        if !is_told && !is_away {
-            let (schedule, code) = (&schedule.name, denied.code());
-            tracing::warn!(%schedule, %at, code, %denied, "scheduled event was rejected; retrying");
-            is_told = true;
+        // An outage affects all schedules, and is logged elsewhere.
+        let is_unavailable = matches!(error, ServiceError::Unavailable(_));
+        if !has_logged && !is_unavailable {
+            let (schedule, code) = (&schedule.name, error.code());
+            tracing::warn!(%schedule, %at, code, %error, "scheduled event was rejected; retrying");
+            has_logged = true;
         }
-        if jobs.context.clock().now() >= if is_away { until_reached } else { until } {
-            let (schedule, code) = (&schedule.name, denied.code());
-            tracing::warn!(%schedule, %at, code, %denied, "gave up on a scheduled event");
+        if jobs.context.clock().now() >= if is_unavailable { until_reached } else { until } {
+            let (schedule, code) = (&schedule.name, error.code());
+            tracing::warn!(%schedule, %at, code, %error, "gave up on a scheduled event");
             return jobs.state.metrics.scheduled(false);
         }
         tokio::time::sleep(pause).await;

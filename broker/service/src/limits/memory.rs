@@ -180,7 +180,7 @@ pub struct Listed<T> {
 }
 
 /// Estimate of the memory that an answer takes: the events at `places`, and the fields around them.
-pub(crate) fn answer_bytes(places: impl Iterator<Item = PayloadRef>) -> usize {
+pub(crate) fn response_bytes(places: impl Iterator<Item = PayloadRef>) -> usize {
     /// Bytes of one item beside its event: names, receipt and times.
     const FRAME_BYTES: usize = 512;
     let bytes = places.map(|place| place.len as usize + FRAME_BYTES);
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_an_answer_takes_comes_back_when_its_text_is_gone() {
+    async fn a_responses_memory_is_released_with_its_body() {
         let budget = MemoryBudget::new(10 * UNIT_BYTES);
         let holder = Holder::account(millrace_model::Account::DEFAULT);
         let all = budget

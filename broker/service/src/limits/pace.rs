@@ -53,7 +53,7 @@ impl Pace {
 
     /// How many may go now, at least one: asked when [`Pace::ready`].
     #[must_use]
-    pub fn room(&self) -> u32 {
+    pub fn allowance(&self) -> u32 {
         let Some(interval) = self.interval else {
             return u32::MAX;
         };
@@ -87,11 +87,11 @@ mod tests {
         let (began, mut pace, mut sent) = (Instant::now(), Pace::new(Some(50.0)), 0);
         while began.elapsed() < Duration::from_secs(10) {
             pace.ready().await;
-            let now = pace.room().min(20);
+            let now = pace.allowance().min(20);
             pace.spend(now);
             sent += now;
         }
         assert!((490..=510).contains(&sent), "{sent}");
-        assert_eq!(Pace::new(None).room(), u32::MAX);
+        assert_eq!(Pace::new(None).allowance(), u32::MAX);
     }
 }

@@ -65,10 +65,10 @@ pub(crate) fn of_account(catalog: &Catalog, account: Account) -> Option<(Holder,
 
 /// How much of its limits each holder has used.
 #[derive(Debug, Default)]
-pub(crate) struct Quotas(Mutex<Used>);
+pub(crate) struct Quotas(Mutex<UsageByHolder>);
 
 #[derive(Debug, Default)]
-struct Used(BTreeMap<Holder, Usage>);
+struct UsageByHolder(BTreeMap<Holder, Usage>);
 
 #[derive(Debug, Default)]
 struct Usage {
@@ -143,7 +143,7 @@ impl Quotas {
     }
 }
 
-impl Used {
+impl UsageByHolder {
     fn of(&mut self, holder: &Holder) -> &mut Usage {
         if !self.0.contains_key(holder) && self.0.len().is_multiple_of(SWEEP_EVERY) {
             self.0.retain(|_, usage| !usage.is_idle());

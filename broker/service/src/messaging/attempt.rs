@@ -10,19 +10,18 @@ use crate::context::commit::GroupResult;
 use crate::messaging::event::key_of;
 use crate::{Messaging, ServiceError};
 
-/// The name that a client gives a receive, to ask the same again.
+/// A client's name for a receive, with which it can repeat the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempt(pub(crate) u64);
 
 impl Attempt {
-    /// The attempt of this name.
+    /// Derives the attempt's nonce from its name.
     ///
     /// # Errors
-    /// `out_of_range` when it has no character, or more than
-    /// [`limit::ATTEMPT_BYTES_MAX`] bytes.
+    /// `out_of_range` if the name is empty, or longer than [`limit::ATTEMPT_BYTES_MAX`] bytes.
     pub fn new(name: &str) -> Result<Self, ServiceError> {
-        let most = limit::ATTEMPT_BYTES_MAX as u64;
-        ServiceError::check_range("/attempt", name.len() as u64, 1, most)?;
+        let max = limit::ATTEMPT_BYTES_MAX as u64;
+        ServiceError::check_range("/attempt", name.len() as u64, 1, max)?;
         let key = key_of("attempt", name.as_bytes()).key;
         let nonce = u64::from_be_bytes(std::array::from_fn(|at| key[at]));
         Ok(Self(nonce | Receive::AGAIN))
@@ -30,16 +29,19 @@ impl Attempt {
 }
 
 impl Messaging<'_> {
-    /// What an earlier request of the same attempt has leased and nobody has settled. The leases
-    /// begin anew.
-    pub(crate) async fn leased_before(
+    /// Returns the messages that an earlier request of the same attempt leased and that are still
+    /// unsettled, and restarts their leases.
+    pub(crate) async fn renew_earlier_leases(
         self,
         queue: &Queue,
         receive: Receive,
     ) -> GroupResult<Vec<Message>> {
         let mut found = Ok(Ok(Vec::new()));
         for index in 0..queue.partition_count() {
-            found = match self.leased_in(queue.partition(index), receive).await {
+            found = match self
+                .renew_in_partition(queue.partition(index), receive)
+                .await
+            {
                 // The leases of an unavailable partition expire, and the others keep serving.
                 Err(_) if queue.is_partitioned() => continue,
                 leased => leased,
@@ -51,20 +53,24 @@ impl Messaging<'_> {
         found
     }
 
-    async fn leased_in(self, queue: &Queue, receive: Receive) -> GroupResult<Vec<Message>> {
+    async fn renew_in_partition(
+        self,
+        queue: &Queue,
+        receive: Receive,
+    ) -> GroupResult<Vec<Message>> {
         let leases = match self.leases_of(queue, receive.nonce).await? {
             Ok(leases) if !leases.is_empty() => leases,
-            answer => return Ok(answer.map(|_| Vec::new())),
+            outcome => return Ok(outcome.map(|_| Vec::new())),
         };
-        let own = u64::from(queue.settings.config.visibility_seconds) * 1_000;
-        let visibility_ms = receive.visibility_ms.unwrap_or(own);
+        let default_ms = u64::from(queue.settings.config.visibility_seconds) * 1_000;
+        let visibility_ms = receive.visibility_ms.unwrap_or(default_ms);
         let receipts = leases.iter().map(|lease| lease.receipt);
         let extend = Settle::all(queue.id, receipts, SettleVerb::Extend { visibility_ms });
         if let Err(refusal) = self.context.commit_bare(queue.group, extend).await? {
             return Ok(Err(refusal));
         }
         let leases = self.leases_of(queue, receive.nonce).await?;
-        Ok(leases.map(without_events))
+        Ok(leases.map(to_unread_messages))
     }
 
     async fn leases_of(self, queue: &Queue, nonce: u64) -> GroupResult<Vec<Lease>> {
@@ -74,8 +80,8 @@ impl Messaging<'_> {
     }
 }
 
-/// Messages whose events are still to be read.
-pub(crate) fn without_events(leases: Vec<Lease>) -> Vec<Message> {
+/// Wraps leases in messages whose events have not been read yet.
+pub(crate) fn to_unread_messages(leases: Vec<Lease>) -> Vec<Message> {
     let message = |lease| Message {
         lease,
         event: bytes::Bytes::new(),

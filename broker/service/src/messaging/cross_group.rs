@@ -3,7 +3,7 @@
 use millrace_model::log::command::{Delivery, Elsewhere, Park};
 use millrace_model::{Catalog, GroupId};
 
-/// The destinations outside group `home`, given the deliveries and parks of each event.
+/// Returns the destinations outside group `home`, given the deliveries and parks of each event.
 pub(crate) fn elsewhere<'a>(
     catalog: &Catalog,
     home: GroupId,

@@ -10,17 +10,17 @@ use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
 use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
-/// Which dead letters move, and where to.
+/// The destination and size of a redrive.
 #[derive(Clone, Debug)]
 pub struct RedriveRequest {
-    /// Where to, in place of the queues that the dead letters came from.
+    /// The queue to move the dead letters to. By default each returns to its source queue.
     pub to: Option<Name>,
-    /// Most messages.
+    /// The maximum number of messages to move.
     pub max: u32,
 }
 
 impl Messaging<'_> {
-    /// Moves dead letters of a queue back: how many.
+    /// Moves dead letters out of a queue, and returns their number.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `cannot_redrive`, `kinds_differ`,
@@ -41,8 +41,8 @@ impl Messaging<'_> {
         self.auth()
             .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
-        let most = limit::REDRIVE_MESSAGES_MAX;
-        ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
+        let max = limit::REDRIVE_MESSAGES_MAX;
+        ServiceError::check_range("/max", request.max.into(), 1, max.into())?;
         self.context.await_arrival(queue).await?;
         // Each step is bounded, and may find only entries that have to stay.
         let (mut moved, mut cursor, mut is_repeat) = (0, None, false);
@@ -53,7 +53,7 @@ impl Messaging<'_> {
             let (count, has_more);
             (count, has_more, cursor) = match step.await? {
                 Execution::First(step) => (step.moved, step.next.is_some(), step.next),
-                // The cursor is not remembered: a step that is still to do starts at the front.
+                // The record of a step has no cursor, so the next new step starts at the front.
                 Execution::Repeat(record) => {
                     is_repeat = true;
                     let [moved, has_more] = numbers(&record)?;
@@ -96,8 +96,8 @@ impl Messaging<'_> {
         step.await
     }
 
-    /// Refuses whoever may not have messages of a queue moved to another one that he chooses: he
-    /// could read them there.
+    /// Authorizes moving a queue's messages to `to`. The caller could read them there, so it needs
+    /// the right to receive from the source.
     pub(crate) async fn authorize_moving(
         self,
         principal: Principal,
@@ -141,7 +141,7 @@ impl Messaging<'_> {
         Ok(total)
     }
 
-    /// Deletes one message that no consumer has.
+    /// Deletes one message that is not leased.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `message_not_found`, `message_leased`, `queue_moving`, or
@@ -180,7 +180,7 @@ pub(super) fn command(
     let to = to.map(|name| lookup::queue(catalog, name.as_str()));
     let to = to.transpose()?;
     if let Some(to) = to {
-        to_same_kind(queue, to)?;
+        check_same_kind(queue, to)?;
     }
     // Like deliveries, messages for a moving queue go to its old group, which forwards them. If the
     // old group is this one, they go to the new group.
@@ -198,8 +198,8 @@ pub(super) fn command(
     })
 }
 
-/// Refuses to redrive from one kind of queue to another, or out of partitions.
-pub(crate) fn to_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
+/// Refuses a redrive between queues of different kinds, or out of a partitioned queue.
+pub(crate) fn check_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceError> {
     if from.is_partitioned() {
         return Err(Refusal::CannotRedrive(format!(
             "queue {:?} has `partitions`, and cannot be redriven",

@@ -16,31 +16,30 @@ use crate::ServiceError;
 /// An event of a request, and its size when it was published.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    /// The event. What is added to it later does not count.
+    /// The event. Attributes that are added after construction do not count towards its size.
     pub event: Event,
     bytes: usize,
-    /// What counts towards rates. It is more than `bytes` if the size check allows for additions.
+    /// The bytes that count towards rate limits. More than `bytes` for events of a link.
     charged: usize,
 }
 
-/// Why one event of a request is refused, with the id of the event if it has one.
+/// An event of a request that was refused.
 #[derive(Clone, Debug)]
 pub struct Refused {
-    /// The id of the event.
+    /// The id of the event, if it could be read.
     pub id: Option<String>,
-    /// Why.
-    pub denied: ServiceError,
+    /// The reason for the refusal.
+    pub error: ServiceError,
 }
 
-/// What is asked for beside the events of a request.
+/// The options of a publish or send.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// A key under which the request is accepted once, digested with the request.
+    /// The idempotency key, with a digest of the request.
     pub deduplication: Option<DeduplicationKey>,
     /// The half of the key's digest that is never stored, if the key is a client's.
     pub key_secret: Option<[u8; 16]>,
-    /// How long the key is remembered, in milliseconds; as long as the topic or queue says when
-    /// absent.
+    /// How long the key is stored, in milliseconds. Defaults to the window of the topic or queue.
     pub window_ms: Option<u64>,
     /// How long the events are delayed, in milliseconds.
     pub delay_ms: Option<u64>,
@@ -51,17 +50,16 @@ pub struct Options {
 /// How a topic or queue recognizes duplicate events.
 #[derive(Clone, Copy)]
 pub(crate) struct DeduplicationRules {
-    /// For how long, in milliseconds; 0 is not at all.
+    /// The deduplication window, in milliseconds. 0 turns deduplication off.
     pub(crate) window_ms: u64,
-    /// Whether an event without a deduplication id is known by its data.
+    /// Whether an event without a deduplication id is identified by its data.
     by_content: bool,
-    /// Whether an event is known among those of its `partitionkey` alone.
+    /// Whether only events with the same `partitionkey` can be duplicates of each other.
     by_key: bool,
 }
 
 impl DeduplicationRules {
-    /// How a queue recognizes duplicates.
-    pub(crate) fn of_queue(config: &QueueConfig) -> Self {
+    pub(crate) fn for_queue(config: &QueueConfig) -> Self {
         Self {
             window_ms: config.deduplication_seconds * 1_000,
             by_content: config.content_deduplication,
@@ -69,8 +67,7 @@ impl DeduplicationRules {
         }
     }
 
-    /// How a topic recognizes duplicates.
-    pub(crate) fn of_topic(config: &TopicConfig) -> Self {
+    pub(crate) fn for_topic(config: &TopicConfig) -> Self {
         Self {
             window_ms: config.deduplication_seconds * 1_000,
             by_content: config.content_deduplication,
@@ -78,8 +75,7 @@ impl DeduplicationRules {
         }
     }
 
-    /// The key of an event: apart from those of requests, and the same whatever else the event
-    /// holds.
+    /// Returns the deduplication key of an event. It never collides with an idempotency key.
     fn key(self, event: &Event) -> Option<DeduplicationKey> {
         let key = |id: &[u8]| match event.partition_key().filter(|_| self.by_key) {
             Some(own) => key_of("event of a key", &[own.as_bytes(), b"\n", id].concat()),
@@ -90,7 +86,7 @@ impl DeduplicationRules {
             Some(id) => Some(key(id.as_bytes())),
             None if !self.by_content => None,
             None => {
-                // Events without data have nothing to be known by.
+                // Events without data would all be duplicates of each other.
                 let data = event.data.bytes();
                 (!data.is_empty()).then(|| key(&content_id(&data)))
             }
@@ -99,11 +95,11 @@ impl DeduplicationRules {
 }
 
 impl Options {
-    /// The options of one event. The event's own attributes win over the options of its request.
-    pub(crate) fn of(self, event: &Event, known: DeduplicationRules) -> EventOptions {
-        let window_ms = known.window_ms;
+    /// Returns the options of one event. Its attributes override the options of its request.
+    pub(crate) fn of(self, event: &Event, rules: DeduplicationRules) -> EventOptions {
+        let window_ms = rules.window_ms;
         // Events that the broker publishes under its own key are not deduplicated by content or id.
-        let key = known.key(event).filter(|_| self.window_ms.is_none());
+        let key = rules.key(event).filter(|_| self.window_ms.is_none());
         EventOptions {
             delay_ms: self.delay_ms,
             once: key.map(|key| EventDeduplication { key, window_ms }),
@@ -112,7 +108,7 @@ impl Options {
     }
 }
 
-/// A key that differs from those of clients: they name no kind.
+/// Derives a key for the broker's own use. The `kind` prefix keeps it apart from clients' keys.
 pub(crate) fn key_of(kind: &str, text: &[u8]) -> DeduplicationKey {
     let digest = digest::of(&[kind.as_bytes(), b"\n", text].concat());
     DeduplicationKey {
@@ -121,39 +117,39 @@ pub(crate) fn key_of(kind: &str, text: &[u8]) -> DeduplicationKey {
     }
 }
 
-/// The deduplication id that SQS gives data without one: SHA-256 in hex digits. So an event without
-/// an id and one with this id are duplicates.
+/// Returns the deduplication id that SQS derives from the data: its SHA-256 in hex. An event
+/// without an id is thus a duplicate of one that has this id.
 fn content_id(data: &[u8]) -> Vec<u8> {
     let digest = <[u8; 32]>::from(Sha256::digest(data));
     digest::Digest(digest).to_string().into_bytes()
 }
 
-/// An event that may go on, with its stored form.
+/// An event that has passed the checks, with its stored form.
 #[derive(Debug)]
 pub(crate) struct CheckedEvent {
     pub(crate) event: Event,
     pub(crate) stored: Bytes,
-    /// Its size as it was published.
+    /// The size of the event as published, in bytes.
     pub(crate) bytes: usize,
 }
 
 impl From<ServiceError> for Refused {
-    fn from(denied: ServiceError) -> Self {
-        Self { id: None, denied }
+    fn from(error: ServiceError) -> Self {
+        Self { id: None, error }
     }
 }
 
 impl Incoming {
-    /// An event as it was read.
+    /// Wraps a decoded event, and measures its size.
     #[must_use]
     pub fn new(event: Event) -> Self {
         let bytes = published_bytes(&event);
-        Self::of_size(event, bytes)
+        Self::with_size(event, bytes)
     }
 
-    /// An event that counts as so many bytes: other protocols do not count what they add.
+    /// Wraps an event with a given size, for protocols whose added attributes must not count.
     #[must_use]
-    pub fn of_size(event: Event, bytes: usize) -> Self {
+    pub fn with_size(event: Event, bytes: usize) -> Self {
         Self {
             event,
             bytes,
@@ -161,9 +157,9 @@ impl Incoming {
         }
     }
 
-    /// An event that another broker has accepted. Its encoding does not count towards its size, nor
-    /// do the attributes that brokers and protocols have added since. One from a queue may be an
-    /// SNS notification, whose envelope is such an addition.
+    /// Wraps an event that another broker has accepted. Its size excludes its encoding, and the
+    /// attributes that brokers and protocols have added since. An event from a queue may be an SNS
+    /// notification, whose envelope is excluded too.
     pub(crate) fn linked(event: Event, is_from_queue: bool) -> Self {
         const ADDED_BYTES_MAX: usize = 2_048;
         let charged = content_bytes(&event);
@@ -180,18 +176,18 @@ impl Incoming {
         }
     }
 
-    /// The bytes that count towards `bytes_per_second`.
+    /// Returns the bytes that count towards `bytes_per_second`.
     pub(crate) fn charged(&self) -> usize {
         self.charged
     }
 
-    /// The size of the event when it was published, in bytes.
+    /// Returns the size of the event when it was published, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The event, if it has what a queue of this kind asks for.
-    pub(crate) fn fits(self, kind: QueueKind) -> Result<Self, Refused> {
+    /// Refuses an event without a `partitionkey` if the queue is a FIFO queue.
+    pub(crate) fn check_kind(self, kind: QueueKind) -> Result<Self, Refused> {
         match kind {
             QueueKind::Fifo if self.event.partition_key().is_none() => {
                 Err(refused(self.event, missing_key()))
@@ -200,29 +196,30 @@ impl Incoming {
         }
     }
 
-    /// The event, if the queue still has it when its delay ends. `delay_ms` is that of its request.
-    pub(crate) fn in_time(
+    /// Refuses an event that would expire before its delay ends. `delay_ms` is the request's delay.
+    pub(crate) fn check_delay(
         self,
         queue: &Queue,
-        (now, delay_ms): (Timestamp, Option<u64>),
+        now: Timestamp,
+        delay_ms: Option<u64>,
     ) -> Result<Self, Refused> {
         let own = self.event.deliver_at().map(|at| at.since(now));
-        match outlives(queue, own.or(delay_ms)) {
-            Some(denied) => Err(refused(self.event, denied)),
+        match expiry_error(queue, own.or(delay_ms)) {
+            Some(error) => Err(refused(self.event, error)),
             None => Ok(self),
         }
     }
 
-    /// The event in its stored form, if a topic takes it.
-    pub(crate) fn checked_for_topic(self, topic: &TopicConfig) -> Result<CheckedEvent, Refused> {
+    /// Checks the topic's key and size rules, and encodes the event for storage.
+    pub(crate) fn check_for_topic(self, topic: &TopicConfig) -> Result<CheckedEvent, Refused> {
         if topic.key_required && self.event.partition_key().is_none() {
             return Err(refused(self.event, missing_key()));
         }
-        self.taken(topic.event_bytes_max())
+        self.check_size(topic.event_bytes_max())
     }
 
-    /// The event in its stored form, if it is no larger than allowed.
-    pub(crate) fn taken(self, bytes_max: usize) -> Result<CheckedEvent, Refused> {
+    /// Checks the size of the event, and encodes it for storage.
+    pub(crate) fn check_size(self, bytes_max: usize) -> Result<CheckedEvent, Refused> {
         let Self {
             mut event, bytes, ..
         } = self;
@@ -239,8 +236,8 @@ impl Incoming {
             stored = event.stored();
         }
         if stored.len() > limit::STORED_EVENT_BYTES_MAX {
-            let denied = too_large(stored.len(), limit::STORED_EVENT_BYTES_MAX);
-            return Err(refused(event, denied));
+            let error = too_large(stored.len(), limit::STORED_EVENT_BYTES_MAX);
+            return Err(refused(event, error));
         }
         Ok(CheckedEvent {
             event,
@@ -250,22 +247,21 @@ impl Incoming {
     }
 }
 
-fn refused(event: Event, denied: ServiceError) -> Refused {
+fn refused(event: Event, error: ServiceError) -> Refused {
     Refused {
         id: Some(event.id),
-        denied,
+        error,
     }
 }
 
-/// An event has no key, where events with one key are kept in order.
+/// Builds the error for an event that lacks a required `partitionkey`.
 pub(crate) fn missing_key() -> ServiceError {
     let detail = "events are ordered by key here: set `partitionkey`";
     ServiceError::problem("/partitionkey", "missing_partition_key", detail)
 }
 
-/// Why an event with this delay cannot go to a queue: the queue would drop it before anybody could
-/// receive it.
-pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceError> {
+/// Returns an error if the queue's retention would drop an event before this delay ends.
+pub(crate) fn expiry_error(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceError> {
     let kept = queue.settings.config.retention_seconds?;
     if !queue.drops_before(delay_ms?) {
         return None;
@@ -278,13 +274,13 @@ pub(crate) fn outlives(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceEr
     Some(ServiceError::problem("/deliverat", "out_of_range", detail))
 }
 
-/// The refusal of an event that has `bytes` bytes, where the limit is `most`.
-pub(crate) fn too_large(bytes: usize, most: usize) -> ServiceError {
-    let detail = format!("the event has {bytes} bytes, but the limit is {most}");
+/// Builds the error for an event of `bytes` bytes, where the limit is `max`.
+pub(crate) fn too_large(bytes: usize, max: usize) -> ServiceError {
+    let detail = format!("the event has {bytes} bytes, but the limit is {max}");
     ServiceError::problem("", "message_too_large", detail)
 }
 
-/// The size of an event as it was published: the JSON text, or attributes and data.
+/// Returns the published size of an event: that of its JSON text, or of its attributes and data.
 fn published_bytes(event: &Event) -> usize {
     event
         .text

@@ -21,7 +21,7 @@ use millrace_model::{
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::messaging::event::{key_of, outlives, too_large};
+use crate::messaging::event::{expiry_error, key_of, too_large};
 use crate::{Incoming, Messaging, ParkedList, Principal, ServiceError};
 
 /// The longest name of an origin, in bytes.
@@ -30,7 +30,7 @@ const ORIGIN_BYTES_MAX: u64 = 1_024;
 /// The id of a dead letter's queue that does not exist here. A redrive needs `to` for it.
 pub(crate) const NO_QUEUE: QueueId = QueueId(u32::MAX);
 
-/// One item of an origin, as a protocol has read it.
+/// One message or parked event of an origin, as decoded from the request.
 #[derive(Debug)]
 pub struct ImportEntry<T> {
     /// Its sequence in the origin. The sequences of a request ascend, from 1.
@@ -48,7 +48,8 @@ pub struct MessageState {
     pub deliver_at: Option<Timestamp>,
     /// When its lease ends.
     pub leased_until: Option<Timestamp>,
-    /// Where it died, if it is a dead letter. The service looks up `queue` by `name`.
+    /// Where the message became a dead letter, if it is one. The service looks up `queue` by
+    /// `name`.
     pub letter: Option<DeadLetterOrigin>,
 }
 
@@ -59,7 +60,7 @@ pub struct ParkedState {
     pub parked_at: Timestamp,
     /// The stable code of the reason.
     pub code: String,
-    /// The reason, for people.
+    /// The human-readable reason.
     pub reason: String,
     /// The plugin version that failed, as `name@version`.
     pub plugin: Option<String>,
@@ -68,9 +69,9 @@ pub struct ParkedState {
 /// The result of an import request.
 #[derive(Debug)]
 pub struct ImportResult {
-    /// What the group did.
+    /// The counts and the position that the group reported.
     pub imported: Imported,
-    /// The sequences of the request that this broker does not take, each with the reason.
+    /// The sequence of each refused item, with the reason.
     pub refusals: Vec<(u64, ServiceError)>,
 }
 
@@ -160,8 +161,8 @@ impl Messaging<'_> {
             .await
     }
 
-    /// Appends to a queue those messages of an origin that it has not taken yet. Without messages
-    /// it only returns the position.
+    /// Appends the messages of an origin that the queue has not imported yet. Without messages,
+    /// only returns the position.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `queue_moving`, `upgrade_first`, `conflicting_settings` for
@@ -183,7 +184,7 @@ impl Messaging<'_> {
                 self.auth()
                     .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
             let link = catalog.owner(Resource::Queue(name.as_str()));
-            // A link takes the letters of its name, even if it is inbound or is created later.
+            // A link takes the dead letters of its name, even if it is inbound or is created later.
             let (account, own) = Account::split(name.as_str());
             if let Some(owner) = link::Parts::link_name(own)
                 && (link.is_some() || !catalog.queues.contains_key(&name))
@@ -194,7 +195,8 @@ impl Messaging<'_> {
                     .await?;
             }
             match (sent.await, link.and_then(|it| it.parts())) {
-                // Nobody may send to a link's buffer. It sends what its topic's publishers choose.
+                // A link's buffer accepts no sends. Its messages come from the topic, so the right
+                // to publish there is required instead.
                 (Err(error), Some(parts)) if error.code() == "in_use" => {
                     let topic = Resource::Topic(parts.topic.as_str());
                     self.auth()
@@ -211,7 +213,7 @@ impl Messaging<'_> {
                 return Err(ServiceError::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {
-                self.copy_message(&catalog, &queue, (event, payload), state)
+                self.copy_message(&catalog, &queue, event, payload, state)
             });
             if queue.is_partitioned() {
                 let imported = Box::pin(self.import_partitioned(&queue, origin, &draft)).await?;
@@ -229,8 +231,8 @@ impl Messaging<'_> {
         imported.await
     }
 
-    /// Appends to a parked list those events of an origin that it has not taken yet. Without
-    /// events it only returns the position.
+    /// Appends the events of an origin that a parked list has not imported yet. Without events,
+    /// only returns the position.
     ///
     /// # Errors
     /// `forbidden`, `topic_not_found`, `subscription_not_found`, `upgrade_first`, a problem of the
@@ -247,7 +249,7 @@ impl Messaging<'_> {
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
         let mut readable = events.iter().filter_map(|it| it.event.as_ref().ok());
-        // A redrive fires it, which needs the same permission as setting a timer.
+        // A redrive fires a parked timer, which needs the same permission as setting a timer.
         if readable.any(|it| timer::is_event_of(it, &route.topic.name, &subscription.name)) {
             self.auth()
                 .authorize_destinations(principal, list.topic, &subscription.settings.config)
@@ -313,11 +315,12 @@ impl Messaging<'_> {
         self,
         catalog: &Catalog,
         queue: &Queue,
-        (event, payload): (&Event, u32),
+        event: &Event,
+        payload: u32,
         state: &MessageState,
     ) -> Result<CopiedMessage, ServiceError> {
         let now = self.context.clock().now();
-        if let Some(error) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
+        if let Some(error) = expiry_error(queue, state.deliver_at.map(|at| at.since(now))) {
             return Err(error);
         }
         let letter = state.letter.as_ref().map(|letter| DeadLetterOrigin {
@@ -343,7 +346,7 @@ impl Messaging<'_> {
     }
 }
 
-/// The names of the queues that the dead letters come from.
+/// Returns the names of the dead letters' source queues.
 fn letter_queues(messages: &[ImportEntry<MessageState>]) -> BTreeSet<&str> {
     let letters = messages.iter().filter_map(|it| it.state.letter.as_ref());
     letters.map(|it| it.name.as_str()).collect()

@@ -21,14 +21,14 @@ use crate::context::commit::GroupResult;
 use crate::context::leadership::Leadership;
 use crate::limits::memory::admission::Permit;
 
-pub use pulled::{Capacity, Past, Pulled};
+pub use pulled::{Capacity, Pulled, SourceHistory};
 
-/// What became of the events of a link's batch.
+/// The result of storing a link's batch.
 #[derive(Debug)]
 pub struct BatchResult {
-    /// For each event before the first that was not stored, whether it was here already.
+    /// For each event before the first failure, whether it had already been stored.
     pub duplicates: Vec<bool>,
-    /// That event.
+    /// The first event that was not stored, if any.
     pub stopped: Option<Stopped>,
 }
 
@@ -42,8 +42,8 @@ pub struct Stopped {
 }
 
 impl Stopped {
-    /// Whether the event itself is the cause, so that waiting does not help. Limits of a whole
-    /// request can look the same, so only the first event of a batch is rejected for certain.
+    /// Returns whether the event itself is the cause, so that a retry cannot help. The limits of a
+    /// whole request give the same errors, so this is certain only for the first event of a batch.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         !matches!(self.error.code(), "deferred_by_plugin" | "admission_failed")
@@ -55,7 +55,8 @@ impl Stopped {
 }
 
 impl Leadership {
-    /// All links, each with whether this node runs it: it leads the buffer or the destination.
+    /// Returns all links, each with whether this node runs it. A node runs an unpaused link if it
+    /// leads the group of its buffer or destination.
     pub fn links(&self) -> impl Iterator<Item = (&Arc<Link>, bool)> {
         self.catalog.links.values().map(|link| {
             let config = &link.settings.config;
@@ -77,7 +78,7 @@ impl Leadership {
 }
 
 impl Messaging<'_> {
-    /// The events that a link has stored in a local topic or queue.
+    /// Counts the events that a link has stored in a local topic or queue.
     pub(crate) async fn count_stored(
         self,
         link: u64,
@@ -119,7 +120,7 @@ impl Messaging<'_> {
         let published = match to {
             DestinationRef::Topic(name) => {
                 let topic = self.context.topic(name.as_str()).await?;
-                self.publish_events(&topic, events, (options, Some(origin)), false, permit)
+                self.publish_events(&topic, events, options, Some(origin), false, permit)
                     .await?
             }
             DestinationRef::Queue(name) => {
@@ -133,7 +134,7 @@ impl Messaging<'_> {
                         check_unpartitioned(queue)
                     }
                 };
-                self.send_if(&queue, events, (options, Some(origin)), &check)
+                self.send_if(&queue, events, options, Some(origin), &check)
                     .await?
             }
         };
@@ -169,7 +170,7 @@ impl Messaging<'_> {
     }
 }
 
-/// A stream's mark and its events must be written in one group.
+/// Refuses a partitioned queue, because a stream's mark and events must be written in one group.
 fn check_unpartitioned(queue: &Queue) -> Result<(), ServiceError> {
     if !queue.is_partitioned() && queue.settings.config.partitions_max() == 1 {
         return Ok(());

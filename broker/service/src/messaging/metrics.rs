@@ -32,7 +32,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Counters at zero, known to `registry`.
+    /// Creates the metrics, and registers them.
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let mut counter = |name: &str, about: &str| {
             let counter = Counter::default();
@@ -101,7 +101,7 @@ impl Metrics {
         }
     }
 
-    /// For how many objects alarms fire, in the order of [`Severity::ALL`].
+    /// Sets the number of objects with firing alarms, in the order of [`Severity::ALL`].
     pub(crate) fn set_alarms_firing(&self, counts: [i64; 3]) {
         for ((_, word), count) in Severity::ALL.iter().zip(counts) {
             let firing = self.alarms_firing.get_or_create(&[("severity", *word)]);
@@ -109,7 +109,7 @@ impl Metrics {
         }
     }
 
-    /// Counts what came of a publish.
+    /// Counts the results of a publish.
     pub(crate) fn published(&self, results: &[EventResult]) {
         let (mut published, mut delivered, mut parked, mut dropped) = (0, 0, 0, 0);
         for event in results {
@@ -127,7 +127,7 @@ impl Metrics {
             (&self.parked, parked),
             (&self.dropped, dropped),
         ];
-        // All cores count in the same place, so what adds nothing is left out.
+        // All cores share these counters, so additions of zero are skipped to reduce contention.
         let counts = counts.into_iter().filter(|(_, more)| *more > 0);
         counts.for_each(|(counter, more)| {
             counter.inc_by(more);
@@ -146,7 +146,7 @@ impl Metrics {
         self.webhooks_refused.get_or_create(&labels).inc() + 1
     }
 
-    /// Counts what came of a send.
+    /// Counts the accepted events of a send.
     pub(crate) fn sent(&self, results: &[EventResult]) {
         let accepted = results.iter().filter(|event| event.result.is_ok());
         self.sent.inc_by(accepted.count() as u64);

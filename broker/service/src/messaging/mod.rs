@@ -1,4 +1,10 @@
 //! The path of an event: publish, send, receive and settle, and access to stored events.
+//!
+//! - A request is checked and planned on the node that received it, and takes effect only through a
+//!   command that its group commits. The group refuses a stale plan, and the service plans again.
+//! - A retry with an idempotency key gets the first attempt's results, even if the request would be
+//!   refused now.
+//! - Leased messages that cannot be handed to the client are returned to their queue.
 
 pub(crate) mod attempt;
 pub(crate) mod cross_group;

@@ -21,13 +21,13 @@ pub(super) fn check(context: &Context, options: Options) -> Result<(), ServiceEr
 /// Extends the first refusal to all later events, so that none overtakes the refused one.
 pub(super) fn keep_order(events: &mut [Result<CheckedEvent, Refused>]) {
     for at in 1..events.len() {
-        if let Err(Refused { denied, .. }) = &events[at - 1] {
+        if let Err(Refused { error, .. }) = &events[at - 1] {
             let id = match &events[at] {
                 Ok(checked) => Some(checked.event.id.clone()),
                 Err(refused) => refused.id.clone(),
             };
-            let denied = denied.clone();
-            events[at] = Err(Refused { id, denied });
+            let error = error.clone();
+            events[at] = Err(Refused { id, error });
         }
     }
 }
@@ -45,7 +45,7 @@ pub(super) async fn commit(
         .await
 }
 
-/// How many events of a request were not attempted.
+/// Counts the events of an ordered request that follow its first refusal.
 pub(super) fn unattempted(options: Options, results: &[EventResult]) -> usize {
     if !options.is_ordered {
         return 0;
@@ -57,7 +57,8 @@ pub(super) fn unattempted(options: Options, results: &[EventResult]) -> usize {
         .count()
 }
 
-/// Replaces the copies of the first refusal, which say nothing about the events that have them.
+/// Replaces the copies of the first refusal with `not_attempted`, since those events were not
+/// tried.
 pub(super) fn mark_unattempted(results: &mut [EventResult]) {
     for event in results.iter_mut().filter(|it| it.result.is_err()).skip(1) {
         event.result = Err(not_attempted());

@@ -12,7 +12,7 @@ use super::Messaging;
 use crate::ServiceError;
 
 /// How long a group that has failed a request is tried last.
-const AVOID: Duration = Duration::from_secs(30);
+const AVOID_FOR: Duration = Duration::from_secs(30);
 
 /// The right to watch the partitions of a queue for this node.
 type Turn = tokio::sync::Mutex<()>;
@@ -40,7 +40,9 @@ impl Partitions {
 
     pub(super) fn has_failed(&self, group: GroupId) -> bool {
         let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        failed.get(&group).is_some_and(|at| at.elapsed() < AVOID)
+        failed
+            .get(&group)
+            .is_some_and(|at| at.elapsed() < AVOID_FOR)
     }
 
     pub(super) fn turn(&self, queue: &Queue) -> Arc<Turn> {
@@ -58,13 +60,14 @@ impl Partitions {
 }
 
 impl Messaging<'_> {
-    /// The number of partitions, including a raise that this node has not applied yet.
+    /// Returns the number of partitions, including a raise that this node has not applied yet.
     pub(super) async fn partition_count(self, queue: &str) -> Result<u32, ServiceError> {
         self.context.fresh().await?;
         Ok(self.context.queue(queue).await?.partition_count())
     }
 
-    /// A random partition whose index is not in `tried`, if possible in a group that works.
+    /// Picks a random partition whose index is not in `tried`. Prefers groups without recent
+    /// failures.
     pub(super) fn any_partition<'q>(
         self,
         queue: &'q Queue,
@@ -80,8 +83,8 @@ impl Messaging<'_> {
             .min_by_key(|it| self.state.partitions.has_failed(it.group))
     }
 
-    /// Names the partition of each delivery. Without a FIFO key, one in the group `home` is
-    /// preferred, which saves the outbox.
+    /// Assigns a partition to each delivery. Without a FIFO key, a partition in the group `home` is
+    /// preferred, because the delivery then bypasses the outbox.
     pub(super) fn assign_partitions(self, catalog: &Catalog, home: GroupId, plans: &mut [Plan]) {
         // A queue may belong to another account.
         let catalog = catalog.whole.as_ref().map_or(catalog, |it| &it.catalog);

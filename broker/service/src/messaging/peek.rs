@@ -4,22 +4,22 @@ use millrace_model::log::query::{Peeked, States};
 use millrace_model::{GroupId, PayloadRef, Query, messaging::partition};
 
 use crate::auth::access::{Action, Resource};
-use crate::limits::memory::{Listed, answer_bytes, cut};
+use crate::limits::memory::{Listed, cut, response_bytes};
 use crate::{Messaging, Principal, ServiceError};
 
-/// Which entries are wanted.
+/// Selects a page of a queue's entries.
 #[derive(Clone, Copy, Debug)]
 pub struct PeekRequest {
     /// Only entries in these states.
     pub states: States,
     /// Only entries with a larger sequence.
     pub after: Option<u64>,
-    /// Most entries.
+    /// The maximum number of entries.
     pub limit: u32,
 }
 
 impl PeekRequest {
-    /// The first entry from `sequence` on, in any state.
+    /// Selects the first entry from `sequence` on, in any state.
     pub(crate) fn at(sequence: u64) -> Self {
         Self {
             states: States::ALL,
@@ -30,7 +30,7 @@ impl PeekRequest {
 }
 
 impl Messaging<'_> {
-    /// Shows entries of a queue, in order of their sequence.
+    /// Lists entries of a queue, in order of their sequence.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `queue_moving`, `overloaded`, or an availability error.
@@ -68,7 +68,7 @@ impl Messaging<'_> {
         let is_cut = cut(&mut entries, |entry| entry.payload);
         let next = entries.last().filter(|_| is_full || is_cut);
         let next = next.map(|entry| entry.sequence);
-        let bytes = answer_bytes(entries.iter().map(|it| it.payload));
+        let bytes = response_bytes(entries.iter().map(|it| it.payload));
         let charge = self.context.charge(bytes).await?;
         let mut events = Vec::new();
         for (index, group) in groups {
@@ -96,7 +96,7 @@ impl Messaging<'_> {
         next: Option<u64>,
     ) -> Result<Listed<T>, ServiceError> {
         let places: Vec<_> = items.iter().map(place).collect();
-        let bytes = answer_bytes(places.iter().copied());
+        let bytes = response_bytes(places.iter().copied());
         let charge = self.context.charge(bytes).await?;
         let events = self.context.log().payloads(group, places).await?;
         Ok(Listed {
@@ -107,7 +107,7 @@ impl Messaging<'_> {
         })
     }
 
-    /// The entry with this sequence, without its event, if the queue has it.
+    /// Reads the entry with this sequence, without its event.
     pub(crate) async fn entry(
         self,
         queue: &str,
@@ -123,7 +123,7 @@ impl Messaging<'_> {
         Ok(entries.pop().filter(|entry| entry.sequence == sequence))
     }
 
-    /// Entries of one partition without their events, and the group that has them.
+    /// Reads entries of one partition without their events, and returns them with their group.
     pub(crate) async fn entries(
         self,
         queue: &str,

@@ -7,19 +7,19 @@ use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery, NodeLo
 
 use crate::Messaging;
 
-/// Lines of several nodes.
+/// The merged log lines of several nodes.
 #[derive(Debug, Default)]
 pub struct PluginLines {
-    /// Each with its node, by the time that its node gave it.
+    /// Each line with the number of its node, ordered by the nodes' timestamps.
     pub lines: Vec<(u64, LogLine)>,
-    /// Where to go on.
+    /// The position at which the next page starts.
     pub next: LogPosition,
-    /// Nodes that did not answer: their lines are missing.
+    /// The nodes that did not respond, and whose lines are missing.
     pub missing: Vec<u64>,
 }
 
 impl Messaging<'_> {
-    /// Asks all nodes once.
+    /// Queries all nodes once, without waiting for new lines.
     pub(crate) async fn plugin_lines(self, query: LogQuery) -> PluginLines {
         let now = self.context.clock().now();
         let logs = self
@@ -29,7 +29,7 @@ impl Messaging<'_> {
     }
 }
 
-/// Puts the lines of all nodes in order, as many as are wanted, and says where to go on.
+/// Sorts the lines of all nodes, cuts them to the query's limit, and computes the next position.
 fn merge(query: &LogQuery, now: Timestamp, logs: BTreeMap<u64, Option<NodeLog>>) -> PluginLines {
     let before = query.after.clone();
     let mut next = before.clone().unwrap_or_else(|| LogPosition::before(now));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_goes_on_misses_no_line_and_sees_none_twice() {
+    fn paging_returns_each_line_once() {
         let all = BTreeMap::from([(1, vec![10, 30, 50]), (2, vec![20, 21, 22])]);
         let mut after = LogPosition::default();
         let mut seen = Vec::new();
@@ -113,7 +113,7 @@ mod tests {
             };
             let logs = all.iter().map(|(node, times)| {
                 let behind = times.iter().copied().filter(|at| *at > after.of(*node));
-                // Each node gives no more than is wanted of it.
+                // Each node applies the query's limit.
                 (*node, log(&behind.take(2).collect::<Vec<_>>()))
             });
             let found = merge(&query, Timestamp(0), logs.collect());

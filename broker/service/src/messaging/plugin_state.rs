@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::catalog::Catalog;
 use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::config::plugin::World;
 use millrace_model::jobs::cursor::Cursor;
@@ -21,27 +21,28 @@ use millrace_model::{
     Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
 
+use crate::base::lookup::ResolvedSubscription;
 use crate::context::commit::GroupResult;
-use crate::{Context, Messaging, ServiceError};
+use crate::{Context, CursorStatus, Messaging, ServiceError};
 use changes::Changes;
 
-/// Bytes that a version which decides no events may write into its copy of the state. After half of
-/// that, the copy begins anew with the next step.
+/// The bytes that a version which decides no events may write to its copy of the state. Once half
+/// are used, the next step starts with a new copy.
 const COPY_BYTES_MAX: usize = 16 << 20;
 
-/// The same for keys.
+/// The number of written keys after which the next step starts with a new copy.
 const COPY_KEYS_MAX: usize = 50_000;
 
-/// Most prefixes for which a step keeps where their expired values end.
+/// The maximum number of prefixes in [`StepMemory::expired`].
 const EXPIRED_PREFIXES_MAX: usize = 1_024;
 
-/// The state as it was committed with the last step of a subscription, and what the events of the
-/// next one have changed so far. It is dropped with the step, and never reused.
+/// A plugin's state during one step: the state committed by the previous step, overlaid with the
+/// writes of this step's events. It is dropped with the step, and never reused.
 pub(crate) struct StepMemory {
-    committed: Option<Committed>,
+    committed: Option<CommittedState>,
     changes: Mutex<Changes>,
-    /// By prefix: a time, and the key up to which all committed values had expired by then. It
-    /// saves each later event of the step from reading them again.
+    /// For each prefix, a time and the key up to which all committed values had expired by then.
+    /// Later events of the step skip those values.
     expired: Mutex<BTreeMap<String, (Timestamp, String)>>,
     /// The size of the committed timers, once it is needed.
     timers_size: OnceLock<Size>,
@@ -51,17 +52,22 @@ pub(crate) struct StepMemory {
     is_copy: bool,
 }
 
-/// Where the state is. It is read from this node's replica, and the read fails unless the replica
-/// is at exactly this step.
+/// The location of the committed state. It is read from this node's replica, and a read fails
+/// unless the replica is at exactly this step.
 #[derive(Clone)]
-struct Committed {
+struct CommittedState {
     context: Context,
     group: GroupId,
     subscription: SubscriptionId,
     step: u64,
     size: Size,
-    /// Whether it is the state that the next plugin makes.
+    /// Whether this is the new state that a migration is building.
     of_next: bool,
+}
+
+pub(crate) struct StateSizes {
+    pub(crate) values: Size,
+    pub(crate) timers: Size,
 }
 
 impl fmt::Debug for StepMemory {
@@ -73,14 +79,18 @@ impl fmt::Debug for StepMemory {
 }
 
 impl Messaging<'_> {
-    /// The state of a subscription's plugin; `None` unless a version is stateful. Without
-    /// `cursor`, the group is asked for it.
+    /// Opens the state of a subscription's plugin; `None` unless a version is stateful. Without
+    /// `cursor`, reads the cursor from the group.
     pub(crate) async fn memory(
         self,
-        catalog: &Catalog,
-        (route, subscription): (&TopicRoute, &Subscription),
+        resolved: ResolvedSubscription<'_>,
         cursor: Option<&Cursor>,
     ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
         let config = &subscription.settings.config;
         let trial = config.canary.as_ref().filter(|canary| !canary.migrates);
         let present = is_stateful(catalog, config.stages());
@@ -92,9 +102,9 @@ impl Messaging<'_> {
         let place = |cursor: &Cursor| (cursor.step, cursor.state);
         let (step, size) = match cursor {
             Some(cursor) => place(cursor),
-            None => place(&self.cursor_of(group, subscription.id).await??.0),
+            None => place(&self.cursor_of(group, subscription.id).await??.cursor),
         };
-        let memory = StepMemory::of(Committed {
+        let memory = StepMemory::of(CommittedState {
             context: self.context.clone(),
             group,
             subscription: subscription.id,
@@ -112,13 +122,15 @@ impl Messaging<'_> {
         Ok(Some(Arc::new(StepMemory { copy, ..memory })))
     }
 
-    /// The state that the next plugin of a subscription makes.
+    /// Opens the new state that a migration is building.
     pub(crate) fn next_memory(
         self,
-        (group, subscription): (GroupId, SubscriptionId),
-        (step, migration): (u64, &Migration),
+        group: GroupId,
+        subscription: SubscriptionId,
+        step: u64,
+        migration: &Migration,
     ) -> Arc<StepMemory> {
-        Arc::new(StepMemory::of(Committed {
+        Arc::new(StepMemory::of(CommittedState {
             context: self.context.clone(),
             group,
             subscription,
@@ -128,26 +140,26 @@ impl Messaging<'_> {
         }))
     }
 
-    /// How far a subscription is, and the last event of its topic.
+    /// Reads the cursor of a subscription from its group.
     pub(crate) async fn cursor_of(
         self,
         group: GroupId,
         id: SubscriptionId,
-    ) -> GroupResult<(Cursor, u64)> {
+    ) -> GroupResult<CursorStatus> {
         self.context.read(group, Query::Cursor(id)).await
     }
 }
 
 impl StepMemory {
-    fn of(committed: Committed) -> Self {
+    fn of(committed: CommittedState) -> Self {
         Self {
             committed: Some(committed),
             ..Self::empty()
         }
     }
 
-    /// The same state for another version. The copy is made key by key: what the version has not
-    /// changed is as the deciding one has left it.
+    /// Returns a copy-on-write view of the state for another version. Keys that this version has
+    /// not written have the values that the deciding version committed.
     fn copied(&self) -> Self {
         Self {
             committed: self.committed.clone(),
@@ -156,7 +168,7 @@ impl StepMemory {
         }
     }
 
-    /// A state that begins with nothing, and is kept nowhere.
+    /// Creates an empty state that is never stored.
     pub(crate) fn empty() -> Self {
         Self {
             committed: None,
@@ -176,13 +188,13 @@ impl StepMemory {
         }
     }
 
-    /// The changes in the copy, if there is one.
+    /// Returns the writes to the copy, if there is one.
     pub(crate) fn copy_changes(&self) -> Option<MutexGuard<'_, Changes>> {
         self.copy.as_ref().map(|copy| copy.changes())
     }
 
-    /// Takes the changes in the copy for the events and timers before the position `next`. The
-    /// others will be handled again, and must not find their own writes then.
+    /// Takes the copy's writes for the events and timers before the position `next`. Later writes
+    /// are dropped, because their events will run again and must not see them.
     pub(crate) fn take_canary_changes(&self, next: u64) -> Option<Changes> {
         let mut changes = std::mem::take(&mut *self.copy_changes()?);
         changes.roll_back(next);
@@ -190,20 +202,22 @@ impl StepMemory {
         Some(changes)
     }
 
-    /// Frees the deleted and expired values of a state that is kept nowhere, and returns the sizes
-    /// of its values and its timers.
-    pub(crate) fn compact(&self) -> (Size, Size) {
+    /// Frees the deleted and expired values of a state that is never stored, and measures the rest.
+    pub(crate) fn compact(&self) -> StateSizes {
         debug_assert!(self.committed.is_none(), "deletions hide committed values");
         let mut changes = self.changes();
-        (changes.values.compact(), changes.timers.compact())
+        StateSizes {
+            values: changes.values.compact(),
+            timers: changes.timers.compact(),
+        }
     }
 
-    /// The state, for whoever plans the step.
+    /// Returns the handle through which the router uses the state.
     pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
         Arc::<Self>::clone(self)
     }
 
-    /// The step of the cursor that the state is of.
+    /// Returns the cursor step at which the committed state is read.
     pub(crate) fn step(&self) -> u64 {
         self.committed.as_ref().map_or(0, |it| it.step)
     }
@@ -233,22 +247,23 @@ impl StepMemory {
     }
 
     async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, Moved> {
-        let (at, left): (_, Vec<_>) = {
+        let (at, written): (_, Vec<_>) = {
             let changes = &self.changes().values;
-            let left = keys.iter().map(|key| changes.left.get(key).cloned());
-            (changes.at, left.collect())
+            let written = keys.iter().map(|key| changes.written.get(key).cloned());
+            (changes.at, written.collect())
         };
-        let pairs = keys.iter().zip(&left);
+        let pairs = keys.iter().zip(&written);
         let unknown: Vec<_> = pairs
-            .filter(|(_, left)| left.is_none())
+            .filter(|(_, written)| written.is_none())
             .map(|(key, _)| key.clone())
             .collect();
         let mut committed = BTreeMap::new();
         if !unknown.is_empty() {
             committed.extend(self.read(StateSelection::Keys(unknown)).await?);
         }
-        let values = keys.iter().zip(left);
-        let values = values.map(|(key, left)| left.unwrap_or_else(|| committed.get(key).cloned()));
+        let values = keys.iter().zip(written);
+        let values =
+            values.map(|(key, written)| written.unwrap_or_else(|| committed.get(key).cloned()));
         Ok(values
             .map(|value| value.filter(|value| value.is_there(at)))
             .collect())
@@ -262,12 +277,14 @@ impl StepMemory {
         limit: u32,
     ) -> Result<Scanned, Moved> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let (mut most, at) = (limit, self.changes().values.at);
+        let (mut max, at) = (limit, self.changes().values.at);
         loop {
-            let page = self.read_page(&prefix, after.clone(), most, at).await?;
+            let page = self.read_page(&prefix, after.clone(), max, at).await?;
             let end = page.last().map(|(key, _)| key.clone());
-            let range = (after.as_deref(), end.as_deref());
-            let (changed, cut) = self.changes().values.part(&prefix, range, limit);
+            let (changed, cut) =
+                self.changes()
+                    .values
+                    .scan_writes(&prefix, after.as_deref(), end.as_deref(), limit);
             let end = cut.or(end);
             let page = page.into_iter().map(|(key, value)| (key, Some(value)));
             let mut part: BTreeMap<_, _> = page.filter(|it| Some(&it.0) <= end.as_ref()).collect();
@@ -280,14 +297,14 @@ impl StepMemory {
             let Some(end) = end.filter(|_| found.is_empty()) else {
                 return Ok(Scanned::Entries(found));
             };
-            if most == limit::PAGE_ITEMS_MAX {
+            if max == limit::PAGE_ITEMS_MAX {
                 return Ok(Scanned::Skipped(end));
             }
-            (after, most) = (Some(end), limit::PAGE_ITEMS_MAX);
+            (after, max) = (Some(end), limit::PAGE_ITEMS_MAX);
         }
     }
 
-    /// The next committed values with a prefix, less those known to have expired by `at`.
+    /// Reads the next committed values with a prefix. Skips those known to have expired by `at`.
     async fn read_page(
         &self,
         prefix: &str,
@@ -315,7 +332,7 @@ impl StepMemory {
         Ok(page)
     }
 
-    /// Whether the state has room for this value.
+    /// Returns whether this value fits within the limits of the state.
     async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
         if self.is_copy {
             return Ok(self.changes().bytes() < COPY_BYTES_MAX);
@@ -328,7 +345,7 @@ impl StepMemory {
         if self.changes().values.has_capacity(size, key, value) {
             return Ok(true);
         }
-        // Values that are there already may change as long as they do not grow.
+        // At the limit, an existing value may still be replaced by one that is no larger.
         let present = self.find(vec![key.to_owned()]).await?.pop().flatten();
         Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
     }
@@ -411,7 +428,7 @@ impl Memory for StepMemory {
     }
 }
 
-/// Whether a version has a stateful stage.
+/// Returns whether a version has a stateful stage.
 pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
     let mut found = stages
         .iter()
@@ -419,7 +436,7 @@ pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
     found.any(|version| version.description.world == World::Stateful)
 }
 
-/// Whether a version has a stage with timers.
+/// Returns whether a version has a stage with timers.
 pub(crate) fn has_timers(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
     let mut found = stages
         .iter()

@@ -5,6 +5,7 @@ mod commit;
 mod mask;
 mod redact;
 mod repeat;
+mod retry;
 mod rules;
 
 mod results;
@@ -29,18 +30,18 @@ use crate::limits::rates::Limited;
 use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
-pub(crate) use commit::{late, routed};
+pub(crate) use commit::{EventHeader, late_delivery_error, to_routed};
 pub(crate) use repeat::EarlyLookups;
 pub(crate) use results::{deduplication, pending, refused, results};
 
 /// The result of one event.
 #[derive(Debug)]
 pub struct EventResult {
-    /// Its place in the topic or queue, or why it was refused.
+    /// The event's sequence in the topic or queue, or the reason for its refusal.
     pub result: Result<Accepted, ServiceError>,
-    /// What each subscription did, if that was asked.
+    /// The decision of each subscription, if the request asked for an explanation.
     pub explained: Vec<Explained>,
-    /// How many parked lists it went to.
+    /// The number of subscriptions that parked the event.
     pub parked: usize,
 }
 
@@ -73,7 +74,7 @@ impl Published {
         Ok(Self { request, results })
     }
 
-    /// The results as the client of a request with these options gets them.
+    /// Marks the events that an ordered request did not attempt.
     pub(crate) fn for_client(mut self, options: Options) -> Self {
         if options.is_ordered {
             ordered::mark_unattempted(&mut self.results);
@@ -81,7 +82,7 @@ impl Published {
         self
     }
 
-    /// The events, each with its id if it has one.
+    /// Returns the id of each event, if it has one, with its result.
     pub fn events(&self) -> impl Iterator<Item = (Option<&str>, &EventResult)> {
         let ids = self.request.slots.iter().map(|slot| match slot {
             Slot::Passed(at) => Some(self.request.passed.events[*at].id.as_str()),
@@ -96,7 +97,6 @@ impl Published {
 pub(crate) enum Slot {
     /// The event passed the checks. The number is its index in `CheckedEvents`.
     Passed(usize),
-    /// It is refused.
     Refused(Refused),
 }
 
@@ -104,9 +104,9 @@ pub(crate) enum Slot {
 #[derive(Debug)]
 pub(crate) struct CheckedEvents {
     pub(crate) events: Arc<[Event]>,
-    /// Their stored forms.
+    /// The stored form of each event.
     pub(crate) stored: Vec<Bytes>,
-    /// Their sizes as they were published.
+    /// The published size of each event, in bytes.
     pub(crate) bytes: Arc<[usize]>,
 }
 
@@ -118,29 +118,29 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// A request whose results are on record, so that only the ids of its events matter.
-    fn of_ids(ids: Vec<Option<String>>) -> Self {
-        let denied = ServiceError::Bug;
+    /// Builds the request of a retry whose results are already recorded, so only the ids matter.
+    fn from_ids(ids: Vec<Option<String>>) -> Self {
+        let error = ServiceError::Bug;
         let unchecked = |id| {
             Err(Refused {
                 id,
-                denied: denied.clone(),
+                error: error.clone(),
             })
         };
-        Self::sort(ids.into_iter().map(unchecked).collect())
+        Self::from_checked(ids.into_iter().map(unchecked).collect())
     }
 
     /// Separates the events that passed the checks from the refused ones, and keeps their order.
-    pub(crate) fn sort(events: Vec<Result<CheckedEvent, Refused>>) -> Self {
+    pub(crate) fn from_checked(events: Vec<Result<CheckedEvent, Refused>>) -> Self {
         let mut passed = Vec::with_capacity(events.len());
         let mut stored = Vec::with_capacity(events.len());
         let mut bytes = Vec::with_capacity(events.len());
         let slot = |event: Result<CheckedEvent, Refused>| match event {
             Err(refused) => Slot::Refused(refused),
-            Ok(taken) => {
-                passed.push(taken.event);
-                stored.push(taken.stored);
-                bytes.push(taken.bytes);
+            Ok(checked) => {
+                passed.push(checked.event);
+                stored.push(checked.stored);
+                bytes.push(checked.bytes);
                 Slot::Passed(stored.len() - 1)
             }
         };
@@ -171,12 +171,12 @@ impl Messaging<'_> {
         self.context.topic(name).await
     }
 
-    /// Publishes events to a topic. `explain` asks what each subscription did. The memory that the
-    /// plans take is added to `permit`.
+    /// Publishes events to a topic. With `explain`, the results include each subscription's
+    /// decision. The memory of the plans is charged to `permit`.
     ///
     /// # Errors
-    /// When nothing of the request was accepted for a reason that holds for all events, or when the
-    /// outcome is not known. What is wrong with one event is in its result.
+    /// The whole request was refused, or its outcome is unknown. The refusal of a single event is
+    /// reported in that event's result.
     pub async fn publish(
         self,
         topic: &Arc<Topic>,
@@ -188,23 +188,24 @@ impl Messaging<'_> {
         ordered::check(self.context, options)?;
         let count = events.len() as u64;
         let published = self
-            .publish_events(topic, events, (options, None), explain, permit)
+            .publish_events(topic, events, options, None, explain, permit)
             .await
             .map(|it| it.for_client(options));
         self.note_refused(topic, count, &published);
         published
     }
 
-    /// Publishes events, unless an earlier request with the same key has.
+    /// Publishes events, or returns the results of an earlier request with the same idempotency
+    /// key.
     pub(super) async fn publish_events(
         self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
-        how: (Options, Option<&Origin>),
+        given: Options,
+        origin: Option<&Origin>,
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
-        let (given, origin) = how;
         let options = self.with_masked_digest(topic, given);
         let key = options.deduplication;
         let id = |event: &Result<Incoming, Refused>| match event {
@@ -215,17 +216,19 @@ impl Messaging<'_> {
         let early =
             key.filter(|key| self.state.recent_keys.insert(*key) || self.needs_early_lookup(topic));
         let earlier = match early {
-            Some(key) => Box::pin(self.earlier_publish(topic, key)).await.transpose(),
+            Some(key) => Box::pin(self.find_earlier_publish(topic, key))
+                .await
+                .transpose(),
             None => None,
         };
         let earlier = if let Some(earlier) = earlier {
             earlier
         } else {
-            let published = self.publish_anew(topic, events, (options, origin), explain, permit);
+            let published = self.publish_anew(topic, events, options, origin, explain, permit);
             match (published.await, key) {
                 (Err(error), _) if mask::is_key_reused(&error) => Err(error),
                 (Err(error), Some(key)) if may_hide_repeat(&error) => {
-                    let results = Box::pin(self.publish_before_refusal(topic, key)).await;
+                    let results = Box::pin(self.find_earlier_before_refusal(topic, key)).await;
                     results.and_then(|it| it.ok_or(error))
                 }
                 (published, _) => return published,
@@ -233,19 +236,20 @@ impl Messaging<'_> {
         };
         let results = match earlier {
             Err(error) if mask::is_key_reused(&error) => {
-                let results = Box::pin(self.earlier_with_other_mask(topic, given)).await?;
+                let results = Box::pin(self.find_earlier_with_other_mask(topic, given)).await?;
                 results.ok_or(error)?
             }
             earlier => earlier?,
         };
-        Published::new(Request::of_ids(ids), results)
+        Published::new(Request::from_ids(ids), results)
     }
 
     async fn publish_anew(
         self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
-        (options, origin): (Options, Option<&Origin>),
+        options: Options,
+        origin: Option<&Origin>,
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
@@ -254,26 +258,27 @@ impl Messaging<'_> {
             .take_bytes(events.iter().flatten().map(Incoming::charged))?;
         let config = &topic.settings.config;
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
-        let is_judged = !config.has_admission();
-        let taken = |event: Incoming| match is_judged {
-            true => event.checked_for_topic(config),
-            false => event.taken(limit::EVENT_BYTES_MAX),
+        let has_admission = config.has_admission();
+        let check = |event: Incoming| {
+            if has_admission {
+                event.check_size(limit::EVENT_BYTES_MAX)
+            } else {
+                event.check_for_topic(config)
+            }
         };
-        let events = events.into_iter().map(|event| taken(event?));
+        let events = events.into_iter().map(|event| check(event?));
         let mut events: Vec<_> = events.collect();
-        let (limited, rate) = (
-            Limited::Published(topic.id),
-            config.max_published_per_second,
-        );
+        let limited = Limited::Published(topic.id);
+        let rate = config.max_published_per_second;
         self.state.rates.take(limited, rate, events.len())?;
         let catalog = self.context.log().catalog();
-        if is_judged && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
-            events = self.checked(topic, schema, events).await?;
+        if !has_admission && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
+            events = self.check_schemas(topic, schema, events).await?;
         }
         if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
-        let request = Request::sort(events);
+        let request = Request::from_checked(events);
         let publishing = commit::Publishing {
             origin,
             messaging: self,
@@ -290,15 +295,15 @@ impl Messaging<'_> {
         Published::new(request, results)
     }
 
-    /// The response to an earlier request with this key and one event, if there was one.
-    pub(super) async fn earlier_single(
+    /// Returns the response to an earlier request with this key and one event, if there was one.
+    pub(super) async fn find_earlier_single(
         self,
         topic: &Topic,
         key: DeduplicationKey,
         id: &str,
     ) -> Result<Option<Published>, ServiceError> {
-        let request = || Request::of_ids(vec![Some(id.to_owned())]);
-        let results = self.earlier_publish(topic, key).await?;
+        let request = || Request::from_ids(vec![Some(id.to_owned())]);
+        let results = self.find_earlier_publish(topic, key).await?;
         results.map(|it| Published::new(request(), it)).transpose()
     }
 
@@ -319,9 +324,9 @@ impl Messaging<'_> {
         }
     }
 
-    /// The recorded results of a request, one for each event, if `group` has them. With `has_left`,
-    /// the queue must have left that group.
-    pub(crate) async fn earlier_results(
+    /// Returns the results that `group` has recorded for a key, one for each event. With
+    /// `has_left`, the query is refused until the topic or queue has left that group.
+    pub(crate) async fn find_earlier_results(
         self,
         group: GroupId,
         scope: KeyScope,
@@ -333,7 +338,7 @@ impl Messaging<'_> {
         Ok(results.await?.map(|results| results.map(result)))
     }
 
-    /// The router's request for events that are published to a topic now.
+    /// Builds the router's request for events that are published to a topic now.
     pub(super) fn plan_request(
         self,
         catalog: &Arc<Catalog>,
@@ -353,7 +358,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// Exactly one plan for each event of `request`.
+    /// Returns exactly one plan for each event of `request`.
     pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
         let count = request.events.len();
         let has_partitions = !request.catalog.placement.partitions.is_empty();

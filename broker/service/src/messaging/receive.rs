@@ -24,30 +24,30 @@ use crate::base::{lookup, spans};
 use crate::context::commit::GroupResult;
 use crate::context::locate::Binding;
 use crate::limits::memory::shares::{Holder, Share};
-use crate::limits::memory::{Charge, answer_bytes};
+use crate::limits::memory::{Charge, response_bytes};
 use crate::{Attempt, Context, Messaging, Principal, ServiceError};
 
-/// What is asked of a receive.
+/// The parameters of a receive.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceiveRequest {
-    /// Most messages.
+    /// The maximum number of messages.
     pub max: u32,
     /// The maximum number of messages with the same key. Only FIFO queues support it.
     pub max_per_key: Option<u32>,
-    /// How long to wait for the first, in seconds; the queue's own time when there is none.
+    /// How long to wait for the first message, in seconds. Defaults to the queue's setting.
     pub wait_seconds: Option<u32>,
-    /// Length of the leases, in seconds; the queue's own when there is none.
+    /// The length of the leases, in seconds. Defaults to the queue's setting.
     pub visibility_seconds: Option<u32>,
 }
 
-/// Leased messages with their events; none when nothing came in time.
+/// Leased messages with their events.
 #[derive(Debug, Default)]
 pub struct Received {
-    /// The messages.
+    /// Empty if no message arrived in time.
     pub messages: Vec<Message>,
-    /// About how many bytes the answer has.
+    /// The estimated size of the response, in bytes.
     pub bytes: usize,
-    /// The memory reserved for the answer; none when there is no message.
+    /// The memory reserved for the response; `None` without messages.
     pub charge: Option<Charge>,
 }
 
@@ -73,8 +73,9 @@ impl Drop for Leased {
 }
 
 impl<'a> Messaging<'a> {
-    /// Leases messages of a queue, waiting for the first while the node runs and the client is
-    /// there: `left` makes a future that is ready when nobody would take a message any more.
+    /// Leases messages of a queue, and waits for the first if none is ready. The wait ends early if
+    /// the node stops, or if the future that `left` returns signals that the client has
+    /// disconnected.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `queue_moving`, or an availability error.
@@ -90,7 +91,7 @@ impl<'a> Messaging<'a> {
         self.receive_bound(Binding::First, principal, queue, request, left)
     }
 
-    /// Like `receive`, from the queue that `binding` means.
+    /// Like `receive`, with `binding` selecting the queue if it is recreated meanwhile.
     pub(crate) fn receive_bound<L: Future<Output = ()>>(
         self,
         binding: Binding,
@@ -110,7 +111,7 @@ impl<'a> Messaging<'a> {
     /// As [`Self::receive`].
     pub async fn receive_again<L: Future<Output = ()>>(
         self,
-        Attempt(nonce): Attempt,
+        attempt: Attempt,
         principal: &Principal,
         queue: &str,
         request: ReceiveRequest,
@@ -120,10 +121,10 @@ impl<'a> Messaging<'a> {
             .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         self.check_receive(queue, request).await?;
-        let nonce = self.context.recovery().mark(nonce);
+        let nonce = self.context.recovery().mark(attempt.0);
         let leased = self.context.locate(queue, |_, queue| async move {
-            let (receive, _) = request.of(&queue, nonce);
-            let messages = self.leased_before(&queue, receive).await?;
+            let receive = request.command(&queue, nonce);
+            let messages = self.renew_earlier_leases(&queue, receive).await?;
             Ok(messages.map(|messages| self.leased(&queue, messages)))
         });
         let leased = leased.await?;
@@ -146,16 +147,18 @@ impl<'a> Messaging<'a> {
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, ServiceError>> {
         let received = self.receive_unguarded(nonce, binding, principal, queue, request, left);
-        match principal.who.is_revocable() {
-            true => Either::Right(Box::pin(async move {
+        if principal.who.is_revocable() {
+            Either::Right(Box::pin(async move {
                 tokio::select! {
-                    // First: what comes at the same time is not for this user any more.
+                    // Check the right first, so that a message arriving at the same time is not
+                    // handed out.
                     biased;
                     () = self.auth().withdrawn(*principal, queue) => Ok(Received::default()),
                     received = received => received,
                 }
-            })),
-            false => Either::Left(received),
+            }))
+        } else {
+            Either::Left(received)
         }
     }
 
@@ -177,8 +180,8 @@ impl<'a> Messaging<'a> {
         let leased = self.context.locate_as(queue, binding, |catalog, queue| {
             // A long poll must not keep an old catalog alive.
             drop(catalog);
-            let (receive, wait) = request.of(&queue, nonce);
-            let wait = wait.saturating_sub(begun.elapsed());
+            let receive = request.command(&queue, nonce);
+            let wait = request.wait(&queue).saturating_sub(begun.elapsed());
             self.lease(queue, receive, wait, &left)
         });
         let leased = leased.await?;
@@ -193,7 +196,7 @@ impl<'a> Messaging<'a> {
         request.check()?;
         match request.max_per_key {
             // Boxed, to keep the future of a long poll small.
-            Some(most) => Box::pin(self.check_max_per_key(queue, "/max_per_key", most)).await,
+            Some(max) => Box::pin(self.check_max_per_key(queue, "/max_per_key", max)).await,
             None => Ok(()),
         }
     }
@@ -202,9 +205,9 @@ impl<'a> Messaging<'a> {
         self,
         queue: &str,
         pointer: &str,
-        most: u32,
+        max: u32,
     ) -> Result<(), ServiceError> {
-        ServiceError::check_range(pointer, most.into(), 1, limit::RECEIVE_MESSAGES_MAX.into())?;
+        ServiceError::check_range(pointer, max.into(), 1, limit::RECEIVE_MESSAGES_MAX.into())?;
         let is_fifo = |it: &Queue| it.settings.config.kind == QueueKind::Fifo;
         // This node may not know yet that the queue was created anew.
         if !self
@@ -227,7 +230,7 @@ impl<'a> Messaging<'a> {
         )
     }
 
-    /// No `async fn`: that would hold the command as long as a long poll waits.
+    /// Not an `async fn`, whose future would hold the command for the whole long poll.
     fn lease<L: Future<Output = ()> + 'a>(
         self,
         queue: Arc<Queue>,
@@ -236,9 +239,10 @@ impl<'a> Messaging<'a> {
         left: &'a impl Fn() -> L,
     ) -> impl Future<Output = GroupResult<Leased>> + 'a {
         let is_limited = queue.settings.config.max_received_per_second.is_some();
-        let messages = match is_limited {
-            false => self.receive_from(&queue, receive, wait),
-            true => Box::pin(self.receive_rate_limited(Arc::clone(&queue), receive, wait)),
+        let messages = if is_limited {
+            Box::pin(self.receive_rate_limited(Arc::clone(&queue), receive, wait))
+        } else {
+            self.receive_from(&queue, receive, wait)
         };
         let waits = !wait.is_zero();
         async move {
@@ -257,7 +261,7 @@ impl<'a> Messaging<'a> {
                 && self.must_follow_new_limit(&queue)
             {
                 Box::pin(self.give_back(self.leased(&queue, messages.clone()))).await;
-                // The caller tries again with the present configuration.
+                // The caller retries with the current configuration.
                 return Ok(Err(Refusal::StalePlan(queue.settings.version)));
             }
             Ok(messages.map(|messages| self.leased(&queue, messages)))
@@ -306,14 +310,15 @@ impl<'a> Messaging<'a> {
         }
     }
 
-    /// Makes room, and reads the events that did not come along.
+    /// Reserves memory for the response, and reads the events that the leases came without. Returns
+    /// the reservation and its size in bytes.
     async fn fill(
         self,
         leased: &mut Leased,
         share: Option<Share>,
     ) -> Result<(Charge, usize), ServiceError> {
         let messages = &mut leased.messages;
-        let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
+        let bytes = response_bytes(messages.iter().map(|one| one.lease.payload));
         let budget = self.context.responses();
         let charge = match share {
             Some(share) => budget.take_shared(share, bytes).await?,
@@ -360,17 +365,15 @@ impl ReceiveRequest {
         check_visibility(self.visibility_seconds.unwrap_or(0))
     }
 
-    /// The command for a queue, and how long to wait.
-    fn of(&self, queue: &Queue, nonce: u64) -> (Receive, Duration) {
+    fn command(&self, queue: &Queue, nonce: u64) -> Receive {
         let visibility = self.visibility_seconds;
-        let receive = Receive {
+        Receive {
             queue: queue.id,
             max: self.max,
             visibility_ms: visibility.map(|seconds| u64::from(seconds) * 1_000),
             nonce,
             max_per_key: self.max_per_key,
-        };
-        (receive, self.wait(queue))
+        }
     }
 
     fn wait(&self, queue: &Queue) -> Duration {
@@ -381,11 +384,11 @@ impl ReceiveRequest {
 
 /// Refuses leases that are too long.
 pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
-    let most = limit::VISIBILITY_SECONDS_MAX;
-    ServiceError::check_range("/visibility_seconds", seconds.into(), 0, most.into())
+    let max = limit::VISIBILITY_SECONDS_MAX;
+    ServiceError::check_range("/visibility_seconds", seconds.into(), 0, max.into())
 }
 
-/// Ends leases that nobody saw. When that fails, they end by themselves.
+/// Releases leases that no client has seen. If that fails, they expire by themselves.
 async fn return_leases(context: &Context, group: GroupId, queue: QueueId, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
     let queue = messages.first().map_or(queue, |it| it.lease.receipt.queue);

@@ -17,12 +17,12 @@ use super::search::{LetterSelection, Search, stop_if};
 use crate::context::locate::Binding;
 use crate::{Principal, ServiceError};
 
-/// What dead letters are counted by.
+/// The properties by which dead letters are grouped for counting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LetterCause {
-    /// The queue that they come from.
+    /// The name of the source queue.
     pub source: String,
-    /// Why they became dead letters.
+    /// Why the messages became dead letters.
     pub reason: DeadLetterReason,
     /// The text of the rejection; empty without one.
     pub detail: String,
@@ -33,7 +33,7 @@ pub struct LetterCause {
 pub struct LetterCount {
     /// At most [`limit::PAGE_ITEMS_MAX`] causes: the request ends there.
     pub causes: BTreeMap<LetterCause, u64>,
-    /// The highest sequence among them.
+    /// The highest sequence that was counted.
     pub last_sequence: Option<u64>,
 }
 
@@ -49,9 +49,9 @@ pub enum Repair {
 /// The result of one request of a [`Repair`].
 #[derive(Clone, Copy, Debug)]
 pub struct Repaired {
-    /// The letters that were moved or deleted.
+    /// The number of dead letters that were moved or deleted.
     pub processed: u64,
-    /// The matching letters that were not.
+    /// The number of matching dead letters that stayed.
     pub skipped: u64,
 }
 
@@ -142,7 +142,7 @@ impl Messaging<'_> {
         };
         let skipped = sequences.len() as u64 - processed;
         if keeps_order && skipped > 0 {
-            // The letters of a later request could overtake those that stayed.
+            // Stop here, or the dead letters of a later request could overtake the skipped ones.
             progress.next = None;
         }
         Ok((Repaired { processed, skipped }, progress))
@@ -208,7 +208,7 @@ impl Messaging<'_> {
             .await
     }
 
-    /// Returns 0 for a letter that is leased or gone. Concurrent calls share a log entry.
+    /// Returns 0 for a dead letter that is leased or gone. Concurrent calls share a log entry.
     async fn delete_letter(
         self,
         name: &str,

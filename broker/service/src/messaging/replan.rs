@@ -13,10 +13,10 @@ use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
 
-use crate::messaging::publish::late;
+use crate::messaging::publish::late_delivery_error;
 use crate::{Messaging, ServiceError};
 
-/// Most events that plugins get between two checks of time and fuel: one full call.
+/// The maximum number of events between two checks of time and fuel: one full plugin call.
 pub(crate) const SLICE_EVENTS: usize = 64;
 
 /// The time after which a request plans no further events.
@@ -31,7 +31,7 @@ pub(crate) struct Slice {
 }
 
 impl Slice {
-    pub(crate) fn of_events(events: &Arc<[Event]>, accepted_at: Option<Timestamp>) -> Self {
+    pub(crate) fn from_events(events: &Arc<[Event]>, accepted_at: Option<Timestamp>) -> Self {
         Self {
             events: Arc::clone(events),
             accepted_at: accepted_at.unwrap_or_default(),
@@ -41,22 +41,24 @@ impl Slice {
 }
 
 impl Messaging<'_> {
-    /// New plans of the first of these events, for one request. It ends early when its time is up,
-    /// its plans are large enough, a stateful plugin fails, or an error follows the first plans.
+    /// Plans as many of `events` as one request may. Ends early if the time is up, the plans are
+    /// large enough, a stateful plugin fails, or an error follows the first plans.
     ///
     /// # Errors
-    /// What keeps the first plans from being made.
+    /// Planning failed for the first events.
     pub(crate) async fn replan_first(
         self,
-        place: (&Arc<Catalog>, &Arc<TopicRoute>),
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
         scope: Scope,
-        (events, accepted_at): (Vec<Event>, Timestamp),
+        events: Vec<Event>,
+        accepted_at: Timestamp,
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let until = Instant::now() + REQUEST_TIME_MAX;
         let is_timer = |event: &Event| {
             matches!(&scope, Scope::Redrive(it)
-                if it.is_follower() && timer::is_event_of(event, &place.1.topic.name, &it.name))
+                if it.is_follower() && timer::is_event_of(event, &route.topic.name, &it.name))
         };
         let runs = events.chunk_by(|one, next| is_timer(one) == is_timer(next));
         let slices: Vec<_> = runs.flat_map(|run| run.chunks(SLICE_EVENTS)).collect();
@@ -68,29 +70,30 @@ impl Messaging<'_> {
                 are_timers: is_timer(&events[0]),
             };
             let plans = match self
-                .replan(place, scope.clone(), slice, memory.clone())
+                .replan(catalog, route, scope.clone(), slice, memory.clone())
                 .await
             {
                 Err(_) if !all.is_empty() => break,
                 plans => plans?,
             };
             bytes += plans.iter().map(command_bytes).sum::<usize>();
-            let has_failed = memory.is_some() && plans.iter().any(failed);
+            let must_stop = memory.is_some() && plans.iter().any(has_failed);
             all.extend(plans);
-            if has_failed || bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until {
+            if must_stop || bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until {
                 break;
             }
         }
         Ok(all)
     }
 
-    /// New plans of stored events, one each.
+    /// Returns one new plan for each stored event.
     ///
     /// # Errors
-    /// What keeps plans from being made.
+    /// A planning error.
     pub(crate) async fn replan(
         self,
-        (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
         scope: Scope,
         slice: Slice,
         memory: Option<Arc<dyn Memory>>,
@@ -116,7 +119,7 @@ impl Messaging<'_> {
         let mut plans = self.plan(request).await?;
         for (plan, input) in plans.iter_mut().zip(inputs.as_deref().unwrap_or_default()) {
             keep_path(plan, input);
-            // The queues behind the target decide what an expiry time means.
+            // An expiry time applies only in the queues behind the link's target.
             let marks = plan.deliveries.iter_mut().map(|it| &mut it.marks);
             marks.for_each(|it| *it = it.without_expiry());
         }
@@ -124,7 +127,7 @@ impl Messaging<'_> {
     }
 }
 
-/// Gives the outputs of a link's plugins the path of their input, so that they do not echo.
+/// Copies the input's path to the outputs of a link's plugins, so that they are not sent back.
 fn keep_path(plan: &mut Plan, input: &Event) {
     for body in &mut plan.bodies {
         let path = Path::of(input);
@@ -137,7 +140,7 @@ fn keep_path(plan: &mut Plan, input: &Event) {
     }
 }
 
-/// About how many bytes a plan adds to a command.
+/// Estimates the bytes that a plan adds to a command.
 fn command_bytes(plan: &Plan) -> usize {
     let rows = plan.deliveries.len() + plan.parked.len() + plan.decisions.len();
     let rows = rows + plan.writes.iter().count();
@@ -146,12 +149,20 @@ fn command_bytes(plan: &Plan) -> usize {
     rows * limit::ROW_BYTES + payloads.map(Bytes::len).sum::<usize>()
 }
 
-/// The stored events that can be read, with their sequences. The others are parked, each with the
-/// reason: they must not hold up their neighbours.
-pub(crate) fn readable(
+/// The result of parsing stored events.
+pub(crate) struct ParsedEvents {
+    /// The sequence of each of `events`.
+    pub(crate) sequences: Vec<u64>,
+    pub(crate) events: Vec<Event>,
+    /// Plans that park the events which could not be parsed.
+    pub(crate) unreadable: Vec<Replanned>,
+}
+
+/// Parses stored events. An unreadable event is parked, so that it does not block the others.
+pub(crate) fn parse_events(
     found: impl Iterator<Item = (u64, Bytes)>,
     subscription: SubscriptionId,
-) -> (Vec<u64>, Vec<Event>, Vec<Replanned>) {
+) -> ParsedEvents {
     let (mut sequences, mut events, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
     for (sequence, text) in found {
         match Event::from_json(text) {
@@ -164,18 +175,27 @@ pub(crate) fn readable(
                 let detail = first.map_or("", |problem| problem.detail.as_str());
                 tracing::error!(%subscription, sequence, detail, "a stored event cannot be read");
                 let detail = format!("the stored event cannot be read: {detail}");
-                unreadable.push(stays(sequence, subscription, "unreadable_event", detail));
+                unreadable.push(parked_plan(
+                    sequence,
+                    subscription,
+                    "unreadable_event",
+                    detail,
+                ));
             }
         }
     }
-    (sequences, events, unreadable)
+    ParsedEvents {
+        sequences,
+        events,
+        unreadable,
+    }
 }
 
-/// Delays the deliveries of an event that has a time of its own, if that is still to come. If a
-/// queue would drop the event before its time, the plan fails and the subscription parks the event:
-/// there is no publisher to tell.
+/// Delays the deliveries of an event until `due`, if that is in the future. If a queue would drop
+/// the event before then, the subscription parks it, since there is no publisher to get an error.
 pub(crate) fn delay_until(
-    (catalog, subscription): (&Catalog, SubscriptionId),
+    catalog: &Catalog,
+    subscription: SubscriptionId,
     plan: &mut Plan,
     due: Option<Timestamp>,
     now: Timestamp,
@@ -184,8 +204,10 @@ pub(crate) fn delay_until(
     for delivery in &mut plan.deliveries {
         delivery.delay_ms = delivery.delay_ms.or(delay_ms);
     }
-    if let Some(denied) = late(catalog, plan, None).filter(|_| plan.rejection.is_none()) {
-        let (code, detail) = (denied.code().to_owned(), denied.to_string());
+    if let Some(error) =
+        late_delivery_error(catalog, plan, None).filter(|_| plan.rejection.is_none())
+    {
+        let (code, detail) = (error.code().to_owned(), error.to_string());
         *plan = Plan {
             parked: vec![Park::new(subscription, 0, code, detail, None)],
             since: plan.since,
@@ -195,14 +217,15 @@ pub(crate) fn delay_until(
     }
 }
 
-/// Whether the plan failed, so that the plugin's state changes for the event are discarded.
-pub(crate) fn failed(plan: &Plan) -> bool {
+/// Returns whether the plan failed, so that the plugin's state changes for the event are discarded.
+pub(crate) fn has_failed(plan: &Plan) -> bool {
     plan.has_failed || plan.rejection.is_some()
 }
 
-/// What the new plan makes of one event; nothing when the request had no room left to plan it. An
-/// event that is refused is parked: there is no publisher to tell.
-pub(crate) fn replanned(
+/// Converts a plan for a command, and returns it with the bodies that plugins changed. Returns
+/// `None` if the plan did not fit into the request. A rejected event is parked, since there is no
+/// publisher to get an error.
+pub(crate) fn to_replanned(
     sequence: u64,
     plan: Plan,
     subscription: SubscriptionId,
@@ -212,7 +235,7 @@ pub(crate) fn replanned(
         Some(Rejection::PlansTooLarge) => return None,
         Some(rejection) => {
             let (code, detail) = (rejection.code(), rejection.to_string());
-            let event = stays(sequence, subscription, code, detail);
+            let event = parked_plan(sequence, subscription, code, detail);
             return Some((event, Vec::new()));
         }
     }
@@ -233,8 +256,8 @@ pub(crate) fn replanned(
     Some((event, plan.bodies))
 }
 
-/// An event that its own subscription parks, or leaves there with a new reason.
-pub(crate) fn stays(
+/// Builds a plan that parks an event, or gives an already parked one a new reason.
+pub(crate) fn parked_plan(
     sequence: u64,
     subscription: SubscriptionId,
     code: &str,

@@ -16,13 +16,13 @@ use crate::context::locate::MOVE_MAX;
 use crate::limits::memory::{Listed, cut};
 use crate::{Messaging, Principal, ServiceError};
 
-/// Most tries to read events that the topic drops meanwhile.
+/// The maximum number of attempts to read events that the topic is dropping meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
-/// How long one request looks for an id.
+/// How long one request searches for an id.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
-/// Which events of a topic are wanted.
+/// Selects retained events of a topic.
 #[derive(Clone, Copy, Debug)]
 pub enum EventSelection<'a> {
     /// From this sequence on, oldest first.
@@ -46,20 +46,27 @@ pub enum EventSelection<'a> {
 /// One of the two groups of a moving topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// It has all events up to the start of the move.
+    /// The source group, which has all events up to the start of the move.
     Old,
-    /// It has the newest events.
+    /// The target group, which has the newest events.
     New,
 }
 
-/// The checksum by which a topic finds an event again.
+/// An inclusive range of event sequences. It is empty if `first` exceeds `last`.
+#[derive(Clone, Copy)]
+pub(crate) struct SequenceRange {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+/// Returns the checksum by which a topic indexes an event's id.
 pub(crate) fn id_crc(id: &str) -> [u8; 4] {
     crc32c::crc32c(id.as_bytes()).to_be_bytes()
 }
 
 impl Messaging<'_> {
-    /// Shows events that a topic keeps. A search for an id ends with the first that is found, or
-    /// when it has taken long enough: [`Listed::next`] says where to go on.
+    /// Lists retained events of a topic. A search for an id ends at the first page with a match, or
+    /// when its time is up; [`Listed::next`] is the position to continue from.
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, `overloaded`, or an availability error.
@@ -94,19 +101,26 @@ impl Messaging<'_> {
         self.read_retained(topic, wanted, limit).await
     }
 
-    /// The first and the last sequence that a topic keeps.
-    pub(crate) async fn retained_range(self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
+    /// Returns the sequences that a topic retains.
+    pub(crate) async fn retained_range(self, topic: &Topic) -> Result<SequenceRange, ServiceError> {
         let none = EventsWanted::From(u64::MAX);
-        let (group, old) = self.page_so_far(topic, none, 1, Side::Old).await?;
+        let (group, old) = self.page_from_side(topic, none, 1, Side::Old).await?;
         if group == topic.group && topic.moving.is_none() {
-            return Ok((old.first, old.last));
+            return Ok(SequenceRange {
+                first: old.first,
+                last: old.last,
+            });
         }
-        let (_, new) = self.page_so_far(topic, none, 1, Side::New).await?;
-        Ok((old.first.min(new.first), new.last))
+        let (_, new) = self.page_from_side(topic, none, 1, Side::New).await?;
+        Ok(SequenceRange {
+            first: old.first.min(new.first),
+            last: new.last,
+        })
     }
 
-    /// A page from one side of a moving topic, with its group. It does not wait for the copy.
-    pub(crate) async fn page_so_far(
+    /// Reads a page from one side of a moving topic, without waiting for the copy. Returns it with
+    /// its group.
+    pub(crate) async fn page_from_side(
         self,
         topic: &Topic,
         wanted: EventsWanted,
@@ -136,7 +150,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// The group that has one side of a topic.
+    /// Returns the group that has one side of a topic.
     async fn group_of(self, topic: &Topic, side: Side) -> Result<GroupId, ServiceError> {
         match (topic.arriving_from(), side) {
             (Some(from), Side::Old) => return Ok(from),
@@ -150,7 +164,7 @@ impl Messaging<'_> {
         Ok(topic.group)
     }
 
-    /// Up to `limit` retained events, without their payloads.
+    /// Reads up to `limit` retained events, without their payloads.
     pub(crate) async fn retained_page(
         self,
         topic: &Topic,
@@ -160,7 +174,7 @@ impl Messaging<'_> {
         Ok(self.located_page(topic, wanted, limit).await?.1)
     }
 
-    /// The page with the group that has its events. Follows the topic if it has moved.
+    /// Reads a page, and returns it with its group. Follows the topic if it has moved.
     async fn located_page(
         self,
         topic: &Topic,
@@ -183,17 +197,17 @@ impl Messaging<'_> {
         Ok((group, self.context.read(group, query).await??))
     }
 
-    /// The newest events that a topic keeps, up to `count` of them, oldest first. During a move
-    /// these are the last ones before it.
+    /// Reads the newest `count` retained events, oldest first. During a move, these are the last
+    /// ones before it began.
     pub(crate) async fn newest_events(
         self,
         topic: &Topic,
         count: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
         let none = EventsWanted::From(u64::MAX);
-        let (_, end) = self.page_so_far(topic, none, 1, Side::Old).await?;
+        let (_, end) = self.page_from_side(topic, none, 1, Side::Old).await?;
         let wanted = EventsWanted::From((end.last + 1).saturating_sub(count.into()));
-        let (group, page) = self.page_so_far(topic, wanted, count, Side::Old).await?;
+        let (group, page) = self.page_from_side(topic, wanted, count, Side::Old).await?;
         match self.with_events(group, wanted, page).await {
             // The events were dropped meanwhile, by the end of a move or by retention.
             Err(ServiceError::Unavailable(Unavailable::Fault(_))) => {
@@ -203,7 +217,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// Shows one event that a topic keeps.
+    /// Returns one retained event.
     ///
     /// # Errors
     /// As [`Self::topic_events`], and `event_not_kept`.
@@ -226,7 +240,7 @@ impl Messaging<'_> {
         Err(ServiceError::problem("", "event_not_kept", detail))
     }
 
-    /// Looks for an id from new to old.
+    /// Searches for an id, from the newest event to the oldest.
     async fn search(
         self,
         topic: &Topic,
@@ -246,7 +260,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// Some of the events that a topic keeps, with as much as fits into one answer.
+    /// Reads up to `limit` retained events with their payloads, as many as fit into one response.
     pub(crate) async fn read_retained(
         self,
         topic: &Topic,
@@ -289,23 +303,26 @@ impl Messaging<'_> {
         listed.await
     }
 
-    /// The sequence with which a replay begins, and the last one of the topic.
-    pub(crate) async fn beginning(
+    /// Returns the range from the event that `from` selects to the last event of the topic.
+    pub(crate) async fn resolve_start(
         self,
         route: &TopicRoute,
         from: Start,
-    ) -> Result<(u64, u64), ServiceError> {
+    ) -> Result<SequenceRange, ServiceError> {
         let wanted = from
             .time
             .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
         let kept = self.retained_page(&route.topic, wanted, 1).await?;
         let first = kept.events.first().map(|event| event.sequence);
         let first = from.sequence.or(first).unwrap_or(kept.last + 1);
-        Ok((first, kept.last))
+        Ok(SequenceRange {
+            first,
+            last: kept.last,
+        })
     }
 }
 
-/// Whether a stored event has this id.
+/// Returns whether a stored event has this id.
 fn has_id(stored: &[u8], id: &str) -> bool {
     #[derive(Deserialize)]
     struct Identified {

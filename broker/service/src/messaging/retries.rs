@@ -29,8 +29,8 @@ impl RecentKeys {
     }
 }
 
-/// Whether an error says that the request was refused, although an earlier attempt may have been
-/// accepted. A group that is unavailable could not answer a lookup either.
+/// Returns whether an error says that the request was refused, although an earlier attempt may have
+/// been accepted. A group that is unavailable could not answer a lookup either.
 pub(super) fn may_hide_repeat(error: &ServiceError) -> bool {
     use Unavailable::{Fault, NoQuorum, NotReady, OutcomeUnknown};
     !matches!(
@@ -40,10 +40,11 @@ pub(super) fn may_hide_repeat(error: &ServiceError) -> bool {
     )
 }
 
-/// The error of a lookup that was to precede a refusal.
-pub(super) fn unknown(error: ServiceError) -> ServiceError {
-    match may_hide_repeat(&error) && !matches!(error, ServiceError::Unavailable(_)) {
-        true => error,
-        false => Unavailable::OutcomeUnknown.into(),
+/// Returns the error of a lookup that was to precede a refusal.
+pub(super) fn to_outcome_unknown(error: ServiceError) -> ServiceError {
+    if may_hide_repeat(&error) && !matches!(error, ServiceError::Unavailable(_)) {
+        error
+    } else {
+        Unavailable::OutcomeUnknown.into()
     }
 }

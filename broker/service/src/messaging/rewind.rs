@@ -9,7 +9,7 @@ use crate::auth::access::{Action, Resource};
 use crate::context::idempotency::{Execution, numbers};
 use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
-/// Which acked messages come back.
+/// Selects the acked messages that a rewind restores.
 #[derive(Clone, Copy, Debug)]
 pub enum RewindTo {
     /// Messages that were accepted at this time or later.
@@ -18,14 +18,19 @@ pub enum RewindTo {
     Sequence(u64),
 }
 
+struct PartitionRewind {
+    restored: u64,
+    /// False if the queue filled up before all messages were restored.
+    is_complete: bool,
+}
+
 impl Messaging<'_> {
-    /// Brings acked messages back, in their order, and gives how many: those that the queue still
-    /// has. They come behind what waits, with new sequences. A retry with `key` skips the
-    /// steps that were done.
+    /// Restores the acked messages that the queue still retains, and returns their number. They are
+    /// appended in their order, with new sequences. A retry with `key` skips the completed steps.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `rewind_off`, `queue_moving`, `account_full`,
-    /// `queue_full`, or an availability error: then some are back.
+    /// `queue_full`, or an availability error. Some messages may have been restored by then.
     pub async fn rewind(
         self,
         principal: Principal,
@@ -48,25 +53,25 @@ impl Messaging<'_> {
         let mut rewound = 0;
         for index in indexes {
             let from = from.max(partition::first_sequence(index) - 1);
-            let (moved, is_complete) = self
-                .rewind_partition((queue, index), since, from, key)
+            let partition = self
+                .rewind_partition(queue, index, since, from, key)
                 .await?;
-            rewound += moved;
-            if !is_complete {
-                return Err(stopped(queue, rewound));
+            rewound += partition.restored;
+            if !partition.is_complete {
+                return Err(queue_full_error(queue, rewound));
             }
         }
         Ok(rewound)
     }
 
-    /// Returns how many messages it has restored, and whether all did fit.
     async fn rewind_partition(
         self,
-        (queue, index): (&str, u32),
+        queue: &str,
+        index: u32,
         since: Timestamp,
         mut from: u64,
         key: Option<IdempotencyKey>,
-    ) -> Result<(u64, bool), ServiceError> {
+    ) -> Result<PartitionRewind, ServiceError> {
         let (mut rewound, mut until) = (0, None);
         loop {
             self.check_storage()?;
@@ -92,19 +97,25 @@ impl Messaging<'_> {
             };
             rewound += step.moved;
             let Some((next, end)) = step.next else {
-                return Ok((rewound, true));
+                return Ok(PartitionRewind {
+                    restored: rewound,
+                    is_complete: true,
+                });
             };
             // Only a full queue keeps a step from advancing.
             if next == from {
-                return Ok((rewound, false));
+                return Ok(PartitionRewind {
+                    restored: rewound,
+                    is_complete: false,
+                });
             }
             (from, until) = (next, Some(end));
         }
     }
 }
 
-/// Unlike other refusals, this one follows a partial effect.
-fn stopped(queue: &str, rewound: u64) -> ServiceError {
+/// Builds the error for a full queue. Unlike other refusals, it follows a partial effect.
+fn queue_full_error(queue: &str, rewound: u64) -> ServiceError {
     let detail = format!(
         "queue {queue:?} is full, after the rewind has restored {rewound} messages: raise its \
          limit, or consume and retry with the same Idempotency-Key. A new rewind also restores \

@@ -25,7 +25,7 @@ pub(crate) const SCAN_TIME: Duration = Duration::from_millis(500);
 /// The group applies no commands while it reads a page of a queue, so pages are small.
 const PAGE_ENTRIES: u32 = 256;
 
-/// How often a page is read again whose messages were deleted meanwhile.
+/// How often a page is read again if its messages were deleted meanwhile.
 const RETRIES_MAX: u32 = 3;
 
 /// Where a scan continues.
@@ -38,7 +38,7 @@ pub struct ScanPosition {
 }
 
 impl ScanPosition {
-    /// The inverse of `to_string`.
+    /// Returns the inverse of `to_string`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (sequence, left) = text.split_once('-')?;
@@ -58,11 +58,11 @@ impl fmt::Display for ScanPosition {
 /// How far one request has advanced a scan.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScanProgress {
-    /// The events that it examined.
+    /// The number of events that were examined.
     pub scanned: u64,
-    /// Those among them for which the filter exceeded its work limit.
+    /// The number of events for which the filter exceeded its work limit.
     pub undecided: u64,
-    /// About how many are left.
+    /// An estimate of the number of events left.
     pub remaining: u64,
     /// `None` at the end.
     pub next: Option<ScanPosition>,
@@ -158,7 +158,7 @@ impl Messaging<'_> {
         })
     }
 
-    /// The number of messages of a partition. Waits while some are in transit, and so invisible.
+    /// Counts the messages of a partition. Waits while some are in transit, and so invisible.
     async fn settled_length(self, queue: &str, index: u32) -> Result<u64, ServiceError> {
         self.context
             .locate(queue, |_, queue| async move {
@@ -181,7 +181,7 @@ impl Messaging<'_> {
             .await
     }
 
-    /// The next messages of a partition. The selected ones come with an event.
+    /// Reads the next messages of a partition. Only the selected ones come with an event.
     async fn queue_page(
         self,
         scan: &QueueScan<'_>,
@@ -229,7 +229,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// The start of a scan over the events that a topic accepted from `from` to before `to`.
+    /// Returns the start of a scan over the events that a topic accepted in the times `from..to`.
     pub(super) async fn topic_span(
         self,
         topic: &Topic,

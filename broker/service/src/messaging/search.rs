@@ -15,13 +15,13 @@ use super::Messaging;
 
 use super::scan::{QueueScan, SCAN_TIME, ScanPosition, ScanProgress};
 use crate::base::lookup;
-use crate::limits::memory::answer_bytes;
+use crate::limits::memory::response_bytes;
 use crate::{Listed, Principal, ServiceError};
 
 /// The events that a scan looks for, and where it continues.
 #[derive(Clone, Debug, Default)]
 pub struct Search {
-    /// A filter as subscriptions have it.
+    /// A filter in the syntax of subscriptions.
     pub filter: Option<FilterConfig>,
     /// Only events that entered the topic or queue at this time or later.
     pub from_time: Option<Timestamp>,
@@ -34,7 +34,7 @@ pub struct Search {
 /// Conditions on dead letters, all of which must hold. The default selects every dead letter.
 #[derive(Clone, Debug, Default)]
 pub struct LetterSelection {
-    /// The queue that they come from.
+    /// The name of the source queue.
     pub source: Option<String>,
     /// Why they became dead letters.
     pub reason: Option<DeadLetterReason>,
@@ -163,7 +163,7 @@ impl<T> Matches<T> {
         messaging: Messaging<'_>,
         place: fn(&T) -> PayloadRef,
     ) -> Result<Listed<T>, ServiceError> {
-        let bytes = answer_bytes(self.items.iter().map(|(item, _)| place(item)));
+        let bytes = response_bytes(self.items.iter().map(|(item, _)| place(item)));
         let charge = messaging.context.charge(bytes).await?;
         Ok(Listed {
             items: self.items,
@@ -227,7 +227,8 @@ impl Messaging<'_> {
         .await
     }
 
-    /// The same for the messages of a queue, in any state. With `letters`, only dead letters match.
+    /// As [`Self::search_topic`], for the messages of a queue in any state. With `letters`, only
+    /// dead letters match.
     ///
     /// # Errors
     /// `queue_not_found`, `queue_moving`, or as [`Self::search_topic`].

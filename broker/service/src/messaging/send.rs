@@ -13,7 +13,7 @@ use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, Queue
 use tracing::Instrument as _;
 
 use super::ordered::{self, keep_order};
-use super::retries::{may_hide_repeat, unknown};
+use super::retries::{may_hide_repeat, to_outcome_unknown};
 use super::transfer::Origin;
 use crate::auth::access::{Action, Resource};
 use crate::base::spans;
@@ -41,8 +41,8 @@ struct Sending<'a> {
 }
 
 impl Messaging<'_> {
-    /// The queue of this name, for [`Self::send`]: asked before the events are read, so that an
-    /// unknown queue costs nothing.
+    /// Looks up a queue for [`Self::send`]. Call it before the events are read, so that an unknown
+    /// queue costs nothing.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, or an availability error.
@@ -57,14 +57,14 @@ impl Messaging<'_> {
         self.context.queue(name).await
     }
 
-    /// A random number for the stamps of one command, if the cluster's format has stamps.
+    /// Draws a random number for the stamps of one command, if the cluster's format has stamps.
     pub(crate) fn stamp_seed(self) -> Option<u64> {
         // 55 bits, so that a stamp is encoded in 8 bytes.
         let has_stamps = self.context.full_catalog().has(Feature::UniqueIds);
         has_stamps.then(|| self.context.entropy().number() >> 9)
     }
 
-    /// Sends events to a queue, past all topics.
+    /// Sends events directly to a queue.
     ///
     /// # Errors
     /// As [`Self::publish`].
@@ -74,45 +74,50 @@ impl Messaging<'_> {
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
     ) -> impl Future<Output = Result<Published, ServiceError>> {
-        self.send_if(queue, events, (options, None), &|_| Ok(()))
+        self.send_if(queue, events, options, None, &|_| Ok(()))
     }
 
-    /// As [`Self::send`]. Before each attempt, `check` may refuse the queue as it is then.
+    /// As [`Self::send`]. Before each attempt, `check` may refuse the queue's current state.
     pub(crate) async fn send_if(
         self,
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
-        (options, origin): (Options, Option<&Origin>),
+        options: Options,
+        origin: Option<&Origin>,
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
         ordered::check(self.context, options)?;
         let bytes = events.iter().flatten().map(Incoming::charged).sum();
         let config = &queue.settings.config;
-        let delay = (self.context.clock().now(), options.delay_ms);
-        let judge = |event: Incoming| {
-            let event = event.fits(config.kind)?.in_time(queue, delay)?;
-            event.taken(config.event_bytes_max())
+        let now = self.context.clock().now();
+        let check_event = |event: Incoming| {
+            let event = event
+                .check_kind(config.kind)?
+                .check_delay(queue, now, options.delay_ms)?;
+            event.check_size(config.event_bytes_max())
         };
         let mut stored = BTreeSet::new();
-        if origin.is_none() && repeat::may_meet_new_limits(queue, options, delay.0) {
-            let is_refused = |event: &Incoming| judge(event.clone()).is_err();
-            let found = repeat::stored_before(self, queue, (&events, options), &is_refused);
-            stored = Box::pin(found).await.map_err(unknown)?;
+        if origin.is_none() && repeat::may_meet_new_limits(queue, options, now) {
+            let is_refused = |event: &Incoming| check_event(event.clone()).is_err();
+            let found = repeat::find_stored_events(self, queue, &events, options, &is_refused);
+            stored = Box::pin(found).await.map_err(to_outcome_unknown)?;
         }
         let events = events.into_iter().enumerate();
         let events = events.map(|(at, event)| match Origin::pulls(origin) {
             Some(pulls) if pulls.kind == PullKind::Rejected || pulls.is_redrive => {
-                event?.taken(usize::MAX)
+                event?.check_size(usize::MAX)
             }
-            Some(_) => event?.fits(config.kind)?.taken(config.event_bytes_max()),
-            None if stored.contains(&at) => event?.taken(usize::MAX),
-            None => judge(event?),
+            Some(_) => event?
+                .check_kind(config.kind)?
+                .check_size(config.event_bytes_max()),
+            None if stored.contains(&at) => event?.check_size(usize::MAX),
+            None => check_event(event?),
         });
         let mut events: Vec<_> = events.collect();
         if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
-        let request = Request::sort(events);
+        let request = Request::from_checked(events);
         let sending = Sending {
             origin,
             messaging: self,
@@ -120,23 +125,25 @@ impl Messaging<'_> {
             check,
             options,
         };
-        let recall = |key, refusal: Option<ServiceError>| {
+        let find_earlier_send = |key, refusal: Option<ServiceError>| {
             Box::pin(async move {
-                let recall = |_, queue| sending.recall(queue, key, refusal.as_ref());
-                self.context.locate(queue.name.as_str(), recall).await
+                let find = |_, queue| sending.find_earlier_send(queue, key, refusal.as_ref());
+                self.context.locate(queue.name.as_str(), find).await
             })
         };
         if let Some(key) = options.deduplication
             && self.state.recent_keys.insert(key)
-            && let Some(results) = recall(key, None).await?
+            && let Some(results) = find_earlier_send(key, None).await?
         {
             return Ok(Published::new(request, results)?.for_client(options));
         }
         let results = match (sending.send_anew(queue, bytes).await, options.deduplication) {
-            (Err(error), Some(key)) if may_hide_repeat(&error) => recall(key, Some(error.clone()))
-                .await
-                .map_err(unknown)?
-                .ok_or(error)?,
+            (Err(error), Some(key)) if may_hide_repeat(&error) => {
+                find_earlier_send(key, Some(error.clone()))
+                    .await
+                    .map_err(to_outcome_unknown)?
+                    .ok_or(error)?
+            }
             (results, _) => results?,
         };
         Ok(Published::new(request, results)?.for_client(options))
@@ -176,7 +183,7 @@ impl Sending<'_> {
         let key_ms = self.options.window_ms.unwrap_or(window_ms);
         let key = self.options.deduplication.filter(|_| key_ms > 0);
         if let Some(key) = key {
-            match self.earlier_results(&queue, key).await? {
+            match self.find_earlier_results(&queue, key).await? {
                 Ok(None) => {}
                 Ok(Some(results)) => return Ok(Ok(results)),
                 Err(refusal) => return Ok(Err(refusal)),
@@ -188,12 +195,12 @@ impl Sending<'_> {
         if payloads.is_empty() {
             return Ok(Ok(refused(pending)?));
         }
-        let known = DeduplicationRules::of_queue(config);
+        let rules = DeduplicationRules::for_queue(config);
         let passed = &self.request.passed.events;
         let events: Vec<_> = passed
             .iter()
             .enumerate()
-            .map(|(at, it)| Origin::options(self.origin, at, self.options.of(it, known)))
+            .map(|(at, it)| Origin::options(self.origin, at, self.options.of(it, rules)))
             .collect();
         if queue.moving.is_some() && !Box::pin(self.ids_have_arrived(&queue, &events)).await? {
             return Ok(Err(moving(queue.name.as_str())));
@@ -209,8 +216,8 @@ impl Sending<'_> {
         let context = self.messaging.context;
         let outcome = match self.origin {
             Some(origin) => {
-                let events = (Transferred::Send(command), 0..passed.len());
-                Box::pin(origin.commit(context, queue.group, events, payloads)).await?
+                let (events, indexes) = (Transferred::Send(command), 0..passed.len());
+                Box::pin(origin.commit(context, queue.group, events, indexes, payloads)).await?
             }
             None if self.options.is_ordered => {
                 let events = Transferred::Send(command);
@@ -229,7 +236,8 @@ impl Sending<'_> {
         }
     }
 
-    /// Whether none of the events has a deduplication id that is still in transit to the queue.
+    /// Returns whether none of the events has a deduplication id that is still in transit to the
+    /// queue.
     async fn ids_have_arrived(
         &self,
         queue: &Queue,
@@ -241,31 +249,33 @@ impl Sending<'_> {
         let keys = events.iter().filter_map(|it| Some(it.once?.key)).collect();
         self.messaging
             .context
-            .keys_have_arrived((moving.from, moving.to), KeyScope::Queue(queue.id), keys)
+            .keys_have_arrived(moving.from, moving.to, KeyScope::Queue(queue.id), keys)
             .await
     }
 
-    /// The earlier results of the request, in the two cases where the command cannot find them. A
-    /// moving queue hands its keys over last, so its old group is asked. If all events were
-    /// refused, there is no command, so the current group is asked.
-    async fn earlier_results(
+    /// Looks up the idempotency key in the two cases where the command cannot. A moving queue hands
+    /// its keys over last, so its old group is queried. If all events were refused, there is no
+    /// command, so the current group is queried.
+    async fn find_earlier_results(
         &self,
         queue: &Queue,
         key: DeduplicationKey,
     ) -> GroupResult<Option<Vec<EventResult>>> {
         match queue.moving.filter(|it| it.leaves) {
-            _ if self.request.passed.stored.is_empty() => self.recorded(queue, key).await,
+            _ if self.request.passed.stored.is_empty() => {
+                self.find_earlier_in_queue(queue, key).await
+            }
             Some(moving) => {
                 let scope = KeyScope::Queue(queue.id);
                 self.messaging
-                    .earlier_results(moving.from, scope, key, true)
+                    .find_earlier_results(moving.from, scope, key, true)
                     .await
             }
             None => Ok(Ok(None)),
         }
     }
 
-    /// The marks that the queue needs for each event. Empty if no event has any.
+    /// Returns the marks that the queue needs for each event. Empty if no event has any.
     fn marks(self, kind: QueueKind) -> Vec<Marks> {
         let (seed, pulls) = (self.messaging.stamp_seed(), Origin::pulls(self.origin));
         let events = self.request.passed.events.iter().enumerate();

@@ -17,41 +17,41 @@ use crate::messaging::metrics::Metrics;
 use crate::messaging::receive::check_visibility;
 use crate::{Messaging, Principal, ServiceError};
 
-/// What becomes of the leases.
+/// How leases are settled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettleAction {
-    /// They end: the messages are done.
+    /// Ends the leases, and marks the messages as done.
     Ack {
-        /// Whether that counts although a lease has ended, or its message has a newer one. Not in a
-        /// FIFO queue.
+        /// Whether the ack counts even if the lease has expired or been replaced. Does not apply to
+        /// FIFO queues.
         is_late: bool,
     },
-    /// They end: the messages are ready again.
+    /// Ends the leases, and makes the messages ready again.
     Nack {
-        /// After so many seconds, or after what the queue says.
+        /// The delay before they are ready. Defaults to the queue's setting.
         delay_seconds: Option<u64>,
-        /// Stored with those that become dead letters, because this was their last attempt.
+        /// Stored with messages that become dead letters because this was their last attempt.
         reason: Option<String>,
     },
-    /// They end: the messages are dead letters, for this reason. Without a dead-letter queue they
-    /// are deleted.
+    /// Makes the messages dead letters with this reason, or deletes them if the queue has no
+    /// dead-letter queue.
     Reject(Option<String>),
-    /// They end so many seconds from now; at once with 0.
+    /// Sets a new end for the leases.
     Extend {
-        /// The seconds.
+        /// The time from now until the leases end. 0 ends them at once.
         seconds: u32,
         /// As with an ack.
         is_late: bool,
     },
-    /// Nobody saw the messages: they are ready again, and the receive does not count.
+    /// Makes messages that no client has seen ready again, without counting the receive.
     Return,
     /// As `Return`, but refused at format 1, where the receive would count.
     Release,
     /// An endpoint accepted the messages. It counts even if their leases have ended.
     Succeed,
-    /// An endpoint did not accept the messages. The queue decides whether they come again.
+    /// An endpoint did not accept the messages. The queue decides whether they are retried.
     Fail {
-        /// How long they rest if they come again, in seconds.
+        /// The delay before a retry, in seconds.
         rest_seconds: u64,
         /// Stored with them if they become dead letters.
         reason: String,
@@ -59,10 +59,10 @@ pub enum SettleAction {
 }
 
 impl SettleAction {
-    /// The leases that hold end: their messages are done.
+    /// An ack that requires the leases to be current.
     pub const ACK: Self = Self::Ack { is_late: false };
 
-    /// A nack without a reason.
+    /// Builds a nack without a reason.
     #[must_use]
     pub const fn nack(delay_seconds: Option<u64>) -> Self {
         Self::Nack {
@@ -88,12 +88,12 @@ impl SettleAction {
     }
 
     fn check(&self) -> Result<(), ServiceError> {
-        let (bytes, most) = (
+        let (bytes, max) = (
             self.reason().map_or(0, String::len),
             limit::REJECT_REASON_BYTES_MAX,
         );
-        if bytes > most {
-            let detail = format!("must have at most {most} bytes, got {bytes}");
+        if bytes > max {
+            let detail = format!("must have at most {max} bytes, got {bytes}");
             // A list, so that the response has `errors`, as those of other range checks do.
             return ServiceError::check(vec![Problem::new("/reason", "out_of_range", detail)]);
         }
@@ -105,8 +105,8 @@ impl SettleAction {
             | Self::Reject(_)
             | Self::Fail { .. } => Ok(()),
             Self::Nack { delay_seconds, .. } => {
-                let most = limit::DURATION_SECONDS_MAX;
-                ServiceError::check_range("/delay_seconds", delay_seconds.unwrap_or(0), 0, most)
+                let max = limit::DURATION_SECONDS_MAX;
+                ServiceError::check_range("/delay_seconds", delay_seconds.unwrap_or(0), 0, max)
             }
             Self::Extend { seconds, .. } => check_visibility(*seconds),
         }
@@ -140,8 +140,8 @@ impl SettleAction {
 }
 
 impl Messaging<'_> {
-    /// Settles receipts of one queue, each for itself. A text that was no receipt is `None` here.
-    /// The answer names those that failed by their places, in order.
+    /// Settles receipts of one queue independently. `None` stands for a malformed receipt. The
+    /// result lists the failures by their index in `receipts`, in order.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `batch_too_large`, or an availability
@@ -168,10 +168,10 @@ impl Messaging<'_> {
             let catalog = self.context.full_catalog();
             check_feature(&catalog, Feature::FlowControl, "the `reason` of a nack")?;
         }
-        let most = limit::RECEIVE_MESSAGES_MAX;
-        if receipts.len() > most as usize {
+        let max = limit::RECEIVE_MESSAGES_MAX;
+        if receipts.len() > max as usize {
             let detail =
-                format!("a request may have at most {most} receipts: send several requests");
+                format!("a request may have at most {max} receipts: send several requests");
             return Err(ServiceError::problem(
                 "/receipts",
                 "batch_too_large",
@@ -187,7 +187,7 @@ impl Messaging<'_> {
         }
         let last_attempts = self.last_attempts(queue, &settling, &open);
         if open.is_empty() {
-            // The queue must be there all the same.
+            // An unknown queue is reported even without a valid receipt.
             self.context.queue(queue).await?;
         } else if open
             .iter()
@@ -212,7 +212,7 @@ impl Messaging<'_> {
         Ok(settled)
     }
 
-    /// How many failed pushes are expected to become dead letters. For the metrics only.
+    /// Estimates how many failed pushes become dead letters. Only the metrics use this.
     fn last_attempts(self, queue: &str, settling: &SettleAction, open: &[(u32, Receipt)]) -> u32 {
         if !matches!(settling, SettleAction::Fail { .. }) {
             return 0;
@@ -269,11 +269,11 @@ impl Messaging<'_> {
                     all.failed.extend(settled.failed);
                 }
                 Err(error) if has_failed => return Err(error),
-                Err(error) => all.failed.extend(
-                    batch
-                        .iter()
-                        .map(|(place, _)| (*place, Refusal::Declined(Box::new(error.told())))),
-                ),
+                Err(error) => {
+                    let refusal = || Refusal::Declined(Box::new(error.to_declined()));
+                    all.failed
+                        .extend(batch.iter().map(|(place, _)| (*place, refusal())));
+                }
             }
         }
         Ok(())

@@ -15,27 +15,26 @@ use tokio::time::Instant;
 
 use crate::{Messaging, ServiceError};
 
-/// How long a count is good.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
+/// How long a count is cached.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The code of the refusal.
-const FULL: &str = "account_full";
+const ACCOUNT_FULL: &str = "account_full";
 
-/// When the bytes of accounts were counted last, and how many there were.
+/// The last count of each account, with its time.
 #[derive(Debug, Default)]
 pub(crate) struct StorageUsage(Mutex<BTreeMap<Account, (Instant, Usage)>>);
 
 /// The bytes that an account stores.
 #[derive(Clone, Copy, Debug)]
 struct Usage {
-    /// In the messages of its queues.
+    /// The bytes of the messages in the account's queues.
     queued: u64,
-    /// In these, and in the events that its topics keep.
+    /// `queued`, plus the bytes of the events that the account's topics retain.
     total: u64,
 }
 
 impl Messaging<'_> {
-    /// Refuses events for an account that holds as many bytes as it may.
+    /// Refuses events if the request's account has reached its limit.
     ///
     /// # Errors
     /// `account_full`.
@@ -43,48 +42,52 @@ impl Messaging<'_> {
         self.check_storage_in(self.context.account())
     }
 
-    /// The same for any account: the broker's own jobs run in none.
+    /// As [`Self::check_storage`], for background jobs, whose context has no account.
     pub(crate) fn check_storage_in(self, account: Account) -> Result<(), ServiceError> {
-        let Some((Usage { total, .. }, most)) = self.usage_and_limit(account) else {
+        let Some(max) = self.stored_bytes_max(account) else {
             return Ok(());
         };
-        if total < most {
+        let total = self.cached_usage(account).total;
+        if total < max {
             return Ok(());
         }
         let detail = format!(
             "the queues and topics of account {account} hold {total} bytes, and the limit is \
-             {most}"
+             {max}"
         );
-        Err(ServiceError::problem("", FULL, detail))
+        Err(ServiceError::problem("", ACCOUNT_FULL, detail))
     }
 
-    /// Why a job must wait before it delivers more events of the topic with this full name.
+    /// Returns the obstacle for a job that delivers events of `topic` (a full name), if the account
+    /// is full.
     ///
     /// Only queues count for the first delivery of an event, since their consumers can drain them.
-    /// If the events that the topic keeps counted too, they could block their own delivery.
+    /// If retained events counted too, they could block their own delivery.
     pub(crate) fn storage_obstacle(self, topic: &Name, is_replay: bool) -> Option<Obstacle> {
         let account = topic.account()?;
-        let (usage, most) = self.usage_and_limit(account)?;
+        let max = self.stored_bytes_max(account)?;
+        let usage = self.cached_usage(account);
         let held = if is_replay { usage.total } else { usage.queued };
-        (held >= most).then(|| Obstacle {
-            code: FULL.to_owned(),
-            detail: format!("account {account} has reached its limit of {most} stored bytes"),
+        (held >= max).then(|| Obstacle {
+            code: ACCOUNT_FULL.to_owned(),
+            detail: format!("account {account} has reached its limit of {max} stored bytes"),
             plugin: None,
         })
     }
 
-    /// `None` for an account without a limit.
-    fn usage_and_limit(self, account: Account) -> Option<(Usage, u64)> {
-        let most = self
-            .context
+    fn stored_bytes_max(self, account: Account) -> Option<u64> {
+        self.context
             .full_catalog()
             .account(account)?
             .limits
-            .stored_bytes?;
+            .stored_bytes
+    }
+
+    fn cached_usage(self, account: Account) -> Usage {
         let counts = &self.state.storage.0;
-        // A count is added or removed as a whole.
+        // Each update is a single insertion or removal, so a poisoned lock is harmless.
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.retain(|_, (at, _)| at.elapsed() < COUNT_EVERY);
+        counts.retain(|_, (at, _)| at.elapsed() < COUNT_INTERVAL);
         let count = || {
             (
                 Instant::now(),
@@ -92,23 +95,24 @@ impl Messaging<'_> {
             )
         };
         let (_, usage) = *counts.entry(account).or_insert_with(count);
-        Some((usage, most))
+        usage
     }
 
     fn stored_bytes(self) -> Usage {
         let catalog = self.context.log().catalog();
         let queues = catalog.queues.values();
-        let queues = queues.filter_map(|it| self.present::<QueueFigures>(StatsKey::Queue(it.id)));
+        let queues =
+            queues.filter_map(|it| self.current_stats::<QueueFigures>(StatsKey::Queue(it.id)));
         let topics = catalog.topics.values();
-        let topics =
-            topics.filter_map(|it| self.present::<TopicFigures>(StatsKey::Topic(it.topic.id)));
+        let topics = topics
+            .filter_map(|it| self.current_stats::<TopicFigures>(StatsKey::Topic(it.topic.id)));
         let queued: u64 = queues.map(|it| it.state.bytes).sum();
         let kept: u64 = topics.map(|it| it.state.retained_bytes).sum();
         let total = queued + kept;
         Usage { queued, total }
     }
 
-    fn present<F: Figures>(self, thing: StatsKey) -> Option<F> {
-        F::read(&self.state.watch.now(thing)?)
+    fn current_stats<F: Figures>(self, key: StatsKey) -> Option<F> {
+        F::read(&self.state.watch.now(key)?)
     }
 }

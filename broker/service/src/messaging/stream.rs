@@ -16,24 +16,25 @@ use crate::messaging::MessagingState;
 use crate::messaging::receive::check_visibility;
 use crate::{Messaging, Principal, ReceiveRequest, Received, ServiceError, SettleAction};
 
-/// How long a stream is silent at most. Proxies and clients that hear nothing for longer may take a
-/// connection for dead.
+/// The longest time without output. Proxies and clients may close a connection that is silent for
+/// longer.
 const SILENT_SECONDS_MAX: u32 = 15;
 
-/// Most messages that come at once.
+/// The maximum number of messages in one receive of the stream.
 const MESSAGES_AT_ONCE_MAX: u32 = 100;
 
 /// The shortest and the longest pause between two checks whether the client has settled messages.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// What is asked of a stream.
+/// The parameters of a stream.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamRequest {
-    /// Most messages that the client may have and has not settled.
+    /// The maximum number of unsettled messages that the client may hold.
     pub in_flight_max: u32,
     /// As [`ReceiveRequest::max_per_key`].
     pub max_per_key: Option<u32>,
-    /// Length of the leases, in seconds; the queue's own when there is none.
+    /// The length of the leases, in seconds. Defaults to the queue's setting.
     pub visibility_seconds: Option<u32>,
     /// Whether messages are acked by the broker once they are on their way to the client.
     pub acks: bool,
@@ -49,15 +50,15 @@ pub struct MessageStream {
     /// The length of the last leases, in seconds. Never 0.
     lease_seconds: u32,
     request: StreamRequest,
-    /// What the client has and may not have settled yet.
+    /// The receipts that were sent to the client, and are not known to be settled.
     in_flight: Vec<Receipt>,
-    /// The first messages: they were received before the answer began.
+    /// The messages that were received before the response began.
     first: Option<Received>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Messaging<'_> {
-    /// Begins a stream. An invalid request is refused here, before the answer starts.
+    /// Opens a stream. An invalid request is refused here, before the response starts.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `out_of_range`, `too_many_streams`, or an availability
@@ -68,8 +69,8 @@ impl Messaging<'_> {
         queue: &str,
         request: StreamRequest,
     ) -> Result<MessageStream, ServiceError> {
-        let most = u64::from(limit::RECEIVE_MESSAGES_MAX);
-        ServiceError::check_range("max_in_flight", request.in_flight_max.into(), 1, most)?;
+        let max = u64::from(limit::RECEIVE_MESSAGES_MAX);
+        ServiceError::check_range("max_in_flight", request.in_flight_max.into(), 1, max)?;
         check_visibility(request.visibility_seconds.unwrap_or(0))?;
         self.auth()
             .authorize(principal, Action::Receive, Resource::Queue(queue))
@@ -79,8 +80,8 @@ impl Messaging<'_> {
                 .authorize(principal, Action::Ack, Resource::Queue(queue))
                 .await?;
         }
-        if let Some(most) = request.max_per_key {
-            self.check_max_per_key(queue, "max_per_key", most).await?;
+        if let Some(max) = request.max_per_key {
+            self.check_max_per_key(queue, "max_per_key", max).await?;
         }
         let own = self.context.fresh().await?;
         let own = Arc::clone(lookup::queue(&own, queue)?);
@@ -96,8 +97,8 @@ impl Messaging<'_> {
                 detail,
             ));
         }
-        let place = self.state.streams.clone().try_acquire_owned();
-        let place = place.map_err(|_| {
+        let permit = self.state.streams.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| {
             let detail = "this node has reached its limit of open streams: try another node";
             ServiceError::problem("", "too_many_streams", detail)
         })?;
@@ -110,7 +111,7 @@ impl Messaging<'_> {
             request,
             in_flight: Vec::new(),
             first: None,
-            _place: place,
+            _permit: permit,
         };
         self.state.metrics.streams.inc();
         stream.first = Some(stream.receive(0, std::future::pending).await?);
@@ -125,8 +126,8 @@ impl Drop for MessageStream {
 }
 
 impl MessageStream {
-    /// The next messages: none when nothing came for a while, and `None` when the node stops.
-    /// `left` makes a future that is ready when nobody would take a message any more.
+    /// Returns the next messages, which may be none after a while, or `None` when the stream ends.
+    /// The future that `left` returns signals that the client has disconnected.
     ///
     /// # Errors
     /// As [`crate::Messaging::receive`].
@@ -145,7 +146,7 @@ impl MessageStream {
             self.ack().await?;
         }
         let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());
-        let mut pause = PAUSE.0;
+        let mut pause = PAUSE_MIN;
         while self.capacity() == 0 {
             // A full stream does not receive, so nothing else would notice a revoked right.
             let queue = Resource::Queue(&self.queue);
@@ -159,12 +160,12 @@ impl MessageStream {
                 break;
             }
             tokio::select! {
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE.1),
+                () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE_MAX),
                 () = self.messaging.part().context.stopped() => return Ok(None),
                 () = left() => return Ok(None),
             }
         }
-        // The wait for room was silent too.
+        // The time spent waiting for capacity counts as silence too.
         let seconds = until.saturating_duration_since(Instant::now()).as_secs();
         let seconds = u32::try_from(seconds).unwrap_or(SILENT_SECONDS_MAX);
         match self.capacity() {
@@ -173,7 +174,7 @@ impl MessageStream {
         }
     }
 
-    /// How many more messages the client may have.
+    /// Returns how many more messages the client may hold.
     fn capacity(&self) -> u32 {
         let in_flight = u32::try_from(self.in_flight.len()).unwrap_or(u32::MAX);
         self.request.in_flight_max.saturating_sub(in_flight)
@@ -199,8 +200,8 @@ impl MessageStream {
         Ok(received)
     }
 
-    /// The length of the next leases: that of the request, or the queue's last one that was not 0.
-    /// The command always names it, because the queue's may become 0 during the wait.
+    /// Returns the length of the next leases: the request's, or the queue's last one that was not
+    /// 0. The command always includes it, because the queue's may become 0 during the wait.
     fn next_lease_seconds(&mut self) -> u32 {
         let queue = self.messaging.part().context.known_queue(&self.queue);
         let own = queue.map(|queue| queue.settings.config.visibility_seconds);
@@ -209,8 +210,8 @@ impl MessageStream {
         self.lease_seconds
     }
 
-    /// Forgets the messages that the client has settled, through whatever node, or whose leases
-    /// have ended.
+    /// Removes the receipts that the client has settled through any node, or whose leases have
+    /// expired.
     async fn forget_settled(&mut self) -> Result<(), ServiceError> {
         let context = self.messaging.part().context;
         let in_flight = &self.in_flight;

@@ -29,7 +29,7 @@ use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::messaging::cross_group;
 use crate::messaging::event::{CheckedEvent, DeduplicationRules};
-use crate::messaging::publish::{late, routed};
+use crate::messaging::publish::{EventHeader, late_delivery_error, to_routed};
 use crate::messaging::retained::id_crc;
 use crate::{EventResult, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
 
@@ -53,15 +53,20 @@ struct TransactionEvent<'a> {
     event: &'a RawValue,
 }
 
-/// An event that is ready to be accepted, with its payloads.
-type Ready = (Concluded, Vec<Bytes>, Revision);
+/// An event of a transaction that is ready to be committed.
+struct PlannedEvent {
+    concluded: Concluded,
+    payloads: Vec<Bytes>,
+    /// The last revision that changed the configuration on which the plan depends.
+    since: Revision,
+}
 
 impl Messaging<'_> {
-    /// Accepts all events of a transaction, in one step. Asked again, it answers the same.
+    /// Accepts all events of a transaction atomically. A repeated commit gets the same results.
     ///
     /// # Errors
-    /// `transaction_not_found`, `transaction_closed` after a rollback, `groups_differ`, or why an
-    /// event cannot be accepted: then the transaction waits on.
+    /// `transaction_not_found`, `transaction_closed` after a rollback, `groups_differ`, or the
+    /// refusal of one of the events. After a refusal, the transaction stays open.
     pub async fn commit_transaction(
         self,
         principal: Principal,
@@ -71,12 +76,12 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
-        let Some((id, holder)) = self.held(queue, sequence).await? else {
-            return self.ended(queue, sequence, true).await;
+        let Some((id, holder)) = self.find_open_transaction(queue, sequence).await? else {
+            return self.ended_transaction(queue, sequence, true).await;
         };
         let data = holder.data.bytes();
         let held: Option<TransactionData<'_>> = serde_json::from_slice(&data).ok();
-        // Anybody who may send to the queue can forge an event that looks like a transaction.
+        // Any sender to the queue can forge an event that looks like a transaction.
         let is_own = |held: &TransactionData<'_>| {
             let counts = 1..=limit::TRANSACTION_EVENTS_MAX;
             holder.kind == KIND && counts.contains(&held.messages.len())
@@ -86,8 +91,8 @@ impl Messaging<'_> {
         let accepted = self.context.locate(queue, |catalog, queue| {
             let held = &held;
             async move {
-                check_same(&queue, id, sequence)?;
-                let ready = match self.all_ready(principal, (&catalog, &queue), held).await {
+                check_same_queue(&queue, id, sequence)?;
+                let ready = match self.plan_events(principal, &catalog, &queue, held).await {
                     Err(ServiceError::Refused(
                         it @ (Refusal::TopicMoving | Refusal::QueueMoving(_)),
                     )) => {
@@ -95,9 +100,9 @@ impl Messaging<'_> {
                     }
                     ready => ready?,
                 };
-                let proposal = proposal(&catalog, &queue, sequence, ready);
-                let answer = self.context.commit(queue.group, proposal).await?;
-                Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
+                let proposal = conclude_proposal(&catalog, &queue, sequence, ready);
+                let outcome = self.context.commit(queue.group, proposal).await?;
+                Ok(outcome.map_err(|refusal| unless_arriving(&queue, refusal)))
             }
         });
         let accepted = accepted.await?;
@@ -105,7 +110,7 @@ impl Messaging<'_> {
         Ok(accepted.into_iter().collect::<Result<_, _>>()?)
     }
 
-    /// Drops a transaction. Asked again, it answers the same.
+    /// Discards a transaction. A repeated rollback succeeds too.
     ///
     /// # Errors
     /// `transaction_not_found`, `transaction_closed` after a commit, or an availability error.
@@ -119,42 +124,46 @@ impl Messaging<'_> {
             .authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
         // Without an entry nothing is proposed: another message may have its sequence by then.
-        let Some((id, holder)) = self.held(queue, sequence).await? else {
-            return self.ended(queue, sequence, false).await.map(drop);
+        let Some((id, holder)) = self.find_open_transaction(queue, sequence).await? else {
+            return self
+                .ended_transaction(queue, sequence, false)
+                .await
+                .map(drop);
         };
         if holder.kind != KIND {
             return Err(Refusal::TransactionNotFound(sequence).into());
         }
         let ended = self.context.locate(queue, |catalog, queue| async move {
-            check_same(&queue, id, sequence)?;
-            let proposal = proposal(&catalog, &queue, sequence, Vec::new());
-            let answer = self.context.commit(queue.group, proposal).await?;
-            Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
+            check_same_queue(&queue, id, sequence)?;
+            let proposal = conclude_proposal(&catalog, &queue, sequence, Vec::new());
+            let outcome = self.context.commit(queue.group, proposal).await?;
+            Ok(outcome.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
         ended.await?;
         self.state.metrics.rolled_back.inc();
         Ok(())
     }
 
-    /// The event that holds a transaction, if it still waits, and the id of its queue. A queue
-    /// never reuses a sequence, so the two name this event for good.
-    async fn held(
+    /// Returns the id of the queue and the event that holds a transaction, if it is still open. A
+    /// queue never reuses a sequence, so the id and the sequence identify the event permanently.
+    async fn find_open_transaction(
         self,
         name: &str,
         sequence: u64,
     ) -> Result<Option<(QueueId, Event)>, ServiceError> {
         let held = self.context.locate(name, |_, before| async move {
-            match Box::pin(self.peeked(name, sequence)).await? {
+            match Box::pin(self.peek_event(name, sequence)).await? {
                 Some(holder) => Ok(Ok(Some((before.id, holder)))),
-                None => self.absent(name, &before).await,
+                None => self.confirm_absent(name, &before).await,
             }
         });
         held.await
     }
 
-    /// What a peek that found nothing means. A peek misses the entries that are on their way to
-    /// another group, so the queue must have stayed where it was `before` the peek.
-    async fn absent<T>(self, name: &str, before: &Queue) -> GroupResult<Option<T>> {
+    /// Confirms that an entry which a peek did not find is absent. A peek misses entries that are
+    /// in transit, so this reports a move unless the queue has stayed where it was `before` the
+    /// peek.
+    async fn confirm_absent<T>(self, name: &str, before: &Queue) -> GroupResult<Option<T>> {
         let catalog = self.context.fresh().await?;
         let after = lookup::queue(&catalog, name)?;
         if is_arriving(before) || is_arriving(after) || before.group != after.group {
@@ -163,8 +172,8 @@ impl Messaging<'_> {
         Ok(Ok(None))
     }
 
-    /// The event of an entry, if the group of the queue has the entry.
-    async fn peeked(self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
+    /// Reads the event of an entry, if the queue's group has the entry.
+    async fn peek_event(self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
         let request = PeekRequest::at(sequence);
         let found = self.peek(Principal::BROKER, queue, request).await?;
         let mut found = found.items.into_iter();
@@ -173,8 +182,8 @@ impl Messaging<'_> {
         event.transpose().map_err(ServiceError::Problems)
     }
 
-    /// The result of a transaction that has ended.
-    async fn ended(
+    /// Returns the recorded result of a transaction that has ended.
+    async fn ended_transaction(
         self,
         queue: &str,
         sequence: u64,
@@ -182,38 +191,44 @@ impl Messaging<'_> {
     ) -> Result<Vec<Accepted>, ServiceError> {
         let results = self.context.locate(queue, |_, queue| async move {
             let scope = KeyScope::Queue(queue.id);
-            let results = self.earlier_results(queue.group, scope, key(sequence, is_commit), false);
+            let results = self.find_earlier_results(
+                queue.group,
+                scope,
+                conclusion_key(sequence, is_commit),
+                false,
+            );
             match results.await? {
                 Ok(None) if is_arriving(&queue) => Ok(Err(moving(queue.name.as_str()))),
                 Ok(Some(results)) if is_commit => {
                     self.context.log().relayed(queue.group, Relay::All).await?;
                     Ok(Ok(Some(results)))
                 }
-                answer => Ok(answer),
+                outcome => Ok(outcome),
             }
         });
-        let results = results.await.map_err(|denied| match denied.code() {
+        let results = results.await.map_err(|error| match error.code() {
             "idempotency_key_reused" => Refusal::TransactionClosed(sequence).into(),
-            _ => denied,
+            _ => error,
         });
         let results: Vec<EventResult> = results?.ok_or(Refusal::TransactionNotFound(sequence))?;
         results.into_iter().map(|event| event.result).collect()
     }
 
-    /// Plans the events of a transaction, as long as one command has room for them.
-    async fn all_ready(
+    /// Plans the events of a transaction. Fails if they do not fit into one command.
+    async fn plan_events(
         self,
         principal: Principal,
-        (catalog, home): (&Arc<Catalog>, &Queue),
+        catalog: &Arc<Catalog>,
+        home: &Queue,
         held: &TransactionData<'_>,
-    ) -> Result<Vec<Ready>, ServiceError> {
+    ) -> Result<Vec<PlannedEvent>, ServiceError> {
         let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
         for message in &held.messages {
             self.auth()
                 .authorize_for(principal, message.to.as_ref())
                 .await?;
-            let ready = self.ready(catalog, home, message).await?;
-            bytes += memory(&ready);
+            let ready = self.plan_event(catalog, home, message).await?;
+            bytes += memory_bytes(&ready);
             if bytes > limit::COMMAND_BYTES_MAX {
                 return Err(Rejection::PlansTooLarge.into());
             }
@@ -224,26 +239,26 @@ impl Messaging<'_> {
     }
 
     /// Plans an event of a transaction.
-    async fn ready(
+    async fn plan_event(
         self,
         catalog: &Arc<Catalog>,
         home: &Queue,
         message: &TransactionEvent<'_>,
-    ) -> Result<Ready, ServiceError> {
+    ) -> Result<PlannedEvent, ServiceError> {
         let text = Bytes::copy_from_slice(message.event.get().as_bytes());
         let event = Event::from_json(text).map_err(ServiceError::Problems)?;
         match &message.to {
             Destination::Queue(name) => {
                 let queue = lookup::queue(catalog, name.as_str())?;
                 let incoming =
-                    Incoming::new(event).in_time(queue, (self.context.clock().now(), None));
-                let incoming = incoming.map_err(|refused| refused.denied)?;
-                let taken = checked(catalog, &message.to, incoming)?;
+                    Incoming::new(event).check_delay(queue, self.context.clock().now(), None);
+                let incoming = incoming.map_err(|refused| refused.error)?;
+                let checked = check_for_destination(catalog, &message.to, incoming)?;
                 let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
-                let ready = to_queue(catalog, queue, taken, stamp);
+                let ready = plan_for_queue(catalog, queue, checked, stamp);
                 // Only the queue's own group, with all its keys, recognizes a repeated event.
                 let is_apart = queue.group != home.group || queue.moving.is_some();
-                if is_apart && self.is_balanced() && ready.0.event.options.once.is_some() {
+                if is_apart && self.is_balanced() && ready.concluded.event.options.once.is_some() {
                     return Err(moving(name.as_str()).into());
                 }
                 Ok(ready)
@@ -256,62 +271,68 @@ impl Messaging<'_> {
                 if topic.group != home.group {
                     return Err(groups_differ(topic, home, home.group));
                 }
-                self.to_topic(catalog, name, event).await
+                self.plan_for_topic(catalog, name, event).await
             }
         }
     }
 
-    /// Whether the controller brings the resources of a transaction together.
+    /// Returns whether the controller moves the resources of a transaction into one group.
     fn is_balanced(self) -> bool {
         self.context.full_catalog().layout.balancing.is_some()
     }
 
-    async fn to_topic(
+    async fn plan_for_topic(
         self,
         catalog: &Arc<Catalog>,
         name: &Name,
         event: Event,
-    ) -> Result<Ready, ServiceError> {
+    ) -> Result<PlannedEvent, ServiceError> {
         let route = lookup::topic(catalog, name.as_str())?;
         let topic = &route.topic;
         let config = &topic.settings.config;
         let events = vec![Ok(Incoming::new(event))];
-        let taken = self.admit_events(catalog, route, events).await?.remove(0);
-        let taken = taken.map_err(|refused| refused.denied)?;
-        let known = DeduplicationRules::of_topic(config);
-        let options = Options::default().of(&taken.event, known);
-        let id_crc = id_crc(&taken.event.id);
-        let request = self.plan_request(catalog, route, [taken.event].into());
+        let checked = self.admit_events(catalog, route, events).await?.remove(0);
+        let checked = checked.map_err(|refused| refused.error)?;
+        let rules = DeduplicationRules::for_topic(config);
+        let options = Options::default().of(&checked.event, rules);
+        let id_crc = id_crc(&checked.event.id);
+        let request = self.plan_request(catalog, route, [checked.event].into());
         let plan = self.plan(request).await?.remove(0);
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
         let delay_ms = options.delay_ms_at(self.context.clock().now());
-        if let Some(denied) = late(catalog, &plan, delay_ms) {
-            return Err(denied);
+        if let Some(error) = late_delivery_error(catalog, &plan, delay_ms) {
+            return Err(error);
         }
-        let (since, mut payloads) = (plan.since, vec![taken.stored]);
-        let event = routed(plan, (options, id_crc), &mut payloads);
+        let (since, mut payloads) = (plan.since, vec![checked.stored]);
+        let event = to_routed(plan, EventHeader { options, id_crc }, &mut payloads);
         let topic = Some(topic.id);
-        Ok((Concluded { topic, event }, payloads, since))
+        Ok(PlannedEvent {
+            concluded: Concluded { topic, event },
+            payloads,
+            since,
+        })
     }
 }
 
 /// Refuses to end a transaction in a queue that replaced the one in which it was found, or that
 /// keeps no transactions. The state machine checks the latter again, from format 2.
-fn check_same(queue: &Queue, found_in: QueueId, sequence: u64) -> Result<(), Refusal> {
+fn check_same_queue(queue: &Queue, found_in: QueueId, sequence: u64) -> Result<(), Refusal> {
     if queue.id == found_in && queue.settings.config.transactions.is_some() {
         return Ok(());
     }
     Err(Refusal::TransactionNotFound(sequence))
 }
 
-/// Whether the group of a queue may still lack entries and keys, which come from another group.
+/// Returns whether the group of a queue may still lack entries and keys, which come from another
+/// group.
 fn is_arriving(queue: &Queue) -> bool {
     queue.moving.is_some_and(|it| it.leaves)
 }
 
-/// `transaction_not_found` is final, so only a group that has all keys of the queue may say so.
+/// Turns `transaction_not_found` into `queue_moving` while the queue's keys are in transit. The
+/// former is final, so only a group that has all keys may report it.
 fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
     match refusal {
         Refusal::TransactionNotFound(_) if is_arriving(queue) => moving(queue.name.as_str()),
@@ -319,7 +340,7 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
     }
 }
 
-/// The refusal of a topic outside `group`, which is that of the transaction's queue.
+/// Builds the error for a topic outside `group`, which is the group of the transaction's queue.
 fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
     if topic.moving.is_some_and(|it| it.to == home.target()) {
         return Refusal::TopicMoving.into();
@@ -332,16 +353,16 @@ fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
     ServiceError::problem("", "groups_differ", detail)
 }
 
-/// The event, if its destination is there and takes events of its form and size.
-pub(crate) fn checked(
+/// Checks that the destination exists, and accepts an event of this form and size.
+pub(crate) fn check_for_destination(
     catalog: &Catalog,
     to: &Destination,
     incoming: Incoming,
 ) -> Result<CheckedEvent, ServiceError> {
-    let taken = match to {
+    let checked = match to {
         Destination::Queue(name) => {
             let config = &lookup::queue(catalog, name.as_str())?.settings.config;
-            let rules = DeduplicationRules::of_queue(config);
+            let rules = DeduplicationRules::for_queue(config);
             if config.partitions_max() > 1
                 && Options::default().of(&incoming.event, rules).once.is_some()
             {
@@ -350,28 +371,33 @@ pub(crate) fn checked(
                 ))
                 .into());
             }
-            let fitting = incoming.fits(config.kind);
-            fitting.and_then(|it| it.taken(config.event_bytes_max()))
+            let fitting = incoming.check_kind(config.kind);
+            fitting.and_then(|it| it.check_size(config.event_bytes_max()))
         }
         Destination::Topic(name) => {
             let config = &lookup::topic(catalog, name.as_str())?.topic.settings.config;
-            incoming.taken(config.event_bytes_max())
+            incoming.check_size(config.event_bytes_max())
         }
     };
-    taken.map_err(|refused| refused.denied)
+    checked.map_err(|refused| refused.error)
 }
 
-/// About how many bytes of memory an event takes with its plan.
-fn memory((concluded, payloads, _): &Ready) -> usize {
-    let event = &concluded.event;
+/// Estimates the memory of an event and its plan.
+fn memory_bytes(ready: &PlannedEvent) -> usize {
+    let (event, payloads) = (&ready.concluded.event, &ready.payloads);
     let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
     rows * limit::ROW_BYTES + payloads.iter().map(Bytes::len).sum::<usize>()
 }
 
-/// An event that goes straight to a queue.
-fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp) -> Ready {
-    let (config, event) = (&queue.settings.config, &taken.event);
-    let known = DeduplicationRules::of_queue(config);
+/// Plans an event that goes directly to a queue.
+fn plan_for_queue(
+    catalog: &Catalog,
+    queue: &Queue,
+    checked: CheckedEvent,
+    stamp: Stamp,
+) -> PlannedEvent {
+    let (config, event) = (&queue.settings.config, &checked.event);
+    let rules = DeduplicationRules::for_queue(config);
     let delivery = Delivery {
         partition: None,
         queue: queue.id,
@@ -386,7 +412,7 @@ fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp)
         payloads: 1,
         deliveries: vec![delivery],
         parked: Vec::new(),
-        options: Options::default().of(event, known),
+        options: Options::default().of(event, rules),
         id_crc: id_crc(&event.id),
         decisions: Vec::new(),
     };
@@ -394,23 +420,27 @@ fn to_queue(catalog: &Catalog, queue: &Queue, taken: CheckedEvent, stamp: Stamp)
         topic: None,
         event: routed,
     };
-    // Where the queue is was looked up in this very catalog.
-    (concluded, vec![taken.stored], catalog.revision)
+    // The queue's group was looked up at this revision.
+    PlannedEvent {
+        concluded,
+        payloads: vec![checked.stored],
+        since: catalog.revision,
+    }
 }
 
-/// The command that ends a transaction: without events, it is rolled back.
-fn proposal(
+/// Builds the command that ends a transaction. Without events, it is a rollback.
+fn conclude_proposal(
     catalog: &Catalog,
     queue: &Queue,
     sequence: u64,
-    ready: Vec<Ready>,
+    ready: Vec<PlannedEvent>,
 ) -> Proposal<Conclude> {
     let is_commit = !ready.is_empty();
     let (mut events, mut payloads, mut since) = (Vec::new(), Vec::new(), Revision::default());
-    for (event, own, followed) in ready {
-        events.push(event);
-        payloads.extend(own);
-        since = since.max(followed);
+    for event in ready {
+        events.push(event.concluded);
+        payloads.extend(event.payloads);
+        since = since.max(event.since);
     }
     let plans = events
         .iter()
@@ -419,7 +449,7 @@ fn proposal(
         queue: queue.id,
         sequence,
         once: EventDeduplication {
-            key: key(sequence, is_commit),
+            key: conclusion_key(sequence, is_commit),
             window_ms: limit::TRANSACTION_MS,
         },
         revision: catalog.revision,
@@ -430,8 +460,8 @@ fn proposal(
     Proposal { command, payloads }
 }
 
-/// The key under which the end of a transaction is remembered.
-fn key(sequence: u64, is_commit: bool) -> DeduplicationKey {
+/// Derives the key under which the end of a transaction is recorded.
+fn conclusion_key(sequence: u64, is_commit: bool) -> DeduplicationKey {
     let digest = digest::of(format!("transaction\n{sequence}").as_bytes());
     DeduplicationKey {
         key: std::array::from_fn(|at| digest.0[at]),

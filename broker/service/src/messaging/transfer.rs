@@ -1,4 +1,4 @@
-//! How a publish or send differs when its events come from a link.
+//! Adapts a publish or send to events that come from a link.
 
 use bytes::Bytes;
 use millrace_model::config::link::BatchHead;
@@ -11,14 +11,13 @@ use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestam
 use crate::context::Context;
 use crate::context::commit::GroupResult;
 
-/// What makes the events of a link arrive once. It replaces the destination's own deduplication,
-/// which would drop equal events that were sent hours apart and arrive together.
+/// The identity of a link's events, by which each is stored once. It replaces the destination's own
+/// deduplication, which would drop equal events that were sent hours apart and arrive together.
 #[derive(Debug)]
 pub(crate) enum Origin {
     /// The position in an outbound link's stream.
     Stream(BatchHead),
-    /// Messages that a queue has accepted before. They are not judged again for their delay or
-    /// expiry.
+    /// Messages that a queue has accepted before. Their delay and expiry are not checked again.
     Pulled(Pulls),
 }
 
@@ -52,7 +51,7 @@ impl Origin {
         }
     }
 
-    /// The options of the event at index `at`.
+    /// Returns the options of the event at index `at`.
     pub(crate) fn options(origin: Option<&Self>, at: usize, usual: EventOptions) -> EventOptions {
         match origin {
             None => usual,
@@ -68,12 +67,13 @@ impl Origin {
         }
     }
 
-    /// Commits `events`, which are those at these indexes.
+    /// Commits `events`. `indexes` are their positions among the pulled messages.
     pub(crate) async fn commit(
         &self,
         context: &Context,
         group: GroupId,
-        (events, indexes): (Transferred, impl Iterator<Item = usize>),
+        events: Transferred,
+        indexes: impl Iterator<Item = usize>,
         payloads: Vec<Bytes>,
     ) -> GroupResult<<Publish as Paired>::Outcome> {
         let transfer = |head, events| Command::Transfer(Box::new(Transfer { head, events }));
@@ -98,8 +98,8 @@ impl Origin {
 }
 
 impl Pulls {
-    /// Adapts the marks of the message at index `at`. Its source still had it, so an expiry time
-    /// that has passed was cleared there, as that of every dead letter is.
+    /// Adapts the marks of the message at index `at`. An expiry time in the past is dropped: the
+    /// source still held the message, so it had cleared that time. Dead letters never expire.
     pub(crate) fn adapt(&self, at: usize, marks: &mut Marks) {
         let item = &self.items[at];
         let counts = |it: &Timestamp| *it > self.now && item.origin.letter.is_none();

@@ -8,8 +8,8 @@ use super::event::key_of;
 use crate::{Incoming, Messaging, Options, Permit, Published, ServiceError};
 
 impl Messaging<'_> {
-    /// The topic with its current secrets. The caller is unknown, and must not learn whether it
-    /// exists before its signature is verified.
+    /// Looks up a topic with its current secrets. The caller is unauthenticated, and must not learn
+    /// whether the topic exists before its signature is verified.
     ///
     /// # Errors
     /// An availability error.
@@ -38,7 +38,7 @@ impl Messaging<'_> {
     ) -> Result<Published, ServiceError> {
         for id in other_ids {
             let key = key_of("webhook", id.as_bytes());
-            if let Some(earlier) = Box::pin(self.earlier_single(topic, key, id)).await? {
+            if let Some(earlier) = Box::pin(self.find_earlier_single(topic, key, id)).await? {
                 return Ok(earlier);
             }
         }
@@ -61,7 +61,7 @@ impl Messaging<'_> {
         self.state.metrics.refused(code, 1);
         let name = topic.name.full(self.context.account());
         let count = self.state.metrics.webhook_refused(name.as_str(), code);
-        // Anyone can send deliveries, so the lines become rarer.
+        // Deliveries are unauthenticated, so log with exponential backoff.
         if count.is_power_of_two() {
             tracing::warn!(topic = %name, code, count, "a webhook delivery was refused");
         }

@@ -84,12 +84,12 @@ impl Observe<'_> {
 
     fn try_now(self, config: &AlarmConfig, hours: u64) -> AlarmTrial {
         let now = self.context.clock().now().0 / 1_000;
-        let view = View::new(self, config, (now.saturating_sub(hours * 3_600), now));
+        let view = View::new(self, config, now.saturating_sub(hours * 3_600), now);
         let catalog = self.context.log().catalog();
-        let things = Targets::seen(&catalog, self.context.account());
+        let targets = Targets::seen(&catalog, self.context.account());
         let (mut objects, mut episodes, most) = (0, Vec::new(), limit::ALARM_OBJECTS_MAX);
         let mut is_partial = false;
-        for object in view::watched(self, (config, usize::MAX), &things) {
+        for object in view::watched(self, config, usize::MAX, &targets) {
             objects += 1;
             if objects > limit::ALARM_CHECK_OBJECTS_MAX || episodes.len() >= most {
                 // The others are counted.

@@ -38,7 +38,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::detach;
 use crate::jobs::cursor::timers;
-use crate::{Observe, Principal, ServiceError};
+use crate::{CursorStatus, Observe, Principal, ServiceError, SubscriptionName};
 use findings::Facts;
 use throughput::Throughput;
 
@@ -155,7 +155,7 @@ impl Observe<'_> {
             flow.has_jumped()
         });
         let pushes = match queue.settings.config.push {
-            Some(_) => self.push_history(queue.id).await.0,
+            Some(_) => self.push_history(queue.id).await.history,
             None => PushHistory::default(),
         };
         let facts = Facts {
@@ -188,7 +188,7 @@ impl Observe<'_> {
                     if let Some(found) = self.obstacle(principal, &feed.name, name).await {
                         return Some(found);
                     }
-                    self.held_timers(principal, (&feed.name, name.as_str()))
+                    self.held_timers(principal, SubscriptionName::new(&feed.name, name.as_str()))
                         .await
                         .filter(|it| it.overdue > 0)?;
                     let (code, detail) = ("timers_held".into(), NO_TIMERS.into());
@@ -210,11 +210,13 @@ impl Observe<'_> {
         topic: &str,
         name: &Name,
     ) -> Option<(String, Obstacle)> {
-        let read = self.jobs().cursor(principal, (topic, name.as_str()));
-        let (cursor, last) = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
+        let subscription = SubscriptionName::new(topic, name.as_str());
+        let read = self.jobs().cursor(principal, subscription);
+        let CursorStatus { cursor, last } =
+            tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
         let (lag, obstacle) = (cursor.lag(last), cursor.obstacle?);
         if lag == 0 {
-            let read = self.jobs().timer_summary(principal, (topic, name.as_str()));
+            let read = self.jobs().timer_summary(principal, subscription);
             let timers = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
             (timers.overdue > 0).then_some(())?;
         }
@@ -225,14 +227,15 @@ impl Observe<'_> {
     async fn held_timers(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        subscription: SubscriptionName<'_>,
     ) -> Option<TimerPage> {
+        let SubscriptionName { topic, name } = subscription;
         let catalog = self.context.log().catalog();
         let (_, own) = lookup::subscription(&catalog, topic, name).ok()?;
         if timers::fires(&catalog, &own.settings.config) {
             return None;
         }
-        let read = self.jobs().timer_summary(principal, (topic, name));
+        let read = self.jobs().timer_summary(principal, subscription);
         let page = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
         (page.size.keys > 0).then_some(page)
     }

@@ -64,7 +64,7 @@ impl Observe<'_> {
             ServiceError::problem("", "event_not_kept", detail)
         })?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
-        let to_come = self.jobs().still_to_come(route, sequence).await?;
+        let to_come = self.jobs().subscriptions_before(route, sequence).await?;
         let mut explainer = Explainer {
             observe: self,
             catalog: &catalog,
@@ -162,8 +162,14 @@ struct VisitedTopic {
     name: Option<Name>,
 }
 
-/// Decisions of one subscription, each with where it brought the event.
-type Made = Vec<(Decision, Vec<(QueueId, u64)>, Option<u64>)>;
+/// A decision of a subscription, and where it sent the event.
+struct RecordedDecision {
+    decision: Decision,
+    /// The queue and sequence of each delivery.
+    entries: Vec<(QueueId, u64)>,
+    /// The sequence in the parked list, if the event was parked.
+    parked: Option<u64>,
+}
 
 impl Explainer<'_> {
     /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
@@ -232,7 +238,7 @@ impl Explainer<'_> {
     async fn explain_topics(
         &mut self,
         revision: Revision,
-        mut made: BTreeMap<SubscriptionId, Made>,
+        mut made: BTreeMap<SubscriptionId, Vec<RecordedDecision>>,
         reports_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
     ) -> Result<(), ServiceError> {
         let mut at = 0;
@@ -250,7 +256,7 @@ impl Explainer<'_> {
                     self.explained.push(explained);
                 }
                 for one in decided {
-                    for topic in &one.0.topics {
+                    for topic in &one.decision.topics {
                         let next = onward(catalog, subscription, *topic);
                         if !self.stops.contains(&next) {
                             self.stops.push(next);
@@ -316,9 +322,14 @@ impl Explainer<'_> {
         &mut self,
         stop: &VisitedTopic,
         subscription: Option<&Subscription>,
-        (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
+        recorded: RecordedDecision,
     ) -> Result<(), ServiceError> {
-        let named = subscription.and_then(|it| version::named(self.catalog, (stop, it), &made));
+        let RecordedDecision {
+            decision: made,
+            entries,
+            parked,
+        } = recorded;
+        let named = subscription.and_then(|it| version::named(self.catalog, stop, it, &made));
         let own = subscription.zip(named).map(|(then, routing)| {
             let mut own = then.clone();
             own.settings.config.set_routing(routing.clone());
@@ -334,8 +345,9 @@ impl Explainer<'_> {
                 .filter(|it| it.detail.status == Status::Replayed),
         );
         for &message in &messages {
-            let entry = (message.queue, message.sequence);
-            let mut place = self.entry(subscription, entry).await?;
+            let mut place = self
+                .entry(subscription, message.queue, message.sequence)
+                .await?;
             let copies = replayed
                 .iter()
                 .filter(|it| (it.queue, it.detail.piece) == (message.queue, message.detail.piece));
@@ -405,7 +417,8 @@ impl Explainer<'_> {
     async fn entry(
         &self,
         subscription: Option<&Subscription>,
-        (id, sequence): (QueueId, u64),
+        id: QueueId,
+        sequence: u64,
     ) -> Result<DeliveryStatus, ServiceError> {
         let queue = subscription.and_then(|one| queue(self.catalog, one, id));
         let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
@@ -462,11 +475,15 @@ impl Explainer<'_> {
 }
 
 /// The decisions of each subscription: the event may have come to one more than once.
-fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
-    let mut all = BTreeMap::<_, Made>::new();
+fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Vec<RecordedDecision>> {
+    let mut all = BTreeMap::<_, Vec<RecordedDecision>>::new();
     for (made, entries, parked) in decisions.each() {
         let own = all.entry(made.subscription).or_default();
-        own.push((made.clone(), entries.to_vec(), parked));
+        own.push(RecordedDecision {
+            decision: made.clone(),
+            entries: entries.to_vec(),
+            parked,
+        });
     }
     all
 }

@@ -191,16 +191,27 @@ impl Search<'_> {
             let messaging = self.observe.messaging();
             let search = messaging.in_scan_lane(async move |it| trace.find(it, end).await);
             match if may_search { search.await.ok() } else { None } {
-                Some((Some(entry), _)) => {
+                Some(SearchResult {
+                    found: Some(entry), ..
+                }) => {
                     place.found = Some((name.clone(), entry));
                     place.is_search_incomplete = place.records.len() > 1;
                     return;
                 }
-                Some((None, true)) => {}
+                Some(SearchResult {
+                    found: None,
+                    is_complete: true,
+                }) => {}
                 _ => place.is_search_incomplete = true,
             }
         }
     }
+}
+
+struct SearchResult {
+    found: Option<Peeked>,
+    /// Whether the whole queue was searched.
+    is_complete: bool,
 }
 
 impl Trace {
@@ -249,12 +260,11 @@ impl Trace {
         })
     }
 
-    /// Returns the message if it was found, and whether the whole queue was searched.
     async fn find(
         &self,
         messaging: Messaging<'_>,
         end: Instant,
-    ) -> Result<(Option<Peeked>, bool), ServiceError> {
+    ) -> Result<SearchResult, ServiceError> {
         let payload = self
             .payload
             .filter(|(group, _)| *group == self.queue.group)
@@ -287,6 +297,9 @@ impl Trace {
                 stop_if(found.is_some())
             })
             .await?;
-        Ok((found, progress.next.is_none()))
+        Ok(SearchResult {
+            found,
+            is_complete: progress.next.is_none(),
+        })
     }
 }

@@ -59,6 +59,15 @@ pub struct History {
 /// What a thing looks like now: each series with its value.
 pub type CurrentStats = Vec<(&'static str, f64)>;
 
+/// The stats of the resources whose groups this node leads.
+#[derive(Debug)]
+pub struct LedStats<F> {
+    /// The name and stats of each resource.
+    pub objects: Vec<(String, F)>,
+    /// The number of matching resources beyond the limit.
+    pub omitted: usize,
+}
+
 impl Observe<'_> {
     /// Tells what things have looked like, as this node remembers it.
     ///
@@ -97,7 +106,7 @@ impl Observe<'_> {
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or an
     /// availability error.
-    pub async fn look(
+    pub async fn current_stats(
         self,
         principal: Principal,
         objects: &[&str],
@@ -106,7 +115,7 @@ impl Observe<'_> {
         check_count(objects.len(), limit::LIVE_OBJECTS_MAX, "watch")?;
         let mut looks = Vec::with_capacity(objects.len());
         for name in objects {
-            looks.push(match self.look_at(principal, name).await {
+            looks.push(match self.read_history(principal, name).await {
                 Ok(look) => Some(look),
                 Err(ServiceError::Refused(
                     Refusal::QueueNotFound(_)
@@ -121,7 +130,7 @@ impl Observe<'_> {
         Ok(looks)
     }
 
-    async fn look_at(
+    async fn read_history(
         self,
         principal: Principal,
         object: &str,
@@ -148,7 +157,7 @@ impl Observe<'_> {
         principal: Principal,
         matches: &str,
         most: usize,
-    ) -> Result<(Vec<(String, F)>, usize), ServiceError> {
+    ) -> Result<LedStats<F>, ServiceError> {
         let kind = Object::of(F::KIND).ok_or_else(|| ServiceError::bug("unknown kind of stats"))?;
         self.auth()
             .authorize(principal, Action::Get, all_of(kind))
@@ -166,18 +175,21 @@ impl Observe<'_> {
         let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
         let led: Vec<_> = led.collect();
         let omitted = led.len().saturating_sub(most);
-        let told = led.into_iter().take(most).filter_map(|(name, _, thing)| {
+        let stats = led.into_iter().take(most).filter_map(|(name, _, thing)| {
             let now = self.state.watch.now(thing);
             // A node of which nobody has told yet need not be down.
             let is_known = now.is_some() || !thing.object().is_told_of();
             is_known.then(|| (name.into_owned(), read(now)))
         });
-        Ok((told.collect(), omitted))
+        Ok(LedStats {
+            objects: stats.collect(),
+            omitted,
+        })
     }
 
     /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
     async fn subject(self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
-        let thing = self.thing(principal, object).await?;
+        let thing = self.stats_key(principal, object).await?;
         // The broker's own sums count all accounts.
         let sees_all = || {
             self.context.account().is_default()
@@ -207,7 +219,7 @@ impl Observe<'_> {
     }
 
     /// The thing of a name like `queue:orders`, for whoever may see it.
-    async fn thing(self, principal: Principal, object: &str) -> Result<StatsKey, ServiceError> {
+    async fn stats_key(self, principal: Principal, object: &str) -> Result<StatsKey, ServiceError> {
         let authorize = |resource| self.auth().authorize(principal, Action::Get, resource);
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {

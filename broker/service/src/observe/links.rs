@@ -17,6 +17,7 @@ use millrace_model::{Account, Advice, CliCommand, Feature, Timestamp};
 use tokio::time::timeout;
 
 use super::Observe;
+use crate::CursorStatus;
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::jobs::cursor::is_advisory;
@@ -149,7 +150,7 @@ impl Observe<'_> {
             return Ok(());
         };
         // In this order, an event that passes from the topic to the buffer cannot be missed.
-        let (cursor, last) = self
+        let CursorStatus { cursor, last } = self
             .messaging()
             .cursor_of(
                 catalog.placement.subscription(subscription.id),
@@ -191,7 +192,7 @@ impl Observe<'_> {
         {
             let mut advice = if self.context.format().has(Feature::AccountableLinks) {
                 let topic = self.context.topic(local.as_str()).await?;
-                let first = self.messaging().retained_range(&topic).await?.0;
+                let first = self.messaging().retained_range(&topic).await?.first;
                 replay_advice(self.context.account(), link, &tally, lost, first)
             } else {
                 format!(

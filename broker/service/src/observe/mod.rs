@@ -9,7 +9,7 @@ pub(crate) mod history;
 mod links;
 pub(crate) mod live_streams;
 pub(crate) mod plugin_log;
-mod push_attempts;
+pub(crate) mod push_attempts;
 pub(crate) mod ranking;
 pub(crate) mod reports;
 mod survey;
@@ -54,6 +54,14 @@ pub struct ObserveState {
     alarm_shares: Mutex<(Option<Revision>, Arc<Shares>)>,
 }
 
+/// The ports from which [`Observe`] reads the state of the cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Sources<'a> {
+    pub(crate) reports: &'a Arc<dyn NodeReports>,
+    pub(crate) watch: &'a Arc<dyn Watch>,
+    pub(crate) cluster: &'a Arc<dyn ClusterAdmin>,
+}
+
 impl ObserveState {
     pub(crate) fn new(
         auth: &Arc<AuthState>,
@@ -61,9 +69,13 @@ impl ObserveState {
         catalog: &Arc<CatalogState>,
         jobs: &Arc<JobsState>,
         metrics: &Arc<Metrics>,
-        (reports, watch): (&Arc<dyn NodeReports>, &Arc<dyn Watch>),
-        cluster: &Arc<dyn ClusterAdmin>,
+        sources: Sources<'_>,
     ) -> Arc<Self> {
+        let Sources {
+            reports,
+            watch,
+            cluster,
+        } = sources;
         Arc::new(Self {
             auth: Arc::clone(auth),
             messaging: Arc::clone(messaging),

@@ -45,7 +45,8 @@ impl Observe<'_> {
     pub async fn plugin_log(
         self,
         principal: Principal,
-        (name, version): (&Name, &str),
+        name: &Name,
+        version: &str,
         request: LogRequest<'_>,
         left: impl Future<Output = ()>,
     ) -> Result<PluginLines, ServiceError> {

@@ -7,6 +7,15 @@ use millrace_model::observe::push_status::PushHistory;
 use super::Observe;
 use crate::{Principal, ServiceError};
 
+/// The recent push attempts of a queue, collected from all nodes.
+#[derive(Debug)]
+pub struct MergedPushHistory {
+    /// The merged attempts of the nodes that responded.
+    pub history: PushHistory,
+    /// The nodes that did not respond.
+    pub missing: Vec<u64>,
+}
+
 impl Observe<'_> {
     /// The attempts, and the nodes that did not report theirs. It takes `peek`, since an endpoint's
     /// response may quote a message.
@@ -17,7 +26,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         queue: &str,
-    ) -> Result<(PushHistory, Vec<u64>), ServiceError> {
+    ) -> Result<MergedPushHistory, ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
@@ -25,13 +34,16 @@ impl Observe<'_> {
         Ok(self.push_history(self.context.queue(queue).await?.id).await)
     }
 
-    pub(super) async fn push_history(self, queue: QueueId) -> (PushHistory, Vec<u64>) {
+    pub(super) async fn push_history(self, queue: QueueId) -> MergedPushHistory {
         let nodes = self.state.reports.push_attempts(queue).await;
-        let silent = nodes
+        let missing = nodes
             .iter()
             .filter(|(_, it)| it.is_none())
             .map(|(node, _)| *node)
             .collect();
-        (PushHistory::merge(nodes.into_values().flatten()), silent)
+        MergedPushHistory {
+            history: PushHistory::merge(nodes.into_values().flatten()),
+            missing,
+        }
     }
 }

@@ -85,7 +85,7 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Queue>>, ServiceError> {
-        let inputs = self.ranking_inputs(principal, (span, ranking), |it| Resource::Queue(it));
+        let inputs = self.ranking_inputs(principal, span, ranking, |it| Resource::Queue(it));
         let ((catalog, survey), key) = (inputs.await?, ranking.key());
         let value = |queue: &Arc<Queue>| {
             let row = survey.queues.get(&queue.id);
@@ -125,7 +125,7 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Topic>>, ServiceError> {
-        let inputs = self.ranking_inputs(principal, (span, ranking), |it| Resource::Topic(it));
+        let inputs = self.ranking_inputs(principal, span, ranking, |it| Resource::Topic(it));
         let ((catalog, survey), key) = (inputs.await?, ranking.key());
         let found = ranking.select(span, catalog.topics.iter(), |route| {
             i128::from(match (key, survey.topics.get(&route.topic.id)) {
@@ -143,7 +143,8 @@ impl Observe<'_> {
     async fn ranking_inputs(
         self,
         principal: Principal,
-        (span, ranking): (Span<'_>, Ranking<'_>),
+        span: Span<'_>,
+        ranking: Ranking<'_>,
         resource: fn(&str) -> Resource<'_>,
     ) -> Result<(Arc<Catalog>, Arc<Survey>), ServiceError> {
         self.auth()

@@ -41,11 +41,12 @@ impl Observe<'_> {
             aggregator.timers.update(self).await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
-            let reports = (at, reports);
             aggregator.add(
+                at,
                 reports,
                 &groups,
-                (&self.context.log().catalog(), &*self.state.watch),
+                &self.context.log().catalog(),
+                &*self.state.watch,
             );
             let losing = std::mem::take(&mut aggregator.losing);
             self.state.plugin_runs.add(at, &aggregator.recent, losing);
@@ -112,9 +113,11 @@ impl Aggregator {
     /// Takes in what the nodes tell at a time, in seconds since 1970; `None` of one that is silent.
     fn add(
         &mut self,
-        (at, reports): (u64, BTreeMap<u64, Option<Report>>),
+        at: u64,
+        reports: BTreeMap<u64, Option<Report>>,
         groups: &[GroupId],
-        (catalog, watch): (&Catalog, &dyn Watch),
+        catalog: &Catalog,
+        watch: &dyn Watch,
     ) {
         if self.revision.is_none() {
             self.restore(catalog, watch);
@@ -135,7 +138,10 @@ impl Aggregator {
             self.forget(catalog);
         }
         for (id, figures) in &self.subscriptions {
-            let (timers, timers_overdue) = self.timers.of(*id);
+            let timers::TimerCount {
+                pending: timers,
+                overdue: timers_overdue,
+            } = self.timers.of(*id);
             let figures = SubscriptionFigures {
                 lag: figures.lag + timers_overdue,
                 timers,

@@ -46,11 +46,11 @@ pub(super) struct QueueRow {
     /// Change of the ready messages within [`RECENT`].
     pub(super) change: i128,
     /// Messages received, acked, dead-lettered and expired within [`RECENT`].
-    pub(super) recent: Recent,
+    pub(super) recent: RecentActivity,
 }
 
 #[derive(Default)]
-pub(super) struct Recent {
+pub(super) struct RecentActivity {
     pub(super) received: u64,
     pub(super) acked: u64,
     pub(super) dead_lettered: u64,
@@ -122,7 +122,7 @@ impl Survey {
         for (topic, route) in &catalog.topics {
             let mut row = TopicRow::default();
             let figures = recent::<TopicFigures>(watch, StatsKey::Topic(route.topic.id), now);
-            if let Some((before, now)) = figures {
+            if let Some(Interval { before, now }) = figures {
                 (row.published, row.retained) = (now.state.published, now.state.retained);
                 row.recent = row.published.saturating_sub(before.state.published);
                 row.refused = now.arrivals.refused.saturating_sub(before.arrivals.refused);
@@ -157,13 +157,14 @@ impl Survey {
 
 impl QueueRow {
     fn read(queue: &Arc<Queue>, watch: &dyn Watch, now: u64) -> Option<Self> {
-        let (before, now) = recent::<QueueFigures>(watch, StatsKey::Queue(queue.id), now)?;
+        let Interval { before, now } =
+            recent::<QueueFigures>(watch, StatsKey::Queue(queue.id), now)?;
         let (first, last) = (before.totals, now.totals);
         Some(Self {
             queue: Arc::clone(queue),
             now,
             change: i128::from(now.state.ready) - i128::from(before.state.ready),
-            recent: Recent {
+            recent: RecentActivity {
                 received: last.received.saturating_sub(first.received),
                 acked: last.acked.saturating_sub(first.acked),
                 expired: last.expired.saturating_sub(first.expired),
@@ -173,8 +174,14 @@ impl QueueRow {
     }
 }
 
+/// The stats of a resource at both ends of an interval.
+pub(super) struct Interval<F> {
+    pub(super) before: F,
+    pub(super) now: F,
+}
+
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-fn recent<F: Figures>(watch: &dyn Watch, thing: StatsKey, now: u64) -> Option<(F, F)> {
+fn recent<F: Figures>(watch: &dyn Watch, thing: StatsKey, now: u64) -> Option<Interval<F>> {
     within(watch, thing, now, RECENT)
 }
 
@@ -184,7 +191,7 @@ pub(super) fn within<F: Figures>(
     thing: StatsKey,
     now: u64,
     seconds: u64,
-) -> Option<(F, F)> {
+) -> Option<Interval<F>> {
     let last = watch.now(thing).filter(|it| !is_blank(it))?;
     let range = Range {
         from: now.saturating_sub(seconds),
@@ -192,7 +199,10 @@ pub(super) fn within<F: Figures>(
         step: 10,
     };
     if watch.was_unused(thing, range.from) {
-        return Some((F::default(), F::read(&last)?));
+        return Some(Interval {
+            before: F::default(),
+            now: F::read(&last)?,
+        });
     }
     let first = watch
         .glance(thing, range)
@@ -200,5 +210,8 @@ pub(super) fn within<F: Figures>(
         .into_iter()
         .flatten()
         .next();
-    Some((F::read(first.as_ref().unwrap_or(&last))?, F::read(&last)?))
+    Some(Interval {
+        before: F::read(first.as_ref().unwrap_or(&last))?,
+        now: F::read(&last)?,
+    })
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::run::Run;
+use self::run::BacktestRun;
 use self::scratch::ScratchStates;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::pipeline::{PluginBinding, SEPARATOR, label};
@@ -33,17 +33,18 @@ use crate::base::lookup;
 use crate::catalog::deployable::Deployable;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
+use crate::messaging::retained::SequenceRange;
 use crate::schema::Schemas;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
-/// How many events are compared when the request does not say it.
+/// The default number of events to compare.
 const LAST_DEFAULT: u64 = 10_000;
 
-/// Interval between two looks at a backtest that somebody follows.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often a backtest is polled for a client that follows it.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whoever follows a backtest hears of it so often, even if nothing has changed.
-const TOLD_EVERY: Duration = Duration::from_secs(15);
+/// How often a following client gets an update, even if nothing has changed.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The current version and the new one.
 enum Versions {
@@ -54,9 +55,9 @@ enum Versions {
 }
 
 impl Versions {
-    fn new(present: &Deployable, candidate: &Proposed) -> Result<Self, ServiceError> {
-        let both = [present.baseline(), candidate.routing()];
-        let Some(subscription) = &present.subscription else {
+    fn new(current: &Deployable, candidate: &Proposed) -> Result<Self, ServiceError> {
+        let both = [current.baseline(), candidate.routing()];
+        let Some(subscription) = &current.subscription else {
             return Ok(Self::Admission(both.map(|it| it.stages)));
         };
         let versions = both.map(|routing| with_routing(subscription, routing));
@@ -66,10 +67,11 @@ impl Versions {
     }
 }
 
-impl Run {
+impl BacktestRun {
     /// `stages` are those of the new version.
     fn new(
-        (catalog, route): (Arc<Catalog>, Arc<TopicRoute>),
+        catalog: Arc<Catalog>,
+        route: Arc<TopicRoute>,
         present: Deployable,
         versions: Versions,
         stages: &[PluginBinding],
@@ -86,7 +88,7 @@ impl Run {
         })
     }
 
-    /// The report before the first event of `range`.
+    /// Completes the empty report for `range` with the labels of both versions.
     fn first_report(&self, stages: &[PluginBinding], range: BacktestReport) -> BacktestReport {
         let in_force = self.present.in_force();
         BacktestReport {
@@ -99,14 +101,13 @@ impl Run {
 }
 
 impl Rollout<'_> {
-    /// Begins to compare a plugin version with the current one, on this node.
+    /// Starts comparing a plugin version with the current one, on this node.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
-    /// `wrong_world`, `conflicting_settings` when the subscription can have no plugin or a stateful
-    /// version is sampled,
-    /// `event_not_kept` when the topic keeps nothing of the range, `overloaded` when this node runs
-    /// too many backtests, or what keeps plugins and events from being had.
+    /// `wrong_world`, `conflicting_settings` if the subscription can have no plugin or a stateful
+    /// version is sampled, `event_not_kept` if the topic retains no event of the range,
+    /// `overloaded` if this node runs too many backtests, or an availability error.
     pub async fn start_backtest(
         self,
         principal: Principal,
@@ -115,18 +116,18 @@ impl Rollout<'_> {
     ) -> Result<BacktestTask, ServiceError> {
         self.authorize_backtest(principal, target).await?;
         let named = wanted.wanted();
-        self.catalog().authorize_wanted(principal, &named).await?;
+        self.catalog().authorize_version(principal, &named).await?;
         let catalog = self.context.fresh_with_shipped().await?;
-        let present = Deployable::find(&catalog, target)?;
-        let proposed = present.propose(&catalog, &named)?;
+        let current = Deployable::find(&catalog, target)?;
+        let proposed = current.propose(&catalog, &named)?;
         let stages = &proposed.pipeline;
         if !named.names_stages() {
             self.catalog().authorize_stages(principal, stages).await?;
         }
         self.catalog()
-            .check_stages(&catalog, &proposed, present.destinations())
+            .check_stages(&catalog, &proposed, current.destinations())
             .await?;
-        let versions = Versions::new(&present, &proposed)?;
+        let versions = Versions::new(&current, &proposed)?;
         if let Versions::Subscription([_, new]) = &versions
             && (named.to.is_some() || named.number.is_some())
         {
@@ -136,11 +137,11 @@ impl Rollout<'_> {
                 .await?;
             check_exist(&catalog, &config.to)?;
         }
-        let number = |it: Routing| present.versions(&catalog).ok()?.number_of(&it);
-        let from_version = number(present.baseline());
+        let number = |it: Routing| current.versions(&catalog).ok()?.number_of(&it);
+        let from_version = number(current.baseline());
         let to_version = named.number.or_else(|| number(proposed.routing()));
         let route = Arc::clone(lookup::topic(&catalog, target.topic)?);
-        let mut run = Run::new((catalog, route), present, versions, stages, wanted)?;
+        let mut run = BacktestRun::new(catalog, route, current, versions, stages, wanted)?;
         let has_redo = target.subscription.is_some()
             && run.scratch.is_none()
             && run.catalog.has(Feature::DeliveryRecord);
@@ -157,22 +158,26 @@ impl Rollout<'_> {
     }
 
     /// Registers a backtest on this node, and runs it in the background.
-    fn launch(self, run: Run, report: BacktestReport) -> Result<BacktestTask, ServiceError> {
-        let begins = (self.context.log().status().node, self.context.clock().now());
+    fn launch(
+        self,
+        run: BacktestRun,
+        report: BacktestReport,
+    ) -> Result<BacktestTask, ServiceError> {
+        let (node, now) = (self.context.log().status().node, self.context.clock().now());
         let tasks = &*self.state.backtests;
         let task = tasks
-            .begin(begins, (self.context.account(), run.present.id()), report)
+            .begin(node, now, self.context.account(), run.present.id(), report)
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
-        // Its own room for events: clients that read slowly hold up no backtest.
+        // A separate memory budget keeps slow clients from stalling the backtest.
         let context = self.context.isolated(run::READ_BYTES);
         let (owned, started) = (self.with(&context).owned(), task.clone());
         tokio::spawn(async move { owned.part().run_backtest(started, run).await });
         Ok(task)
     }
 
-    /// The backtests that run, and the last ones that have ended, the oldest first.
+    /// Lists the running and recently ended backtests, oldest first.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, or an availability error.
@@ -181,32 +186,32 @@ impl Rollout<'_> {
         principal: Principal,
         target: PluginTarget<'_>,
     ) -> Result<Vec<BacktestTask>, ServiceError> {
-        let nodes = self.ask_backtests(principal, target, (None, None)).await?;
+        let nodes = self.query_backtests(principal, target, None, None).await?;
         let mut found: Vec<_> = nodes.into_values().flatten().flatten().collect();
         found.sort_by_key(|task| task.id);
         Ok(found)
     }
 
-    /// One of them.
+    /// Returns the backtest with this id.
     ///
     /// # Errors
-    /// As [`Self::backtests`]; `backtest_not_found`, or `not_ready` when a node does not answer
-    /// that may know it.
+    /// As [`Self::backtests`]; `backtest_not_found`, or `not_ready` if a node that may have it does
+    /// not respond.
     pub async fn backtest(
         self,
         principal: Principal,
         target: PluginTarget<'_>,
         id: u64,
     ) -> Result<BacktestTask, ServiceError> {
-        one(
+        find_backtest(
             id,
-            self.ask_backtests(principal, target, (Some(id), None))
+            self.query_backtests(principal, target, Some(id), None)
                 .await?,
         )
     }
 
-    /// Cancels a backtest, for whoever may begin one with its plugin. What it has found stays for a
-    /// while.
+    /// Cancels a backtest. This needs the same permissions as starting it. Its report stays
+    /// available for a while.
     ///
     /// # Errors
     /// As [`Self::backtest`].
@@ -224,11 +229,15 @@ impl Rollout<'_> {
                     .await?;
             }
         }
-        let wanted = (Some(id), Some(self.context.clock().now()));
-        one(id, self.ask_backtests(principal, target, wanted).await?)
+        let now = self.context.clock().now();
+        find_backtest(
+            id,
+            self.query_backtests(principal, target, Some(id), Some(now))
+                .await?,
+        )
     }
 
-    /// Waits until a backtest is another than `known`, or 15 seconds are over. `None` when the node
+    /// Waits up to 15 seconds until a backtest differs from `known`. Returns `None` if the node
     /// stops.
     ///
     /// # Errors
@@ -239,10 +248,10 @@ impl Rollout<'_> {
         target: PluginTarget<'_>,
         known: &BacktestTask,
     ) -> Result<Option<BacktestTask>, ServiceError> {
-        let until = Instant::now() + TOLD_EVERY;
+        let until = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.context.stopped() => return Ok(None),
             }
             let now = self.backtest(principal, target, known.id).await?;
@@ -252,11 +261,12 @@ impl Rollout<'_> {
         }
     }
 
-    async fn ask_backtests(
+    async fn query_backtests(
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        (id, cancelled_at): (Option<u64>, Option<Timestamp>),
+        id: Option<u64>,
+        cancelled_at: Option<Timestamp>,
     ) -> Result<BTreeMap<u64, Option<Vec<BacktestTask>>>, ServiceError> {
         self.authorize_backtest(principal, target).await?;
         let catalog = self.context.fresh().await?;
@@ -268,7 +278,7 @@ impl Rollout<'_> {
         Ok(self.state.reports.backtests(wanted).await)
     }
 
-    /// A report shows parts of events.
+    /// Authorizes access to backtests. Reports quote events, so this includes `topic:peek`.
     async fn authorize_backtest(
         self,
         principal: Principal,
@@ -282,7 +292,7 @@ impl Rollout<'_> {
             .await
     }
 
-    /// An empty report about the events that the request wants, as far as the topic keeps them.
+    /// Returns an empty report for the requested events that the topic still retains.
     async fn range(
         self,
         route: &TopicRoute,
@@ -300,15 +310,15 @@ impl Rollout<'_> {
             let detail = "must be a percentage from 0 to 100";
             return Err(ServiceError::problem("/sample", "out_of_range", detail));
         }
-        let (first, last) = self.messaging().retained_range(topic).await?;
+        let SequenceRange { first, last } = self.messaging().retained_range(topic).await?;
         let to_sequence = wanted.to_sequence.unwrap_or(last).min(last);
         let newest = |count: u64| (to_sequence + 1).saturating_sub(count);
-        let asked = match (wanted.from_sequence, wanted.last) {
+        let requested = match (wanted.from_sequence, wanted.last) {
             (None, None) => newest(LAST_DEFAULT).max(first),
             (from, None) => from.unwrap_or(0),
             (from, Some(count)) => newest(count).max(from.unwrap_or(0)),
         };
-        let from_sequence = asked.max(first);
+        let from_sequence = requested.max(first);
         if from_sequence > to_sequence {
             let name = &topic.name;
             let detail = format!("topic {name} retains none of the requested events");
@@ -322,17 +332,17 @@ impl Rollout<'_> {
     }
 }
 
-/// The backtest of this id among those that the nodes tell of.
-fn one(
+/// Picks the backtest from the nodes' responses to a query by id.
+fn find_backtest(
     id: u64,
     nodes: BTreeMap<u64, Option<Vec<BacktestTask>>>,
 ) -> Result<BacktestTask, ServiceError> {
-    let silent = nodes.iter().find(|(_, tasks)| tasks.is_none());
-    let silent = silent.map(|(node, _)| *node);
+    let unresponsive = nodes.iter().find(|(_, tasks)| tasks.is_none());
+    let unresponsive = unresponsive.map(|(node, _)| *node);
     if let Some(task) = nodes.into_values().flatten().flatten().next() {
         return Ok(task);
     }
-    if let Some(node) = silent {
+    if let Some(node) = unresponsive {
         let detail = format!("node {node} is not responding and may have the backtest");
         return Err(Unavailable::NotReady(detail).into());
     }
@@ -342,9 +352,10 @@ fn one(
     Err(ServiceError::problem("", "backtest_not_found", detail))
 }
 
-/// The subscription with only this version. It parks on failure, so that failures show in the plan.
-pub(crate) fn with_routing(present: &Subscription, routing: Routing) -> Arc<Subscription> {
-    let mut one = present.clone();
+/// Returns the subscription with only this version. It parks on failure, so that failures show in
+/// the plan.
+pub(crate) fn with_routing(current: &Subscription, routing: Routing) -> Arc<Subscription> {
+    let mut one = current.clone();
     one.versions = version::Versions::default();
     let config = &mut one.settings.config;
     config.set_routing(routing);
@@ -366,7 +377,7 @@ pub(super) fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), Se
     })
 }
 
-/// The temporary states of a backtest, if a version is stateful.
+/// Creates the temporary states of a backtest, if a version is stateful.
 fn scratch_states(
     catalog: &Catalog,
     versions: [&[PluginBinding]; 2],

@@ -19,7 +19,7 @@ use crate::catalog::deployable::{Deployable, check_guard};
 use crate::catalog::phase;
 use crate::catalog::pipeline::{check_admission_format, check_destinations_format};
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
-use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
+use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError, SubscriptionName};
 
 pub(crate) use guard::GuardDecision;
 pub use history::{DeploymentEnd, DeploymentStatus};
@@ -36,9 +36,9 @@ pub enum DeploymentRef {
 /// A request for a promotion or rollback.
 #[derive(Debug)]
 pub struct Ending {
-    /// The deployment.
+    /// The deployment to end.
     pub deployment: DeploymentRef,
-    /// The reason for the history.
+    /// The reason to record in the history.
     pub reason: Option<String>,
     /// Whether the resulting version takes over all timers.
     pub adopts_timers: bool,
@@ -64,7 +64,7 @@ pub struct Deployed {
     /// Whether the request changed nothing, so that its reason is not in the history. A repeated
     /// request has the reason of the latest deployment, and gets the same result as the first.
     pub is_unchanged: bool,
-    /// What the deployed plugins may do; only from [`Rollout::deploy`].
+    /// The permissions of the deployed plugins. Only [`Rollout::deploy`] sets this.
     pub permissions: Option<Permissions>,
 }
 
@@ -79,36 +79,41 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        wanted: Deploy,
+        request: Deploy,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         self.auth()
             .authorize(principal, Action::Put, target.resource())
             .await?;
-        let named = wanted.wanted();
-        self.catalog().authorize_wanted(principal, &named).await?;
-        let terms = Terms::of(&wanted)?;
-        let present = self.changeable(principal, target).await?;
+        let named = request.wanted();
+        self.catalog().authorize_version(principal, &named).await?;
+        let terms = Terms::of(&request)?;
+        let current = self.changeable(principal, target).await?;
         let catalog = self.context.log().catalog();
-        let proposed = present.propose_deployment(&catalog, &named)?;
+        let proposed = current.propose_deployment(&catalog, &named)?;
         if !named.names_stages() {
             let stages = &proposed.pipeline;
             self.catalog().authorize_stages(principal, stages).await?;
         }
         let routing = proposed.routing();
-        check_format(&catalog, &present, &routing)?;
-        check_can_replace(&catalog, &present, &routing, &wanted)?;
+        check_format(&catalog, &current, &routing)?;
+        check_can_replace(&catalog, &current, &routing, &request)?;
         drop(catalog);
-        let terms = terms.continued(&wanted, present.phase());
-        let to = present.destinations();
+        let terms = terms.continued(&request, current.phase());
+        let to = current.destinations();
         let permissions = self
             .catalog()
-            .check_consent((present.stages(), to), &proposed, &wanted.accept)
+            .check_consent(current.stages(), to, &proposed, &request.accept)
             .await?;
-        let before = Pipeline::from(present.stages());
-        let versions = (&before, &proposed.pipeline);
-        let last_state = present.history().last().map(|it| it.old_state);
-        check_state(&wanted, versions, last_state, permissions.as_ref())?;
+        let before = Pipeline::from(current.stages());
+        let last_state = current.history().last().map(|it| it.old_state);
+        check_state(
+            &request,
+            &before,
+            &proposed.pipeline,
+            last_state,
+            permissions.as_ref(),
+        )?;
         self.catalog()
             .check_purity_of_stages(principal, target.topic, to, &proposed)
             .await?;
@@ -116,20 +121,20 @@ impl Rollout<'_> {
         let has_migrated = |last: &Deployment| {
             last.old_state == OldState::Migrate && last.canary.is_none() && before == routing.stages
         };
-        let is_repeat = present.history().last().is_some_and(has_migrated);
-        let migrates = wanted.state == OldState::Migrate && !is_repeat;
+        let is_repeat = current.history().last().is_some_and(has_migrated);
+        let migrates = request.state == OldState::Migrate && !is_repeat;
         let cause = Cause {
-            reason: wanted.reason,
-            old_state: wanted.state,
+            reason: request.reason,
+            old_state: request.state,
             score: None,
-            deploys_routing: present.has_other_ends(&routing),
-            adopts_timers: wanted.adopt_timers,
+            deploys_routing: current.has_other_filter_or_destinations(&routing),
+            adopts_timers: request.adopt_timers,
         };
         let next = match terms.canary(&routing, migrates) {
-            None => present.with(routing, None),
+            None => current.with(routing, None),
             Some(canary) => {
                 check_guard(&before, &canary, "")?;
-                present.with(present.routing(), Some(canary))
+                current.with(current.routing(), Some(canary))
             }
         };
         let deployed = self.change_plugins(principal, &next, cause, precondition);
@@ -142,8 +147,8 @@ impl Rollout<'_> {
     /// Lets the canary or shadow handle all events.
     ///
     /// # Errors
-    /// As [`Self::deploy`]; `deployment_not_found`, or `deployment_ended`. One that migrates the
-    /// state takes over by itself: `deployment_open`.
+    /// As [`Self::deploy`]; `deployment_not_found`, `deployment_ended`, or `deployment_open` for a
+    /// migration, which takes over by itself.
     pub async fn promote(
         self,
         principal: Principal,
@@ -151,17 +156,17 @@ impl Rollout<'_> {
         ending: Ending,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
-        let present = self.changeable(principal, target).await?;
-        let all = present.history();
+        let current = self.changeable(principal, target).await?;
+        let all = current.history();
         let place = history::place(&all, ending.deployment)?;
-        if let Some(subscription) = &present.subscription {
+        if let Some(subscription) = &current.subscription {
             check_not_migrating(&subscription.settings.config)?;
         }
-        let Some(tried) = present.tried().filter(|_| place + 1 == all.len()) else {
+        let Some(tried) = current.tried().filter(|_| place + 1 == all.len()) else {
             let detail = format!("deployment {} is no longer active", all[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
-        let next = present.with(tried, None);
+        let next = current.with(tried, None);
         self.change_plugins(principal, &next, ending.cause(), precondition)
             .await
     }
@@ -175,15 +180,15 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Put, target.resource())
             .await?;
-        let present = self.catalog().deployable(principal, target).await?;
-        if present.subscription.is_none() {
+        let current = self.catalog().deployable(principal, target).await?;
+        if current.subscription.is_none() {
             check_admission_format(&self.context.log().catalog())?;
         }
-        Ok(present)
+        Ok(current)
     }
 
-    /// Stores the result of [`Deployable::with`], unless somebody else has changed the original
-    /// meanwhile: preparing a plugin takes up to minutes.
+    /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile. That
+    /// can happen, since preparing a plugin takes up to minutes.
     async fn change_plugins(
         self,
         principal: Principal,
@@ -192,21 +197,21 @@ impl Rollout<'_> {
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
-        let most = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
-        ServiceError::check_range("/reason", bytes, 0, most)?;
+        let max = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
+        ServiceError::check_range("/reason", bytes, 0, max)?;
         precondition.check(next.revision())?;
         if cause.adopts_timers {
             check_can_adopt(&*self.context.fresh_with_shipped().await?, next)?;
         }
         let catalog = self.catalog();
         catalog.check_deployable(principal, next).await?;
-        if let Some(own) = &next.subscription
+        if let Some(subscription) = &next.subscription
             && cause.old_state != OldState::Reset
             && !cause.adopts_timers
         {
-            let names = (next.topic.name.as_str(), own.name.as_str());
+            let names = SubscriptionName::new(next.topic.name.as_str(), subscription.name.as_str());
             catalog
-                .check_timers_fit(names, &own.settings.config)
+                .check_timers_fit(names, &subscription.settings.config)
                 .await?;
         }
         // The history of `next` is still that of the original.
@@ -229,10 +234,10 @@ impl Rollout<'_> {
 /// Refuses a version whose filter or destinations the format of the cluster cannot record.
 fn check_format(
     catalog: &Catalog,
-    present: &Deployable,
+    current: &Deployable,
     new: &Routing,
 ) -> Result<(), ServiceError> {
-    let stored = present.routing();
+    let stored = current.routing();
     if new.to != stored.to {
         check_destinations_format(catalog)?;
     }
@@ -259,18 +264,19 @@ fn check_can_adopt(catalog: &Catalog, next: &Deployable) -> Result<(), ServiceEr
     ))
 }
 
-/// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
+/// Refuses a reset or migration of the state that is impossible or pointless.
 fn check_state(
-    wanted: &Deploy,
-    (present, pipeline): (&Pipeline, &Pipeline),
+    request: &Deploy,
+    current: &Pipeline,
+    pipeline: &Pipeline,
     last_state: Option<OldState>,
-    may: Option<&Permissions>,
+    permissions: Option<&Permissions>,
 ) -> Result<(), ServiceError> {
-    let is_same = present == pipeline;
-    let is_stateful = may.is_some_and(|may| may.world == World::Stateful);
+    let is_same = current == pipeline;
+    let is_stateful = permissions.is_some_and(|permissions| permissions.world == World::Stateful);
     let is_tried =
-        wanted.mode != Mode::Switch || wanted.guard.is_some() || wanted.first_step().is_some();
-    let detail = match wanted.state {
+        request.mode != Mode::Switch || request.guard.is_some() || request.first_step().is_some();
+    let detail = match request.state {
         OldState::Keep => return Ok(()),
         _ if !is_stateful => "the plugin has no state: it is not a stateful plugin",
         // Probably a retry. Do not advise another reset, which would delete the new state.
@@ -285,11 +291,11 @@ fn check_state(
             "a version that resets the state takes over at once: without a guard, and for all \
              events"
         }
-        OldState::Migrate if !may.is_some_and(|may| may.migrates) => {
+        OldState::Migrate if !permissions.is_some_and(|permissions| permissions.migrates) => {
             "the version has no `migrate`: keep the state (`keep`), or start with an empty one \
              (`reset`)"
         }
-        OldState::Migrate if present.is_empty() => {
+        OldState::Migrate if current.is_empty() => {
             "the subscription has no plugin whose state could be migrated"
         }
         OldState::Migrate if is_tried => {
@@ -305,34 +311,37 @@ fn check_state(
     ))
 }
 
-/// Refuses a first deployment that changes nothing, and to try two versions at once.
+/// Refuses a first deployment that changes nothing, and a second concurrent trial.
 fn check_can_replace(
     catalog: &Catalog,
-    present: &Deployable,
+    current: &Deployable,
     new: &Routing,
-    wanted: &Deploy,
+    request: &Deploy,
 ) -> Result<(), ServiceError> {
-    let names_stages = wanted.wanted().names_stages();
-    let changes_ends = catalog.has(Feature::Versions) && present.has_other_ends(new);
-    if new.stages.is_empty() && present.history().is_empty() && !changes_ends {
-        let detail = match names_stages {
-            true => "no plugin has been deployed: there is nothing to remove",
-            false => "this version is in force: there is nothing to deploy",
+    let names_stages = request.wanted().names_stages();
+    let changes_ends =
+        catalog.has(Feature::Versions) && current.has_other_filter_or_destinations(new);
+    if new.stages.is_empty() && current.history().is_empty() && !changes_ends {
+        let detail = if names_stages {
+            "no plugin has been deployed: there is nothing to remove"
+        } else {
+            "this version is in force: there is nothing to deploy"
         };
         let code = "conflicting_settings";
         return Err(ServiceError::problem("/plugins", code, detail));
     }
     // Only a request that names the plugins of the trial may change its other parts.
     let is_other = |it: &Routing| it.stages != new.stages || (!names_stages && it != new);
-    let Some(other) = present.tried().filter(is_other) else {
+    let Some(other) = current.tried().filter(is_other) else {
         return Ok(());
     };
     let version = label(&other.stages);
-    let how = match version == label(&new.stages) && other.stages != new.stages {
-        true => " with another configuration",
-        false => "",
+    let how = if version == label(&new.stages) && other.stages != new.stages {
+        " with another configuration"
+    } else {
+        ""
     };
-    let versions = present.versions(catalog).ok();
+    let versions = current.versions(catalog).ok();
     let tried = match versions.and_then(|it| it.trial) {
         Some(trial) if other.stages == new.stages => format!("version {}", trial.version),
         _ => version,

@@ -1,4 +1,8 @@
 //! Testing and rolling out plugin versions: trials, backtests, deployments and redos.
+//!
+//! Trials and backtests deliver no events. A deployment is a change of the catalog that is
+//! conditional on the version it replaces. A redo's progress is stored in its topic's group, so it
+//! survives a change of leader.
 
 pub(crate) mod backtest;
 pub(crate) mod deployments;
@@ -26,7 +30,7 @@ pub struct RolloutState {
     catalog: Arc<CatalogState>,
     reports: Arc<dyn NodeReports>,
     backtests: Arc<Backtests>,
-    /// Where backtests compare their pages of events, in turn.
+    /// Schedules the pages of all backtests fairly.
     backtest_turns: Background,
 }
 

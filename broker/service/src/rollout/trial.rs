@@ -23,33 +23,39 @@ use crate::{Charge, EventSelection, Principal, Rollout, ServiceError};
 /// How long a trial may take.
 const TRIAL_MAX: Duration = Duration::from_secs(5);
 
-/// What a plugin made of one event of a trial.
+/// The result of a plugin for one event of a trial.
 #[derive(Debug)]
 pub struct TrialResult {
     /// The name of the case.
     pub name: Option<String>,
     /// The id of the event.
     pub event: String,
-    /// The answer.
+    /// The plugin's result.
     pub tried: TrialOutcome,
-    /// Whether the answer is what the case expects; `None` when it expects nothing.
+    /// Whether the result meets the case's expectation; `None` if the case has none.
     pub is_expected: Option<bool>,
 }
 
-/// The events of a trial, each with its case.
-type Events = Vec<(Event, Option<TrialCase>)>;
+/// The events that a trial runs on.
+struct TrialInput {
+    accepted_at: Timestamp,
+    /// Each event with its case. Retained events have none.
+    events: Vec<(Event, Option<TrialCase>)>,
+    /// Keeps the memory of retained events reserved until the trial ends.
+    _charge: Option<Charge>,
+}
 
 impl Rollout<'_> {
     /// Runs a plugin version on the events of a trial: all at once, and again one by one.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, what is wrong with the trial,
-    /// `plugin_refused_config`, `out_of_range` when it takes too long, or what keeps the plugin
-    /// from being run.
+    /// `plugin_not_found`, `invalid_version`, a validation error, `plugin_refused_config`,
+    /// `out_of_range` if the trial takes too long, or a planning error.
     pub async fn try_plugin(
         self,
         principal: Principal,
-        (name, version): (&Name, &str),
+        name: &Name,
+        version: &str,
         trial: Trial,
     ) -> Result<Vec<TrialResult>, ServiceError> {
         self.auth()
@@ -74,16 +80,16 @@ impl Rollout<'_> {
         configured.await.map_err(refused)?;
         let old_state = old_state(&version.description, &trial)?;
         let now = self.context.clock().now();
-        let (accepted_at, events, _charge) = self.trial_events(principal, trial, now).await?;
-        let (events, cases): (Vec<_>, Vec<_>) = events.into_iter().unzip();
-        let remembers = version.description.world == World::Stateful;
+        let input = self.trial_events(principal, trial, now).await?;
+        let (events, cases): (Vec<_>, Vec<_>) = input.events.into_iter().unzip();
+        let is_stateful = version.description.world == World::Stateful;
         let request = TrialRequest {
-            memory: remembers.then(|| Arc::new(StepMemory::empty()) as _),
+            memory: is_stateful.then(|| Arc::new(StepMemory::empty()) as _),
             version,
             config,
             destinations,
             events: events.clone(),
-            accepted_at,
+            accepted_at: input.accepted_at,
             old_state,
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
@@ -92,17 +98,17 @@ impl Rollout<'_> {
             tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
         let results = tried.into_iter().zip(events).zip(cases);
         Ok(results
-            .map(|((tried, event), case)| judge(tried, event, case))
+            .map(|((tried, event), case)| to_result(tried, event, case))
             .collect())
     }
 
-    /// The events with their room, and when they were accepted.
+    /// Reads the events of a trial, from its cases or from a topic.
     async fn trial_events(
         self,
         principal: Principal,
         trial: Trial,
         now: Timestamp,
-    ) -> Result<(Timestamp, Events, Option<Charge>), ServiceError> {
+    ) -> Result<TrialInput, ServiceError> {
         let (pointer, code) = ("/accepted_at", "invalid_value");
         let read = |text: &str| {
             let wrong =
@@ -112,32 +118,39 @@ impl Rollout<'_> {
         let given = trial.accepted_at.as_deref().map(read).transpose()?;
         match trial.stored {
             Some(stored) if trial.cases.is_empty() => {
-                let (accepted_at, events, charge) = self.stored_events(principal, &stored).await?;
-                Ok((given.or(accepted_at).unwrap_or(now), events, Some(charge)))
+                let mut input = self.stored_events(principal, &stored, now).await?;
+                input.accepted_at = given.unwrap_or(input.accepted_at);
+                Ok(input)
             }
             Some(_) => {
                 let detail = "a trial takes either cases or stored events, not both";
                 Err(ServiceError::problem("/stored", "invalid_value", detail))
             }
             None => {
-                let most = u64::from(limit::PAGE_ITEMS_MAX);
-                ServiceError::check_range("/cases", trial.cases.len() as u64, 1, most)?;
-                let events = trial.cases.into_iter().enumerate().map(read_case);
-                Ok((
-                    given.unwrap_or(now),
-                    events.collect::<Result<_, _>>()?,
-                    None,
-                ))
+                let max = u64::from(limit::PAGE_ITEMS_MAX);
+                ServiceError::check_range("/cases", trial.cases.len() as u64, 1, max)?;
+                let events = trial
+                    .cases
+                    .into_iter()
+                    .enumerate()
+                    .map(|(at, case)| read_case(at, case));
+                Ok(TrialInput {
+                    accepted_at: given.unwrap_or(now),
+                    events: events.collect::<Result<_, _>>()?,
+                    _charge: None,
+                })
             }
         }
     }
 
-    /// Events that a topic keeps, and when the first of them was accepted.
+    /// Reads retained events. They count as accepted when the first was, or `now` if there are
+    /// none.
     async fn stored_events(
         self,
         principal: Principal,
         stored: &StoredEvents,
-    ) -> Result<(Option<Timestamp>, Events, Charge), ServiceError> {
+        now: Timestamp,
+    ) -> Result<TrialInput, ServiceError> {
         let limit = stored.limit.unwrap_or(limit::PAGE_ITEMS_DEFAULT);
         ServiceError::check_range(
             "/stored/limit",
@@ -157,11 +170,15 @@ impl Rollout<'_> {
                 .map(|event| (event, None))
                 .map_err(|_| ServiceError::bug("a stored event cannot be read"))
         });
-        Ok((accepted_at, events.collect::<Result<_, _>>()?, found.charge))
+        Ok(TrialInput {
+            accepted_at: accepted_at.unwrap_or(now),
+            events: events.collect::<Result<_, _>>()?,
+            _charge: Some(found.charge),
+        })
     }
 }
 
-/// What the version has to migrate before its events come.
+/// Returns the state that the version must migrate before it gets the events.
 fn old_state(description: &Description, trial: &Trial) -> Result<Vec<Entry>, ServiceError> {
     if !trial.old_state.is_empty() && !description.migrates {
         let detail = "the version has no `migrate`";
@@ -181,7 +198,7 @@ fn old_state(description: &Description, trial: &Trial) -> Result<Vec<Entry>, Ser
     Ok(trial.old_state.iter().map(entry).collect())
 }
 
-/// A plugin that does not take its configuration, in the words of a trial.
+/// Converts a plugin's refusal of its configuration to an error that points into the trial.
 fn refused(error: ConfigureError) -> ServiceError {
     let ConfigureError::Refused(problems) = error else {
         return error.into();
@@ -194,8 +211,8 @@ fn refused(error: ConfigureError) -> ServiceError {
     ServiceError::problem("/config", "plugin_refused_config", detail)
 }
 
-/// The event of a case. The attributes that every event has need not be written.
-fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>), ServiceError> {
+/// Parses the event of a case, and fills in the required attributes that it omits.
+fn read_case(at: usize, case: TrialCase) -> Result<(Event, Option<TrialCase>), ServiceError> {
     let pointer = format!("/cases/{at}/event");
     let text = lossless::compact(case.event.get());
     let Ok(mut event) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&text) else {
@@ -221,12 +238,12 @@ fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>
     Ok((event, Some(case)))
 }
 
-fn judge(tried: TrialOutcome, event: Event, case: Option<TrialCase>) -> TrialResult {
+fn to_result(tried: TrialOutcome, event: Event, case: Option<TrialCase>) -> TrialResult {
     let (name, expect) = case.map_or((None, None), |case| (case.name, case.expect));
     let is_met = |expect: Box<RawValue>| {
-        let answer = serde_json::to_vec(&tried.answer).unwrap_or_default();
-        let values = lossless::value(expect.get().as_bytes()).zip(lossless::value(&answer));
-        values.is_some_and(|(expected, answer)| fits(&expected, &answer)) && tried.alone.is_none()
+        let actual = serde_json::to_vec(&tried.answer).unwrap_or_default();
+        let values = lossless::value(expect.get().as_bytes()).zip(lossless::value(&actual));
+        values.is_some_and(|(expected, actual)| fits(&expected, &actual)) && tried.alone.is_none()
     };
     let is_expected = expect.map(is_met);
     TrialResult {
@@ -237,24 +254,24 @@ fn judge(tried: TrialOutcome, event: Event, case: Option<TrialCase>) -> TrialRes
     }
 }
 
-/// Whether an answer contains everything that the case expects. For a rejection, the case may give
-/// the code alone.
-fn fits(expected: &Value, answer: &Value) -> bool {
-    match (expected, answer) {
-        (Value::Object(expected), Value::Object(answer)) => expected
+/// Returns whether a result contains everything that the case expects. For a rejection, the case
+/// may give the code alone.
+fn fits(expected: &Value, actual: &Value) -> bool {
+    match (expected, actual) {
+        (Value::Object(expected), Value::Object(actual)) => expected
             .iter()
-            .all(|(name, value)| answer.get(name).is_some_and(|answer| fits(value, answer))),
-        (Value::Array(expected), Value::Array(answer)) => {
-            expected.len() == answer.len()
+            .all(|(name, value)| actual.get(name).is_some_and(|actual| fits(value, actual))),
+        (Value::Array(expected), Value::Array(actual)) => {
+            expected.len() == actual.len()
                 && expected
                     .iter()
-                    .zip(answer)
-                    .all(|(one, answer)| fits(one, answer))
+                    .zip(actual)
+                    .all(|(one, actual)| fits(one, actual))
         }
         (Value::String(code), Value::Object(reason)) => {
             reason.get("code").is_some_and(|own| own == code)
         }
-        _ => expected == answer,
+        _ => expected == actual,
     }
 }
 
@@ -265,16 +282,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_expected_does_not_matter() {
+    fn fields_without_an_expectation_are_ignored() {
         let output =
             json!({"to": ["eu"], "attributes": {"tenant": "a"}, "data": {"n": 3, "m": [1, 2]}});
-        let answer = json!({"outputs": [output]});
+        let actual = json!({"outputs": [output]});
         for fine in [
             json!({"outputs": [{"to": ["eu"]}]}),
             json!({"outputs": [{"data": {"n": 3}}]}),
             json!({}),
         ] {
-            assert!(fits(&fine, &answer), "{fine}");
+            assert!(fits(&fine, &actual), "{fine}");
         }
         for wrong in [
             json!({"outputs": []}),
@@ -282,7 +299,7 @@ mod tests {
             json!({"outputs": [{"data": {"n": 4}}]}),
             json!({"keep": true}),
         ] {
-            assert!(!fits(&wrong, &answer), "{wrong}");
+            assert!(!fits(&wrong, &actual), "{wrong}");
         }
         let rejected = json!({"reject": {"code": "bad_order", "detail": "no total"}});
         assert!(fits(&json!({"reject": "bad_order"}), &rejected));

@@ -21,25 +21,25 @@ use millrace_model::{
 };
 
 use self::index::Indexes;
-use crate::limits::memory::{answer_bytes, cut};
+use crate::limits::memory::{cut, response_bytes};
 use crate::messaging::peek::PeekRequest;
 use crate::{Rollout, ServiceError};
 
-/// Messages that are read at once.
+/// The maximum number of messages in one read.
 const READ_AT_ONCE: usize = 128;
 
-/// A wrong message.
+/// A delivered message that the new plan does not have.
 #[derive(Clone, Debug)]
-pub(super) struct Wrong {
+pub(super) struct WrongMessage {
     /// The sequence of its event.
     pub(super) event: u64,
     pub(super) event_id: Arc<str>,
     pub(super) message: Message,
-    /// When it may have been sent.
+    /// The times at which the message may have been sent.
     times: Vec<Timestamp>,
-    /// One of the keys that reading it gives; `None` if a right message would have the same.
+    /// The hash to look for (see `read_keys`); `None` if a correct message would have the same.
     key: Option<u64>,
-    /// Where it was found waiting.
+    /// The queue and sequence at which the message was found waiting.
     pub(super) waits_at: Option<(QueueId, u64)>,
     is_leased: bool,
 }
@@ -47,12 +47,12 @@ pub(super) struct Wrong {
 /// The wrong messages of some events, in the order of the events.
 #[derive(Debug, Default)]
 pub(super) struct WrongMessages {
-    pub(super) all: Vec<Wrong>,
+    pub(super) all: Vec<WrongMessage>,
     /// Entries that are accounted for: the records name them, or they were found.
     claimed: BTreeSet<(QueueId, u64)>,
 }
 
-/// What one redo or backtest has learned about its queues.
+/// The progress of the search, which one redo or backtest keeps across its pages.
 #[derive(Debug, Default)]
 pub(super) struct Search {
     /// The last message that was found by its time, in each queue.
@@ -75,8 +75,8 @@ impl Comparison<'_> {
         self.difference.wrong.iter().map(|at| &self.record[*at])
     }
 
-    /// Whether a wrong message is in a queue of another account. That account has let the topic
-    /// send, and no more: nobody here may delete the message, or learn what became of it.
+    /// Returns whether a wrong message is in a queue of another account. That account has only
+    /// allowed the topic to send, so a redo may neither delete the message nor reveal its state.
     pub(super) fn reaches_other_account(&self, catalog: &Catalog, topic: &Name) -> bool {
         // An account's view of the catalog lacks the queues of others.
         let (catalog, own) = match &catalog.whole {
@@ -88,7 +88,7 @@ impl Comparison<'_> {
     }
 }
 
-impl Wrong {
+impl WrongMessage {
     fn is_lost(&self) -> bool {
         self.waits_at.is_none() && !self.is_leased && self.key.is_some()
     }
@@ -106,7 +106,8 @@ impl WrongMessages {
         let (before, id) = (self.all.len(), &compared.event.id);
         let mut event_id = None;
         for message in compared.wrong().filter(|it| is_wanted(it)) {
-            // It may be a surplus copy, or differ in the delay alone.
+            // A wrong message can have correct content: it may be a surplus copy, or have another
+            // delay.
             let has_twin = compared.wanted.iter().any(|it| {
                 it.queue == message.queue && original.is_same_content(it.form, message.form)
             });
@@ -115,7 +116,7 @@ impl WrongMessages {
             } else {
                 key(subscription, id, original.resolve(message.form))
             };
-            self.all.push(Wrong {
+            self.all.push(WrongMessage {
                 event: compared.kept.sequence,
                 event_id: Arc::clone(event_id.get_or_insert_with(|| id.as_str().into())),
                 message: *message,
@@ -130,7 +131,7 @@ impl WrongMessages {
         }
     }
 
-    /// The messages that were found waiting.
+    /// Returns the messages that were found waiting.
     pub(super) fn located(&self) -> Vec<Located> {
         let located = self.all.iter().filter_map(|wrong| {
             let ((queue, sequence), message) = (wrong.waits_at?, wrong.message);
@@ -146,23 +147,24 @@ impl WrongMessages {
 }
 
 /// The wrong messages of one queue while they are searched for.
-struct InQueue<'q> {
+struct QueueSearch<'q> {
     queue: &'q Queue,
     subscription: &'q Name,
-    wrong: Vec<&'q mut Wrong>,
+    wrong: Vec<&'q mut WrongMessage>,
     claimed: &'q mut BTreeSet<(QueueId, u64)>,
 }
 
 impl Rollout<'_> {
-    /// Notes where the wrong messages of a subscription wait. The others are leased, consumed, or
-    /// still on their way to another group.
+    /// Records where the wrong messages of a subscription wait. The others are leased, consumed, or
+    /// still in transit to another group.
     pub(super) async fn find_waiting(
         self,
-        (catalog, subscription): (&Catalog, &Name),
+        catalog: &Catalog,
+        subscription: &Name,
         messages: &mut WrongMessages,
         search: &mut Search,
     ) -> Result<(), ServiceError> {
-        let mut by_queue = BTreeMap::<QueueId, Vec<&mut Wrong>>::new();
+        let mut by_queue = BTreeMap::<QueueId, Vec<&mut WrongMessage>>::new();
         for wrong in &mut messages.all {
             by_queue.entry(wrong.message.queue).or_default().push(wrong);
         }
@@ -177,7 +179,7 @@ impl Rollout<'_> {
             let Some(queue) = catalog.queue(id) else {
                 continue;
             };
-            let mut own = InQueue {
+            let mut own = QueueSearch {
                 queue,
                 subscription,
                 wrong,
@@ -200,7 +202,7 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    async fn find_by_sequence(self, own: &mut InQueue<'_>) -> Result<(), ServiceError> {
+    async fn find_by_sequence(self, own: &mut QueueSearch<'_>) -> Result<(), ServiceError> {
         let known = own.wrong.iter().map(|it| it.message.sequence);
         let known = known
             .filter(|sequence| {
@@ -218,7 +220,7 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// The states of those of these entries that the queue has.
+    /// Returns the state of each of these entries that the queue still has.
     async fn entry_states(
         self,
         queue: &Queue,
@@ -226,8 +228,8 @@ impl Rollout<'_> {
     ) -> Result<BTreeMap<u64, EntryState>, ServiceError> {
         let mut states = BTreeMap::new();
         while let Some(first) = sequences.first() {
-            let most = sequences.len().min(limit::PAGE_ITEMS_MAX as usize) as u32;
-            let (_, entries) = self.entries(queue, States::ALL, first - 1, most).await?;
+            let max = sequences.len().min(limit::PAGE_ITEMS_MAX as usize) as u32;
+            let (_, entries) = self.entries(queue, States::ALL, first - 1, max).await?;
             let Some(last) = entries.last() else { break };
             let own = entries.iter().filter(|it| sequences.contains(&it.sequence));
             states.extend(own.map(|entry| (entry.sequence, entry.state)));
@@ -269,14 +271,15 @@ impl Rollout<'_> {
     /// of each with its keys: the hash of its bytes, and that of its id and content.
     async fn read_keys(
         self,
-        (group, subscription): (GroupId, &Name),
+        group: GroupId,
+        subscription: &Name,
         entries: &mut Vec<Peeked>,
     ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
         let places = entries.iter().take(READ_AT_ONCE).map(|it| it.payload);
         let mut places: Vec<_> = places.collect();
         cut(&mut places, |place| *place);
         let read: Vec<_> = entries.drain(..places.len()).collect();
-        let bytes = answer_bytes(places.iter().copied());
+        let bytes = response_bytes(places.iter().copied());
         let _charge = self.context.charge(bytes).await?;
         let texts = self.context.log().payloads(group, places).await?;
         let keys = read.iter().zip(texts).filter_map(|(entry, text)| {
@@ -291,7 +294,7 @@ impl Rollout<'_> {
     }
 }
 
-/// Identifies a message by its content and the id of the event that the subscription made it of.
+/// Hashes a message's content together with the id of its original event.
 fn key(subscription: &Name, id: &str, content: u64) -> u64 {
     let id = event_id(subscription.as_str(), id);
     output::byte_hash(&[&content.to_le_bytes()[..], id.as_bytes()].concat())

@@ -35,7 +35,7 @@ pub(super) fn rewrite(schema: &mut Value) {
         _ => "$id",
     };
     let mut found = Declarations::default();
-    find(schema, ("", false), &mut |keywords, pointer| {
+    find(schema, "", false, &mut |keywords, pointer| {
         found.add(keywords, pointer, id);
         None
     });

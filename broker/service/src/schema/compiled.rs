@@ -7,7 +7,7 @@ use jsonschema::{Draft, Validator};
 use millrace_model::{Event, Feature, FormatVersion, Problem, limit, problem};
 use serde_json::{Map, Value};
 
-use super::cost::{Affordable, Counter};
+use super::cost::{Counter, ErrorDetail};
 use super::ecma;
 use super::ecma::Originals;
 use super::footprint::Footprint;
@@ -160,7 +160,7 @@ impl Schema {
                 usize::from(keywords.contains_key("pattern")) + named.map_or(0, Map::len);
             unknown_draft(keywords, pointer)
         };
-        if let Some(problem) = find(&schema, ("", false), &mut look) {
+        if let Some(problem) = find(&schema, "", false, &mut look) {
             return Err(problem);
         }
         let has_references = references::check(&schema).or_else(|_| {
@@ -261,10 +261,10 @@ impl Schema {
             return Vec::new();
         }
         match counter().affordable(value) {
-            Affordable::None => {
+            ErrorDetail::None => {
                 whole("violates the schema; finding the exact location would take too many steps")
             }
-            affordable => self.errors(value, all && affordable == Affordable::All),
+            affordable => self.errors(value, all && affordable == ErrorDetail::All),
         }
     }
 

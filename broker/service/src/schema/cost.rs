@@ -28,7 +28,7 @@ const ERROR_BYTES: usize = 256;
 
 /// Which errors of invalid data fit into memory. The validator collects all before it yields any.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Affordable {
+pub(super) enum ErrorDetail {
     All,
     First,
     None,
@@ -56,7 +56,7 @@ struct Errors {
 
 /// The position of a look.
 #[derive(Clone, Copy, Default)]
-struct At {
+struct Position {
     depth: usize,
     /// The length of the JSON Pointer of the value, which each error copies.
     pointer_bytes: usize,
@@ -64,7 +64,7 @@ struct At {
     is_nested: bool,
 }
 
-impl At {
+impl Position {
     fn child(self, name: &str) -> Self {
         let pointer_bytes = self.pointer_bytes + 1 + name.len();
         Self {
@@ -93,22 +93,24 @@ impl<'s> Counter<'s> {
     /// The looks at `data`; `None` if there are too many, or they are nested too deeply.
     pub(super) fn looks(mut self, data: &Value) -> Option<usize> {
         let most = self.left;
-        self.look(self.schema, data, At::default())?;
+        self.look(self.schema, data, Position::default())?;
         Some(most - self.left)
     }
 
     /// Which errors can be collected for `data`.
-    pub(super) fn affordable(mut self, data: &Value) -> Affordable {
+    pub(super) fn affordable(mut self, data: &Value) -> ErrorDetail {
         self.errors = Some(Errors::default());
-        let counted = self.look(self.schema, data, At::default());
+        let counted = self.look(self.schema, data, Position::default());
         match counted.and(self.errors) {
-            Some(Errors { plain, nested }) if plain + nested <= ERRORS_BYTES_MAX => Affordable::All,
-            Some(_) => Affordable::First,
-            None => Affordable::None,
+            Some(Errors { plain, nested }) if plain + nested <= ERRORS_BYTES_MAX => {
+                ErrorDetail::All
+            }
+            Some(_) => ErrorDetail::First,
+            None => ErrorDetail::None,
         }
     }
 
-    fn look(&mut self, schema: &'s Value, data: &Value, mut at: At) -> Option<()> {
+    fn look(&mut self, schema: &'s Value, data: &Value, mut at: Position) -> Option<()> {
         at.depth += 1;
         if at.depth > DEPTH_MAX {
             return None;
@@ -158,7 +160,13 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts the subschemas that a keyword applies.
-    fn applicator(&mut self, keyword: &str, part: &'s Value, data: &Value, at: At) -> Option<()> {
+    fn applicator(
+        &mut self,
+        keyword: &str,
+        part: &'s Value,
+        data: &Value,
+        at: Position,
+    ) -> Option<()> {
         match (keyword, data) {
             ("$ref", _) => {
                 let reference = part.as_str()?;
@@ -168,7 +176,7 @@ impl<'s> Counter<'s> {
             ("anyOf" | "oneOf", _) => self.each(
                 part,
                 data,
-                At {
+                Position {
                     is_nested: true,
                     ..at
                 },
@@ -209,7 +217,7 @@ impl<'s> Counter<'s> {
         keyword: &str,
         part: &'s Value,
         object: &Map<String, Value>,
-        at: At,
+        at: Position,
     ) -> Option<()> {
         self.spend(len(part) / NAMES + object.len() / 4)?;
         for (name, value) in object {
@@ -235,7 +243,7 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts one subschema, or a list of them.
-    fn each(&mut self, part: &'s Value, data: &Value, at: At) -> Option<()> {
+    fn each(&mut self, part: &'s Value, data: &Value, at: Position) -> Option<()> {
         match part {
             Value::Array(parts) => parts.iter().try_for_each(|part| self.look(part, data, at)),
             part => self.look(part, data, at),
@@ -276,7 +284,7 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts the errors that a keyword could give.
-    fn errors_of(&mut self, keyword: &str, part: &Value, data: &Value, at: At) -> Option<()> {
+    fn errors_of(&mut self, keyword: &str, part: &Value, data: &Value, at: Position) -> Option<()> {
         match (keyword, data) {
             ("required" | "dependentRequired" | "dependencies", Value::Object(object)) => {
                 let lists = members(part).map(|(_, names)| names).chain([part]);
@@ -311,7 +319,7 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts one error that has so many more bytes.
-    fn error(&mut self, data: &Value, at: At, more: impl FnOnce() -> usize) -> Option<()> {
+    fn error(&mut self, data: &Value, at: Position, more: impl FnOnce() -> usize) -> Option<()> {
         let Some(errors) = &mut self.errors else {
             return Some(());
         };

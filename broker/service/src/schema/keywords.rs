@@ -27,7 +27,8 @@ pub(super) type Look<'l> = dyn FnMut(&Map<String, Value>, &str) -> Option<Proble
 /// subschemas.
 pub(super) fn find(
     schema: &Value,
-    (pointer, is_map): (&str, bool),
+    pointer: &str,
+    is_map: bool,
     look: &mut Look<'_>,
 ) -> Option<Problem> {
     match schema {
@@ -41,14 +42,14 @@ pub(super) fn find(
                     return None;
                 }
                 let pointer = problem::child(pointer, name);
-                find(value, (&pointer, is(&MAPS)), look)
+                find(value, &pointer, is(&MAPS), look)
             })
         }
         Value::Array(items) => {
             let mut items = items.iter().enumerate();
             items.find_map(|(at, value)| {
                 let pointer = problem::child(pointer, &at.to_string());
-                find(value, (&pointer, false), look)
+                find(value, &pointer, false, look)
             })
         }
         _ => None,

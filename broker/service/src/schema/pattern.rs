@@ -102,7 +102,7 @@ impl Pattern {
             None => &translated,
         };
         if let Ok(hir) = regex_syntax::parse(regex) {
-            let (positions, ranges) = size(&hir);
+            let PatternSize { positions, ranges } = size(&hir);
             return Self {
                 memory: ranges
                     .saturating_mul(RANGE_BYTES)
@@ -113,10 +113,11 @@ impl Pattern {
         }
         // The engine compiles the parts between look-arounds and back-references one by one.
         let parts = 1 + regex.matches(['(', '\\']).count();
-        let (positions, ranges) = match regex_syntax::parse(&without_backtracking(regex)) {
-            Ok(hir) => size(&hir),
-            Err(_) => (regex.len(), parts * COMPILED_BYTES_MAX / RANGE_BYTES),
-        };
+        let PatternSize { positions, ranges } =
+            match regex_syntax::parse(&without_backtracking(regex)) {
+                Ok(hir) => size(&hir),
+                Err(_) => PatternSize::new(regex.len(), parts * COMPILED_BYTES_MAX / RANGE_BYTES),
+            };
         let memory = ranges.saturating_mul(RANGE_BYTES);
         Self {
             // The probe is a second copy.
@@ -184,32 +185,48 @@ fn without_backtracking(regex: &str) -> String {
 }
 
 /// The positions of a pattern, and the byte ranges of its automaton.
-fn size(hir: &Hir) -> (usize, usize) {
+struct PatternSize {
+    positions: usize,
+    ranges: usize,
+}
+
+impl PatternSize {
+    fn new(positions: usize, ranges: usize) -> Self {
+        Self { positions, ranges }
+    }
+}
+
+fn size(hir: &Hir) -> PatternSize {
     match hir.kind() {
-        HirKind::Empty | HirKind::Look(_) => (0, 1),
-        HirKind::Literal(literal) => (1, literal.0.len()),
-        HirKind::Class(Class::Bytes(class)) => (1, class.ranges().len()),
+        HirKind::Empty | HirKind::Look(_) => PatternSize::new(0, 1),
+        HirKind::Literal(literal) => PatternSize::new(1, literal.0.len()),
+        HirKind::Class(Class::Bytes(class)) => PatternSize::new(1, class.ranges().len()),
         HirKind::Class(Class::Unicode(class)) => {
             let ranges = class.ranges().iter();
             let sequences = ranges.flat_map(|it| Utf8Sequences::new(it.start(), it.end()));
             // In a large class, such as all letters, most sequences share their states.
             let ranges: usize = sequences.map(|it| it.len()).sum();
-            (1, ranges.min(32 + ranges / 4))
+            PatternSize::new(1, ranges.min(32 + ranges / 4))
         }
         HirKind::Capture(capture) => size(&capture.sub),
         HirKind::Repetition(repetition) => {
             let times = repetition.max.unwrap_or(repetition.min).max(1) as usize;
-            let (positions, ranges) = size(&repetition.sub);
-            (
+            let PatternSize { positions, ranges } = size(&repetition.sub);
+            PatternSize::new(
                 positions.saturating_mul(times),
                 ranges.saturating_mul(times),
             )
         }
-        HirKind::Concat(parts) | HirKind::Alternation(parts) => parts
-            .iter()
-            .map(size)
-            .fold((0_usize, 0_usize), |sum, part| {
-                (sum.0.saturating_add(part.0), sum.1.saturating_add(part.1))
-            }),
+        HirKind::Concat(parts) | HirKind::Alternation(parts) => {
+            parts
+                .iter()
+                .map(size)
+                .fold(PatternSize::new(0, 0), |sum, part| {
+                    PatternSize::new(
+                        sum.positions.saturating_add(part.positions),
+                        sum.ranges.saturating_add(part.ranges),
+                    )
+                })
+        }
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn check(schema: &Value) -> Result<bool, Problem> {
         }
         unknown(keywords, pointer)
     };
-    let wrong = find(schema, ("", false), &mut look);
+    let wrong = find(schema, "", false, &mut look);
     match wrong.or(base.filter(|_| has_any)) {
         Some(problem) => Err(problem),
         None => Ok(has_any),

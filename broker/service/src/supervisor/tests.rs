@@ -41,7 +41,7 @@ const RETURNS: GroupId = GroupId(8);
 const HANGS: GroupId = GroupId(9);
 
 /// The task for one led group and revision. The number of the group selects its behaviour.
-async fn probe(events: Events, (group, revision): (GroupId, Revision), task: Task) {
+async fn probe(events: Events, group: GroupId, revision: Revision, task: Task) {
     let name = format!("{}v{}", group.0, revision.0);
     events.push(&format!("start {name}"));
     assert_ne!(group, PANICS, "planted");
@@ -82,7 +82,7 @@ impl Node {
             keys.map(|key| (key, key)).collect()
         };
         let events = node.events.clone();
-        let run = move |key, task| probe(events.clone(), key, task);
+        let run = move |(group, revision), task| probe(events.clone(), group, revision, task);
         node.supervisor.spawn_each("probe", stop, wanted, run);
         node
     }

@@ -173,12 +173,12 @@ pub(crate) async fn access(call: Call) -> Reply {
             || ServiceError::problem(name, "invalid_parameter", format!("{name} is required"));
         query.get(name).ok_or_else(missing)
     };
-    let access = (wanted("action")?, wanted("resource")?);
+    let (action, resource) = (wanted("action")?, wanted("resource")?);
     let from = query.get("from").map(str::parse).transpose().map_err(|_| {
         ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
     })?;
     let auth = call.service().auth();
-    let allowed = auth.may_user(call.principal, call.param("user"), access, from);
+    let allowed = auth.may_user(call.principal, call.param("user"), action, resource, from);
     let allowed = allowed.await?;
     Ok(ok(&AccessAnswer { allowed }))
 }

@@ -284,7 +284,7 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
     let catalog = call.service().catalog();
     let put = catalog.put_plugin(call.principal, name, call.param("version"), component);
     let put = put.await?;
-    let sheet = catalog.sheet(call.principal, &put.thing).await;
+    let sheet = catalog.permission_report(call.principal, &put.thing).await;
     let status = json::put_status(put.is_new);
     Ok(json::response(status, &StoredView::new(&put.thing, &sheet)))
 }

@@ -6,6 +6,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, page};
 use millrace_model::SubscriptionConfig;
+use millrace_service::SubscriptionName;
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::usage::{Counters, SubscriptionCounters};
@@ -75,7 +76,7 @@ pub(crate) async fn list(call: Call) -> Reply {
 
 /// Shows a subscription.
 pub(crate) async fn show(call: Call) -> Reply {
-    let (topic, name) = call.subscription();
+    let SubscriptionName { topic, name } = call.subscription();
     let catalog = call.service().catalog();
     let found = catalog.subscription(call.principal, topic, name).await?;
     View::new(&found.name, &found.settings).conditional_response(&call)

@@ -3,9 +3,9 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::response::Response;
-use millrace_model::jobs::cursor::{Cursor, Obstacle, Start};
+use millrace_model::jobs::cursor::{Obstacle, Start};
 use millrace_model::messaging::timer::TimerPage;
-use millrace_service::ReplayOrder;
+use millrace_service::{CursorStatus, ReplayRequest};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -131,7 +131,7 @@ pub(crate) async fn show(call: Call) -> Reply {
 /// Has a subscription go through a part of the past again, or pass over events.
 pub(crate) async fn replay(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ReplayBody>(&mut call).await?;
-    let order = ReplayOrder {
+    let order = ReplayRequest {
         from: body.from,
         to: body.to,
         has_new_ids: matches!(body.ids, Ids::New),
@@ -142,7 +142,8 @@ pub(crate) async fn replay(mut call: Call) -> Reply {
     Ok(answer(&found.await?, None))
 }
 
-fn answer((cursor, last): &(Cursor, u64), timers: Option<TimersView>) -> Response {
+fn answer(status: &CursorStatus, timers: Option<TimersView>) -> Response {
+    let CursorStatus { cursor, last } = status;
     let replay = cursor.replay.as_ref().map(|replay| ReplayView {
         to: replay.to,
         then: replay.then,

@@ -146,8 +146,10 @@ pub(crate) async fn purge(mut call: Call) -> Reply {
             code: body.code,
             plugin: body.plugin,
         };
-        let purged = messaging.discard_wanted(call.principal, list, &wanted, key);
-        purged.await?
+        let purged = messaging
+            .discard_selected(call.principal, list, &wanted, key)
+            .await?;
+        (purged.discarded, purged.next)
     };
     Ok(ok(&ParkedPurgeAnswer { purged, next }))
 }

@@ -5,7 +5,7 @@ use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Name;
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::RedriveTask;
-use millrace_service::RedriveOrder;
+use millrace_service::BackgroundRedrive;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -80,7 +80,7 @@ impl From<RedriveTask> for RedriveView {
 /// Begins a redrive.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<StartRedriveBody>(&mut call).await?;
-    let order = RedriveOrder {
+    let order = BackgroundRedrive {
         to: body.to,
         per_second: body.per_second,
         max: body.max,

@@ -100,7 +100,7 @@ impl Looker {
         let looks = self
             .service
             .observe()
-            .look(self.principal, &names, is_first)
+            .current_stats(self.principal, &names, is_first)
             .await?;
         for (name, look) in self.objects.iter().zip(looks) {
             let values = |look: millrace_service::CurrentStats| -> Figures {

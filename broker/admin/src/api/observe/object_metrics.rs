@@ -9,6 +9,7 @@ use millrace_gateway::http::query::{Kind, Param, Query};
 use millrace_gateway::problem::Failure;
 use millrace_model::observe::metric::{Export, Figures, Kind as SeriesKind, Object};
 use millrace_model::{limit, with_figures};
+use millrace_service::LedStats;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -72,7 +73,7 @@ where
     let most = query.number("limit").unwrap_or(OBJECTS);
     let observe = call.service().observe();
     let figures = observe.led_figures::<F>(call.principal, matches, most);
-    let (objects, omitted) = figures.await?;
+    let LedStats { objects, omitted } = figures.await?;
     let at = call.service().context().clock().now().0 / 1_000;
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Objects {

@@ -109,9 +109,15 @@ pub(crate) async fn read(mut call: Call) -> Reply {
         follows: query.flag("follow"),
         limit: query.limit(),
     };
-    let plugin = (&call.name("plugin")?, call.param("version"));
+    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
     let observe = call.service().observe();
-    let found = observe.plugin_log(call.principal, plugin, request, call.exchange.closed());
+    let found = observe.plugin_log(
+        call.principal,
+        plugin,
+        version,
+        request,
+        call.exchange.closed(),
+    );
     let found = found.await?;
     let answer = LogAnswer {
         items: found.lines.iter().map(LineView::from).collect(),

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
 use millrace_model::observe::push_status::PushAttempt;
+use millrace_service::MergedPushHistory;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -71,7 +72,10 @@ impl From<PushAttempt> for AttemptView {
 }
 
 pub(crate) async fn list(call: Call) -> Reply {
-    let (history, missing_nodes) = call
+    let MergedPushHistory {
+        history,
+        missing: missing_nodes,
+    } = call
         .service()
         .observe()
         .push_attempts(call.principal, call.param("queue"))

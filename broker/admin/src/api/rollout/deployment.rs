@@ -300,12 +300,15 @@ pub(crate) async fn promote(mut call: Call) -> Reply {
 pub(crate) async fn roll_back(mut call: Call) -> Reply {
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let wanted = (
-        ending(&call, body.reason, body.adopt_timers)?,
-        body.use_version,
-    );
+    let ending = ending(&call, body.reason, body.adopt_timers)?;
     let rollout = call.service().rollout();
-    let back = rollout.roll_back(call.principal, target::of(&call), wanted, &precondition);
+    let back = rollout.roll_back(
+        call.principal,
+        target::of(&call),
+        ending,
+        body.use_version,
+        &precondition,
+    );
     newest(&call, StatusCode::OK, &back.await?).await
 }
 

@@ -10,7 +10,7 @@ use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::deployment::Candidate;
 use millrace_model::rollout::redo::{Consumed, Corrected};
 use millrace_model::{Name, Timestamp};
-use millrace_service::{RedoOrder, RedoStatus};
+use millrace_service::{ConsumedPage, RedoRequest, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -204,7 +204,7 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
 /// Begins a redo.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_exact_body::<RedoBody>(&mut call).await?;
-    let order = RedoOrder {
+    let order = RedoRequest {
         from: body.from,
         to: body.to,
         to_time: body.to_time,
@@ -250,7 +250,10 @@ pub(crate) async fn consumed(call: Call) -> Reply {
     let (after, most) = (query.number("after").unwrap_or(0), query.limit() as usize);
     let rollout = call.service().rollout();
     let found = rollout.redo_consumed(call.principal, call.subscription(), after);
-    let (mut events, mut next) = found.await?;
+    let ConsumedPage {
+        mut events,
+        mut next,
+    } = found.await?;
     if events.len() > most {
         events.truncate(most);
         next = events.last().map(|it| it.sequence);

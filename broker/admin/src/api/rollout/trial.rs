@@ -60,10 +60,12 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
 pub(crate) async fn run(mut call: Call) -> Reply {
     let body = json::read_document_up_to(&mut call, limit::TRIAL_BYTES_MAX).await?;
     let trial: Trial = json::parse(&body)?;
-    let plugin = (&call.name("plugin")?, call.param("version"));
+    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
     let service = call.service();
     let rollout = service.rollout();
-    let results = rollout.try_plugin(call.principal, plugin, trial).await?;
+    let results = rollout
+        .try_plugin(call.principal, plugin, version, trial)
+        .await?;
     let count = |expected| {
         let results = results.iter();
         results

@@ -214,7 +214,7 @@ fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEn
     let event = decode::structured(body.slice_ref(event.get().as_bytes()));
     ImportEntry {
         sequence,
-        event: event.map_err(|refused| refused.denied),
+        event: event.map_err(|refused| refused.error),
         state,
     }
 }
@@ -247,7 +247,7 @@ fn respond(result: ImportResult) -> Response {
         .iter()
         .filter(|(sequence, _)| *sequence <= imported.position);
     let refusals = reached.map(|(sequence, error)| {
-        let problem = error.told().shortened();
+        let problem = error.to_declined().shortened();
         let detail = match problem.pointer.filter(|it| !it.is_empty()) {
             Some(pointer) => format!("{pointer}: {}", problem.detail),
             None => problem.detail,

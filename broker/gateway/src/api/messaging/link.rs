@@ -53,7 +53,8 @@ pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
             to.as_ref(),
             head,
             events.unwrap_or_default(),
-            (&mut call.permit, &|| exchange.is_closed()),
+            &mut call.permit,
+            &|| exchange.is_closed(),
         )
         .await?;
     Ok(json::response(StatusCode::OK, &receipt))

@@ -74,7 +74,7 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
     for (at, PreparedEvent { to, event }) in body.messages.into_iter().take(max).enumerate() {
         let text = Bytes::copy_from_slice(event.get().as_bytes());
         let pointer = format!("/messages/{at}/event");
-        let event = decode::structured(text).map_err(|refused| refused.denied.below(&pointer))?;
+        let event = decode::structured(text).map_err(|refused| refused.error.below(&pointer))?;
         messages.push((to, Incoming::new(event)));
     }
     let (service, queue) = (call.service(), call.param("queue"));

@@ -12,7 +12,7 @@ use millrace_model::jobs::cursor::Obstacle;
 
 use super::{Principal, Who};
 use crate::base::lookup;
-use crate::{Auth, ServiceError};
+use crate::{Auth, ServiceError, SubscriptionName};
 
 /// What an action on a part of a link needs in addition to its usual permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,9 +194,10 @@ impl Auth<'_> {
     pub(crate) fn conceal(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        subscription: SubscriptionName<'_>,
         obstacle: &mut Option<Obstacle>,
     ) {
+        let SubscriptionName { topic, name } = subscription;
         let may_peek =
             |resource| self.may_do(principal, AccessRequest::new(Action::Peek, resource));
         if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())

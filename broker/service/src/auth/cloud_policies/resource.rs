@@ -19,7 +19,7 @@ use scope::Scope;
 /// A statement of the policy of a queue or topic.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
-struct OfResource {
+struct ResourcePolicyDocument {
     #[serde(rename = "Sid")]
     _sid: Option<String>,
     effect: String,
@@ -80,14 +80,17 @@ pub fn is_source_of(
 
 impl Reader<'_> {
     fn statements(&self, document: &Value) -> Result<Vec<ResourceStatement>, String> {
-        let document = Document::<OfResource>::deserialize(document);
+        let document = Document::<ResourcePolicyDocument>::deserialize(document);
         let document = document.map_err(|why| refused(&why.to_string()))?;
         let all = document.statement.0.iter().map(|it| self.convert(it));
         all.filter_map(Result::transpose).collect()
     }
 
     /// `None` for a statement that applies to no request.
-    fn convert(&self, statement: &OfResource) -> Result<Option<ResourceStatement>, String> {
+    fn convert(
+        &self,
+        statement: &ResourcePolicyDocument,
+    ) -> Result<Option<ResourceStatement>, String> {
         let effect = effect(&statement.effect)?;
         if !self.is_about_owner(statement, effect)? {
             return Ok(None);
@@ -127,7 +130,11 @@ impl Reader<'_> {
 
     /// Whether the `Resource` of a statement covers the queue or topic. A deny whose resource is
     /// no ARN is refused: ignoring it would drop a protection because of a typing error.
-    fn is_about_owner(&self, statement: &OfResource, effect: Effect) -> Result<bool, String> {
+    fn is_about_owner(
+        &self,
+        statement: &ResourcePolicyDocument,
+        effect: Effect,
+    ) -> Result<bool, String> {
         let Some(List(resources)) = &statement.resource else {
             return Ok(true);
         };

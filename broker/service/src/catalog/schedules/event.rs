@@ -1,4 +1,4 @@
-//! The event that a schedule publishes at one time.
+//! Builds the event that a schedule publishes at one time.
 
 use millrace_model::depth;
 use millrace_model::document::JsonDocument;
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use crate::ServiceError;
 
-/// The event of the schedule `name` that is due at `at`. The same time gives the same event.
+/// Builds the event of the schedule `name` that is due at `at`. The same time gives the same event.
 ///
 /// # Errors
-/// What is wrong with the event.
+/// The template is not a valid event.
 pub(crate) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Event, ServiceError> {
     let Value::Object(mut event) = event.0.clone() else {
         let detail = "must be an event, as in {\"type\": \"report.due\"}";
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_tells_its_schedule_and_its_time() {
+    fn an_event_names_its_schedule_and_time() {
         let name = Name::new("nightly").unwrap();
         let event = json!({"type": "report.due", "data": {"n": 1}, "region": "eu"});
         let event = at(&name, &JsonDocument(event), Timestamp(1_763_000_000_000)).unwrap();

@@ -10,32 +10,32 @@ use millrace_lane::Lane;
 use millrace_model::config::schedule::{Missed, ScheduleConfig};
 use millrace_model::{Account, Problem, Timestamp, limit};
 
-/// Events that are late by less are published whatever the schedule says of missed ones: it takes
-/// so long to notice that a leader is gone, and to elect another one.
+/// An event that is late by less than this does not count as missed. The time covers detecting the
+/// loss of a leader and electing a new one.
 const LATE_MS: u64 = 60_000;
 
-/// How far back missed events are looked for, in milliseconds: a day.
+/// How far back missed events are made up for, in milliseconds: a day.
 pub(crate) const MISSED_MS: u64 = 86_400_000;
 
-/// How long the last event of a schedule that ends is made up for, in milliseconds: a year. No
-/// later event replaces it, so its key must be remembered as long.
+/// How long the last event of a finite schedule is made up for, in milliseconds: a year. No later
+/// event replaces it, so its key must be stored as long.
 pub(crate) const LAST_MISSED_MS: u64 = 366 * MISSED_MS;
 
-/// A `cron` without a year and of at most so many bytes is parsed on a serving thread.
+/// The longest `cron` without a year that is parsed on a serving thread.
 const INLINE_BYTES_MAX: usize = 64;
 
 static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 
-/// The year field of a cron expression, if it has one.
+/// Returns the year field of a cron expression, if it has one.
 fn year(cron: &str) -> Option<&str> {
     cron.split_whitespace().nth(6)
 }
 
-/// The limit that the `cron` of a new schedule exceeds, if any.
+/// Returns the problem if the `cron` of a new schedule is too long.
 pub(crate) fn length_problem(cron: &str) -> Option<Problem> {
-    let (most, year_most) = (limit::CRON_BYTES_MAX, limit::CRON_YEAR_BYTES_MAX);
-    let detail = if cron.len() > most {
-        format!("must have at most {most} bytes, got {}", cron.len())
+    let (max, year_most) = (limit::CRON_BYTES_MAX, limit::CRON_YEAR_BYTES_MAX);
+    let detail = if cron.len() > max {
+        format!("must have at most {max} bytes, got {}", cron.len())
     } else {
         let bytes = year(cron)
             .map(str::len)
@@ -45,7 +45,7 @@ pub(crate) fn length_problem(cron: &str) -> Option<Problem> {
     Some(Problem::new("/cron", "invalid_schedule", detail))
 }
 
-/// Whether `cron` has a step without a range, as in `0/5`. Release 0.1.0 cannot parse that.
+/// Returns whether `cron` has a step without a range, as in `0/5`. Release 0.1.0 cannot parse that.
 pub(crate) fn has_open_step(cron: &str) -> bool {
     let items = cron.split_whitespace().flat_map(|field| field.split(','));
     let mut steps = items.filter_map(|item| item.split_once('/'));
@@ -55,7 +55,7 @@ pub(crate) fn has_open_step(cron: &str) -> bool {
 /// The times of a schedule.
 pub(crate) enum Times {
     Cron(Box<Cron>, TimeZone),
-    /// Each multiple of so many milliseconds since the start of 1970.
+    /// Each multiple of this many milliseconds since the Unix epoch.
     Every(u64),
 }
 
@@ -77,10 +77,10 @@ impl Times {
         })
     }
 
-    /// The times that a configuration names.
+    /// Parses the times of a configuration.
     ///
     /// # Errors
-    /// What is wrong with the text of `cron`, or with the time zone.
+    /// The `cron` expression or the time zone is invalid.
     fn of(config: &ScheduleConfig) -> Result<Self, Problem> {
         if let Some(seconds) = config.every_seconds {
             return Ok(Self::Every(seconds.max(1) * 1_000));
@@ -101,7 +101,7 @@ impl Times {
         Ok(Self::Cron(Box::new(cron), zone))
     }
 
-    /// The first time after `at`, if there is one.
+    /// Returns the first time after `at`, if there is one.
     pub(crate) fn after(&self, at: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(ms) => Some(Timestamp((at.0 / ms + 1) * ms)),
@@ -112,7 +112,7 @@ impl Times {
         }
     }
 
-    /// The last time up to `at`, if there is one.
+    /// Returns the last time up to `at`, if there is one.
     fn upto(&self, at: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(ms) => Some(Timestamp(at.0 / ms * ms)),
@@ -123,9 +123,8 @@ impl Times {
         }
     }
 
-    /// The next time after `done` whose event is to be published, of those that have come by
-    /// `now`.
-    pub(crate) fn owed(
+    /// Returns the next time after `done`, and up to `now`, whose event must be published.
+    pub(crate) fn next_due(
         &self,
         missed: Missed,
         done: Timestamp,
@@ -145,7 +144,7 @@ impl Times {
     }
 }
 
-/// The second in which `at` is, in a time zone.
+/// Converts `at` to a time zone, rounded down to the second.
 fn zoned(at: Timestamp, zone: &TimeZone) -> Option<ZonedDateTime> {
     let seconds = i64::try_from(at.0 / 1_000).ok()?;
     let time = Time::from_second(seconds).ok()?;
@@ -202,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_seconds_are_counted_from_the_full_hour() {
+    fn intervals_are_aligned_to_the_epoch() {
         let expected = ["2026-01-01T10:00:00.000Z", "2026-01-01T10:15:00.000Z"];
         let config = json!({"every_seconds": 900});
         assert_eq!(next(config, "2026-01-01T09:45:00Z", 2), expected);
@@ -228,18 +227,18 @@ mod tests {
     }
 
     #[test]
-    fn the_last_event_is_owed_no_longer_than_its_key_is_remembered() {
+    fn the_last_event_is_due_only_while_its_key_is_stored() {
         let times = times(json!({"cron": "0 0 0 1 1 * 2026"})).unwrap();
         let (done, last) = (at("2025-06-01T00:00:00Z"), at("2026-01-01T00:00:00Z"));
         for missed in [Missed::One, Missed::All] {
-            let owed = |late| times.owed(missed, done, last.plus_ms(late));
-            assert_eq!(owed(LAST_MISSED_MS), Some(last));
-            assert_eq!(owed(LAST_MISSED_MS + 1), None);
+            let next_due = |late| times.next_due(missed, done, last.plus_ms(late));
+            assert_eq!(next_due(LAST_MISSED_MS), Some(last));
+            assert_eq!(next_due(LAST_MISSED_MS + 1), None);
         }
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn errors_point_to_the_invalid_field() {
         assert_eq!(times(json!({"cron": "at nine"})).err().unwrap(), "/cron");
         let config = json!({"cron": "* * * * *", "time_zone": "Mars/Base"});
         assert_eq!(times(config).err().unwrap(), "/time_zone");
@@ -248,22 +247,22 @@ mod tests {
     }
 
     #[test]
-    fn missed_events_are_those_that_the_schedule_wants() {
+    fn missed_events_follow_the_schedules_setting() {
         let times = times(json!({"every_seconds": 3_600})).unwrap();
         let (done, now) = (at("2026-01-01T00:00:00Z"), at("2026-01-03T12:30:00Z"));
-        let owed = |missed| {
-            let first = times.owed(missed, done, now);
-            let owed = std::iter::successors(first, |last| times.owed(missed, *last, now));
+        let next_due = |missed| {
+            let first = times.next_due(missed, done, now);
+            let owed = std::iter::successors(first, |last| times.next_due(missed, *last, now));
             owed.map(|time| time.to_string()).collect::<Vec<_>>()
         };
-        assert_eq!(owed(Missed::Skip), [""; 0]);
-        assert_eq!(owed(Missed::One), ["2026-01-03T12:00:00.000Z"]);
-        let all = owed(Missed::All);
+        assert_eq!(next_due(Missed::Skip), [""; 0]);
+        assert_eq!(next_due(Missed::One), ["2026-01-03T12:00:00.000Z"]);
+        let all = next_due(Missed::All);
         assert_eq!(
             (all.len(), all[0].as_str()),
             (24, "2026-01-02T13:00:00.000Z")
         );
-        let in_time = times.owed(Missed::Skip, done, at("2026-01-03T12:00:59Z"));
+        let in_time = times.next_due(Missed::Skip, done, at("2026-01-03T12:00:59Z"));
         assert_eq!(in_time, Some(at("2026-01-03T12:00:00Z")));
     }
 }

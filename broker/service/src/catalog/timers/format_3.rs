@@ -11,17 +11,17 @@ use crate::{CatalogApi, ServiceError};
 
 const RESET: &str = "cancel the timers by a deployment with `--state reset`";
 
-/// Whether a canary can fire the timers of another version without a further request, which would
-/// be checked.
+/// Returns whether a canary can come to fire another version's timers without a further request.
+/// Such a request would be checked by itself.
 pub(super) fn takes_timers(catalog: &Catalog, canary: &Canary) -> bool {
     let may_decide = canary.share_percent > 0 || canary.migrates || canary.guard.seconds.is_some();
     may_decide && !catalog.has(Feature::Versions)
 }
 
-/// The sides of the version that decides most events.
+/// Returns the sides of the version in force.
 fn in_force(catalog: &Catalog, config: &SubscriptionConfig) -> Option<Sides> {
     match &config.canary {
-        Some(canary) if canary.share_percent == 100 => Sides::of_canary(catalog, config),
+        Some(canary) if canary.share_percent == 100 => Sides::from_canary(catalog, config),
         _ => Sides::of(catalog, config.routing()),
     }
 }
@@ -30,27 +30,29 @@ impl CatalogApi<'_> {
     pub(super) async fn check_unnumbered(
         self,
         catalog: &Catalog,
-        (route, present): (&TopicRoute, &Subscription),
+        route: &TopicRoute,
+        current: &Subscription,
         next: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
         let new = in_force(catalog, next);
         // It does not matter whether timers are pending: more can be set during the change.
-        if let Some(old) = in_force(catalog, &present.settings.config) {
-            return match new.is_some_and(|new| old.both_differ(&new)) {
-                true => conflict(
+        if let Some(old) = in_force(catalog, &current.settings.config) {
+            return if new.is_some_and(|new| old.both_differ(&new)) {
+                conflict(
                     "/plugins",
                     format!("{BOTH_SIDES}: change one side at a time, or {RESET}"),
-                ),
-                false => Ok(()),
+                )
+            } else {
+                Ok(())
             };
         }
         let tried = next.canary.as_ref().filter(|it| takes_timers(catalog, it));
-        let Some(new) = new.or_else(|| tried.and(Sides::of_canary(catalog, next))) else {
+        let Some(new) = new.or_else(|| tried.and(Sides::from_canary(catalog, next))) else {
             return Ok(());
         };
-        let is_complete = present.deployments.first().is_none_or(|it| it.number == 1);
-        let stages = match last_earlier_stages(catalog, present) {
-            Some(stages) if *stages == *new.before.1 => return Ok(()),
+        let is_complete = current.deployments.first().is_none_or(|it| it.number == 1);
+        let stages = match last_earlier_stages(catalog, current) {
+            Some(stages) if *stages == *new.before => return Ok(()),
             Some(_) => "had other stages before that plugin: deploy those stages",
             // No version has set timers, so any that are pending were imported.
             None if is_complete => return Ok(()),
@@ -59,11 +61,11 @@ impl CatalogApi<'_> {
             }
         };
         // The storage space exists from the first timer until a reset, so it covers parked timers.
-        let (place, any) = (
-            (route.topic.group, present.id),
-            TimerSelection::Summary(Timestamp(0)),
-        );
-        if self.messaging().timers_of(place, any).await?.size.space == 0 {
+        let any = TimerSelection::Summary(Timestamp(0));
+        let timers = self
+            .messaging()
+            .timers_of(route.topic.group, current.id, any);
+        if timers.await?.size.space == 0 {
             return Ok(());
         }
         let detail =
@@ -72,7 +74,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The stages before the timer plugin in the most recent deployed version that had one.
+/// Returns the stages before the timer plugin in the most recent deployed version that had one.
 fn last_earlier_stages<'s>(
     catalog: &Catalog,
     found: &'s Subscription,

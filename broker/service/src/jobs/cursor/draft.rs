@@ -1,5 +1,6 @@
 //! [`Step`]: the plans of one step of a cursor, as they are collected into its command.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,102 +14,144 @@ use millrace_model::router::Rejection;
 use millrace_model::{Event, Proposal, Revision, Timestamp, limit};
 use tokio::time::Instant;
 
+use crate::base::lookup::ResolvedSubscription;
 use crate::messaging::cross_group;
-use crate::messaging::replan::stays;
+use crate::messaging::plugin_state::StepMemory;
+use crate::messaging::replan::parked_plan;
 
-/// The attribute of a stored timer that names the replay with new ids which set it.
+/// The attribute of a stored timer that holds the number of the replay that set it, if that replay
+/// gives events new ids.
 const REPLAY: &str = "millracereplay";
 
-/// How often a plugin gets an event with `on_failure: retry`.
+/// The number of attempts at an event with `on_failure: retry`.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// A subscription at its next event.
+/// A subscription at its cursor, with the inputs of its next step.
 #[derive(Clone, Copy)]
-pub(super) struct Here<'h> {
+pub(super) struct StepInputs<'h> {
     pub(super) catalog: &'h Arc<Catalog>,
     pub(super) route: &'h Arc<TopicRoute>,
     pub(super) subscription: &'h Arc<Subscription>,
     pub(super) cursor: &'h Cursor,
+    /// The state of a stateful plugin. Set only while the step is planned and committed.
+    pub(super) memory: Option<&'h Arc<StepMemory>>,
     /// An obstacle that is known before the step is planned.
     pub(super) blocked: Option<&'h Obstacle>,
     /// For a step without events: the time up to which timers fire.
     pub(super) now: Option<Timestamp>,
 }
 
-/// What earlier steps have tried.
+/// The attempts of earlier steps that the cursor does not record.
 #[derive(Default)]
-pub(super) struct Tried {
-    /// The event that a plugin failed on last, or its timer before that event, and how often.
+pub(super) struct Attempts {
+    /// The event that the plugin last failed on. With `timer`, it failed on that timer before the
+    /// event. `times` counts the consecutive failures.
     pub(super) sequence: u64,
     timer: Option<TimerId>,
     times: u32,
-    /// The last timer that was planned, and so counted in scores and tallies.
+    /// The last timer that was planned, and so counted in scores and statistics.
     pub(super) counted_timer: Option<TimerId>,
+    /// Events that were planned, and so counted in scores and statistics, but not yet committed.
+    pub(super) counted_events: BTreeSet<u64>,
 }
 
 /// An event or timer that was planned.
-pub(super) struct Planned {
+pub(super) struct PlannedItem {
     /// For a timer, the sequence of the event after it.
     pub(super) sequence: u64,
     /// The timer, with its event.
     pub(super) timer: Option<(TimerId, Event)>,
-    /// The new plan and the changed forms; nothing when the request had no room left.
+    /// The new plan and the bodies that plugins changed; `None` if they did not fit into the
+    /// request.
     pub(super) plan: Option<(Replanned, Vec<Bytes>)>,
     /// Whether a stateful plugin failed on it. The plans of later events are then discarded.
     pub(super) is_last: bool,
 }
 
-/// A step in the making.
+/// A step while its plans are collected.
 pub(super) struct Step {
     pub(super) events: Vec<Replanned>,
     pub(super) payloads: Vec<Bytes>,
-    /// About how many bytes the command has.
+    /// The estimated size of the command.
     pub(super) bytes: usize,
-    /// The last event that is done.
+    /// The sequence of the last event that is done.
     pub(super) upto: u64,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that changed the configuration on which the plans depend.
     pub(super) since: Revision,
     pub(super) obstacle: Option<Obstacle>,
     /// The number of timers that are done.
     pub(super) fired: u32,
-    /// When its time is up.
+    /// The deadline for planning.
     pub(super) until: Instant,
 }
 
-impl Here<'_> {
-    /// In a replay with new ids, gives events those ids: the same however often a step of it is
-    /// tried. Returns whether it did.
-    pub(super) fn rename(self, events: &mut [Event]) -> bool {
+impl<'h> StepInputs<'h> {
+    pub(super) fn new(resolved: ResolvedSubscription<'h>, cursor: &'h Cursor) -> Self {
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
+        Self {
+            catalog,
+            route,
+            subscription,
+            cursor,
+            memory: None,
+            blocked: None,
+            now: None,
+        }
+    }
+
+    pub(super) fn resolved(self) -> ResolvedSubscription<'h> {
+        ResolvedSubscription {
+            catalog: self.catalog,
+            route: self.route,
+            subscription: self.subscription,
+        }
+    }
+
+    /// In a replay with new ids, gives events those ids, and returns true. A retried step gives the
+    /// same ids.
+    pub(super) fn assign_replay_ids(self, events: &mut [Event]) -> bool {
         let Some(replay) = self.cursor.replay.filter(|replay| replay.has_new_ids) else {
             return false;
         };
         let number = replay.number.to_string();
-        events.iter_mut().for_each(|it| self.give_id(it, &number));
+        events
+            .iter_mut()
+            .for_each(|it| self.append_replay_id(it, &number));
         true
     }
 
-    fn give_id(self, event: &mut Event, replay: &str) {
+    fn append_replay_id(self, event: &mut Event, replay: &str) {
         let (topic, subscription) = (&self.route.topic.name, &self.subscription.name);
         event.id = format!("{}#{topic}/{subscription}/r{replay}", event.id);
         event.text = None;
     }
 
-    /// The event with which a timer fires.
+    /// Builds the event with which a timer fires.
     pub(super) fn timer_event(self, timer: &Timer) -> Event {
         let mut event = timer.event(&self.route.topic.name, &self.subscription.name);
         let tag = event.extensions.extract_if(.., |it| it.0 == REPLAY).next();
-        if !self.rename(std::slice::from_mut(&mut event))
+        if !self.assign_replay_ids(std::slice::from_mut(&mut event))
             && let Some((_, replay)) = tag
         {
-            self.give_id(&mut event, &replay.text());
+            self.append_replay_id(&mut event, &replay.text());
         }
         event
     }
 }
 
-impl Tried {
-    /// Whether the plugin gets the event again after this failure.
-    fn again(&mut self, (sequence, timer): (u64, Option<&TimerId>), on_failure: OnFailure) -> bool {
+impl Attempts {
+    /// Counts a failure on an event, or on a timer before it. Returns whether the plugin gets it
+    /// again.
+    fn record_failure(
+        &mut self,
+        sequence: u64,
+        timer: Option<&TimerId>,
+        on_failure: OnFailure,
+    ) -> bool {
         if (self.sequence, self.timer.as_ref()) != (sequence, timer) {
             (self.sequence, self.timer, self.times) = (sequence, timer.cloned(), 0);
         }
@@ -121,8 +164,8 @@ impl Tried {
     }
 }
 
-impl Planned {
-    /// An event that its subscription parks without asking a plugin.
+impl PlannedItem {
+    /// Wraps the plan that parks an event which could not be parsed.
     pub(super) fn unreadable(event: Replanned) -> Self {
         Self {
             sequence: event.sequence,
@@ -134,36 +177,45 @@ impl Planned {
 }
 
 impl Step {
-    /// The position of an event, or of a timer before it, in the order of this step.
+    /// Returns the position of an event, or of a timer before it, in the order of this step.
     pub(super) fn position(&self, sequence: u64) -> u64 {
         sequence + u64::from(self.fired)
     }
 
-    /// Whether it is large enough, or its time is up.
+    /// Returns whether the step has reached its size or its deadline.
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= self.until
     }
 
-    /// Adds the next event or timer. Whether the step goes on behind it.
-    pub(super) fn add(&mut self, here: Here<'_>, planned: Planned, tried: &mut Tried) -> bool {
-        let subscription = here.subscription;
+    /// Adds the next event or timer. Returns whether the step can continue after it.
+    pub(super) fn add(
+        &mut self,
+        inputs: StepInputs<'_>,
+        planned: PlannedItem,
+        attempts: &mut Attempts,
+    ) -> bool {
+        let subscription = inputs.subscription;
         let sequence = planned.sequence;
         let (mut event, mut bodies) = match planned.plan {
             Some(plan) => plan,
-            // The event had no room in this step: it comes first in the next one.
-            None if self.position(sequence) > here.cursor.next => return false,
+            // The event did not fit into this step, and comes first in the next one.
+            None if self.position(sequence) > inputs.cursor.next => return false,
             None => {
                 let too_large = Rejection::PlansTooLarge;
                 let (code, detail) = (too_large.code(), too_large.to_string());
-                (stays(sequence, subscription.id, code, detail), Vec::new())
+                (
+                    parked_plan(sequence, subscription.id, code, detail),
+                    Vec::new(),
+                )
             }
         };
         let mut parks = event.parked.iter();
         let failed = parks.find(|park| park.subscription == subscription.id);
         let on_failure = subscription.settings.config.on_failure;
-        let item = (sequence, planned.timer.as_ref().map(|(id, _)| id));
-        if let Some(park) = failed.filter(|_| tried.again(item, on_failure)) {
-            let detail = item.1.map_or(park.detail.clone(), |timer| {
+        let timer = planned.timer.as_ref().map(|(id, _)| id);
+        if let Some(park) = failed.filter(|_| attempts.record_failure(sequence, timer, on_failure))
+        {
+            let detail = timer.map_or(park.detail.clone(), |timer| {
                 format!(
                     "the timer {:?} failed: {}; `millrace plugin state cancel-timer` skips it",
                     timer.key, park.detail
@@ -176,13 +228,13 @@ impl Step {
             });
             return false;
         }
-        if let Some(replay) = here.cursor.replay.filter(|replay| replay.has_new_ids) {
+        if let Some(replay) = inputs.cursor.replay.filter(|replay| replay.has_new_ids) {
             mark_replayed(&mut event, replay.number);
         }
         match planned.timer {
-            Some(timer) => {
+            Some((id, timer_event)) => {
                 self.fired += 1;
-                mark_fired((&mut event, &mut bodies), timer);
+                mark_fired(&mut event, &mut bodies, id, &timer_event);
             }
             None => self.upto = sequence,
         }
@@ -200,15 +252,15 @@ impl Step {
         !planned.is_last
     }
 
-    pub(super) fn finish(self, here: Here<'_>) -> Proposal<Advance> {
+    pub(super) fn finish(self, inputs: StepInputs<'_>) -> Proposal<Advance> {
         let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
         let command = Advance {
-            subscription: here.subscription.id,
-            step: here.cursor.step,
+            subscription: inputs.subscription.id,
+            step: inputs.cursor.step,
             upto: self.upto,
-            revision: here.catalog.revision,
+            revision: inputs.catalog.revision,
             since: self.since,
-            elsewhere: cross_group::elsewhere(here.catalog, here.route.topic.group, plans),
+            elsewhere: cross_group::elsewhere(inputs.catalog, inputs.route.topic.group, plans),
             events: self.events,
             obstacle: self.obstacle,
         };
@@ -217,8 +269,9 @@ impl Step {
     }
 }
 
-/// Makes a plan that of a timer. No topic stores its event, so the plan carries it if it needs it.
-fn mark_fired((plan, bodies): (&mut Replanned, &mut Vec<Bytes>), (id, event): (TimerId, Event)) {
+/// Marks a plan as that of a fired timer. No topic stores the timer's event, so the plan carries it
+/// as a body if a delivery or park refers to it.
+fn mark_fired(plan: &mut Replanned, bodies: &mut Vec<Bytes>, id: TimerId, event: &Event) {
     plan.timers.get_or_insert_default().fired = Some(id);
     let deliveries = plan.deliveries.iter_mut().map(|it| &mut it.payload);
     let parks = plan.parked.iter_mut().map(|it| &mut it.payload);
@@ -250,9 +303,12 @@ mod tests {
     #[test]
     fn a_plugin_gets_an_event_ten_times_or_until_it_takes_it() {
         let tries = |on_failure: OnFailure| {
-            let mut tried = Tried::default();
-            assert!(tried.again((3, None), OnFailure::Stop), "an earlier event");
-            let again = (0..100).take_while(|_| tried.again((4, None), on_failure));
+            let mut attempts = Attempts::default();
+            assert!(
+                attempts.record_failure(3, None, OnFailure::Stop),
+                "an earlier event"
+            );
+            let again = (0..100).take_while(|_| attempts.record_failure(4, None, on_failure));
             again.count() + 1
         };
         assert_eq!(tries(OnFailure::Retry), 10);

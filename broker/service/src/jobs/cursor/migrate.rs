@@ -15,36 +15,47 @@ use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
 use tokio::time::Instant;
 
 use super::pace::Pace;
-use super::run::{PAUSE_MAX, Place};
+use super::run::PAUSE_MAX;
+use crate::base::lookup::ResolvedSubscription;
 use crate::catalog::deployable::Deployable;
 use crate::messaging::plugin_state::StepMemory;
 use crate::rollout::deployments::GuardDecision;
 use crate::{Jobs, ServiceError};
 
-/// The result of one part of the state.
-enum Part {
-    /// The keys of the part are migrated.
+/// The result of migrating one page of the state.
+enum PartOutcome {
+    /// The page is migrated, and this command stores it.
     Done(Migrate),
-    /// The subscription is further than this node knows.
+    /// The cursor has advanced beyond the step that this node knows.
     Moved,
-    /// The plugin failed: a code, and a sentence.
+    /// The plugin failed. The text is `code: detail`.
     Failed(String),
 }
 
 impl Jobs<'_> {
     /// Advances a migration by one part, or ends it. If it is blocked, returns the longest pause
-    /// before the next try. `known` is where the subscription is, unless the group has to be asked.
+    /// before the next attempt. `state` caches the cursor; without it, the cursor is read from the
+    /// group.
     pub(super) async fn migrate(
         self,
-        place: Place<'_>,
-        known: &mut Option<Cursor>,
+        resolved: ResolvedSubscription<'_>,
+        state: &mut Option<Cursor>,
         pace: &mut Pace,
     ) -> Result<Option<Duration>, ServiceError> {
-        let (_, route, subscription) = place;
+        let ResolvedSubscription {
+            route,
+            subscription,
+            ..
+        } = resolved;
         let group = route.topic.group;
-        let cursor = match known.take() {
+        let cursor = match state.take() {
             Some(cursor) => cursor,
-            None => self.messaging().cursor_of(group, subscription.id).await??.0,
+            None => {
+                self.messaging()
+                    .cursor_of(group, subscription.id)
+                    .await??
+                    .cursor
+            }
         };
         let began = subscription.deployments.last();
         let own = |it: &&Migration| began.is_some_and(|began| began.revision == it.revision);
@@ -52,56 +63,63 @@ impl Jobs<'_> {
             // The group does not know of the migration yet, or this node does not know it ended.
             return Ok(Some(PAUSE_MAX));
         };
-        let sentence = if migration.is_done {
+        let decision = if migration.is_done {
             let keys = migration.size.keys;
             GuardDecision::Promote(format!("the state is migrated: it has {keys} keys"))
         } else if self.context.clock().now().since(began.at) > limit::MIGRATION_MS_MAX {
             let why = "migration_timeout: the plugin has not migrated the state within an hour";
             GuardDecision::RollBack(why.to_owned())
         } else {
-            match self.migrate_part(place, &cursor, migration, pace).await? {
-                Part::Done(part) => {
+            match self
+                .migrate_part(resolved, &cursor, migration, pace)
+                .await?
+            {
+                PartOutcome::Done(part) => {
                     return match self.context.commit(group, Proposal::bare(part)).await? {
                         Ok(cursor) => {
-                            *known = Some(cursor);
+                            *state = Some(cursor);
                             Ok(None)
                         }
                         Err(Refusal::StalePlan(_)) => Ok(Some(PAUSE_MAX)),
                         Err(refusal) => Err(refusal.into()),
                     };
                 }
-                Part::Moved => return Ok(Some(PAUSE_MAX)),
-                Part::Failed(why) => GuardDecision::RollBack(why),
+                PartOutcome::Moved => return Ok(Some(PAUSE_MAX)),
+                PartOutcome::Failed(why) => GuardDecision::RollBack(why),
             }
         };
         let open = Deployable::new(&route.topic, Some(subscription));
-        self.rollout().end_deployment(&open, sentence, None).await?;
+        self.rollout().end_deployment(&open, decision, None).await?;
         Ok(None)
     }
 
-    /// Reads the next keys, and hands them over.
+    /// Reads the next page of keys, and passes it to the plugin.
     async fn migrate_part(
         self,
-        place: Place<'_>,
+        resolved: ResolvedSubscription<'_>,
         cursor: &Cursor,
         migration: &Migration,
         pace: &mut Pace,
-    ) -> Result<Part, ServiceError> {
-        let (_, route, subscription) = place;
+    ) -> Result<PartOutcome, ServiceError> {
+        let ResolvedSubscription {
+            route,
+            subscription,
+            ..
+        } = resolved;
         let group = route.topic.group;
-        let question = Query::State {
+        let query = Query::State {
             subscription: subscription.id,
             step: Some(cursor.step),
             of_next: false,
             wanted: StateSelection::Prefix {
                 prefix: String::new(),
                 after: migration.upto.clone(),
-                // The plugin host ends the step in time.
+                // The plugin host stops early if a full page takes too long.
                 limit: limit::PAGE_ITEMS_MAX,
             },
         };
-        let Answer::State(old) = self.context.log().look(group, question).await? else {
-            return Ok(Part::Moved);
+        let Answer::State(old) = self.context.log().look(group, query).await? else {
+            return Ok(PartOutcome::Moved);
         };
         let last = old.last().map(|(key, _)| key.clone());
         let part = Migrate {
@@ -110,23 +128,31 @@ impl Jobs<'_> {
             upto: last,
             writes: Vec::new(),
         };
-        let made = self
-            .messaging()
-            .next_memory((group, subscription.id), (cursor.step, migration));
+        let new_state =
+            self.messaging()
+                .next_memory(group, subscription.id, cursor.step, migration);
         let (keys, began) = (old.len(), Instant::now());
-        let part = self.hand_over(place, migration.at, (old, made), part).await;
+        let part = self
+            .hand_over(resolved, migration.at, old, new_state, part)
+            .await;
         pace.record(keys, began.elapsed(), None);
         part
     }
 
-    /// Has the plugin migrate these keys, or only the first of them if it writes a lot.
+    /// Runs the plugin on these keys. It may migrate only a prefix of them if it writes a lot.
     async fn hand_over(
         self,
-        (catalog, route, subscription): Place<'_>,
+        resolved: ResolvedSubscription<'_>,
         at: Timestamp,
-        (mut old, made): (Vec<Entry>, Arc<StepMemory>),
+        mut old: Vec<Entry>,
+        new_state: Arc<StepMemory>,
         mut part: Migrate,
-    ) -> Result<Part, ServiceError> {
+    ) -> Result<PartOutcome, ServiceError> {
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
         old.retain(|(_, value)| value.is_there(at));
         let mut keys: Vec<_> = old.iter().map(|(key, _)| key.clone()).collect();
         let request = MigrateRequest {
@@ -135,14 +161,14 @@ impl Jobs<'_> {
             subscription: Arc::clone(subscription),
             old,
             at,
-            memory: made.lend(),
+            memory: new_state.lend(),
         };
         let migrated = match self.context.router().migrate(request).await? {
             Ok(migrated) => migrated,
             Err(why) => {
                 let mut why = format!("{}: {}", why.code, why.detail);
                 why.truncate(why.floor_char_boundary(limit::DEPLOYMENT_REASON_BYTES_MAX));
-                return Ok(Part::Failed(why));
+                return Ok(PartOutcome::Failed(why));
             }
         };
         if migrated.keys < keys.len() {
@@ -152,6 +178,6 @@ impl Jobs<'_> {
             part.upto = Some(last);
         }
         part.writes = migrated.writes;
-        Ok(Part::Done(part))
+        Ok(PartOutcome::Done(part))
     }
 }

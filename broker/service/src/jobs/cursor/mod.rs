@@ -19,24 +19,25 @@ use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, Target};
-use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
+use crate::messaging::retained::SequenceRange;
+use crate::{CursorStatus, IdempotencyKey, Jobs, Principal, ServiceError, SubscriptionName};
 
 pub(crate) use pace::is_advisory;
 pub use state::{StateChange, StateChanged, StatePage};
 
-/// What is asked of a replay.
+/// The parameters of a replay.
 #[derive(Clone, Copy, Debug)]
-pub struct ReplayOrder {
-    /// The event to go on with.
+pub struct ReplayRequest {
+    /// The event at which the cursor continues.
     pub from: Start,
-    /// The last event that comes again; all that the subscription had done when `None`.
+    /// The last event to replay. Defaults to the last one that the subscription has processed.
     pub to: Option<u64>,
     /// Whether the replayed events get new ids.
     pub has_new_ids: bool,
 }
 
 impl Jobs<'_> {
-    /// The position of a subscription that runs from events, and the last event of its topic.
+    /// Returns the cursor of a subscription that runs from events.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or an
@@ -44,64 +45,68 @@ impl Jobs<'_> {
     pub async fn cursor(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
-    ) -> Result<(Cursor, u64), ServiceError> {
+        names: SubscriptionName<'_>,
+    ) -> Result<CursorStatus, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        check_run(found)?;
-        let read = self.messaging().cursor_of(route.topic.group, found.id);
-        let (mut cursor, last) = read.await??;
-        self.auth()
-            .conceal(principal, (topic, name), &mut cursor.obstacle);
-        Ok((cursor, last))
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        check_run(subscription)?;
+        let read = self
+            .messaging()
+            .cursor_of(route.topic.group, subscription.id);
+        let CursorStatus { mut cursor, last } = read.await??;
+        self.auth().conceal(principal, names, &mut cursor.obstacle);
+        Ok(CursorStatus { cursor, last })
     }
 
-    /// Has a subscription that runs from events go through a part of the past again, or pass over
-    /// events.
+    /// Moves the cursor of a subscription that runs from events: back to replay events, or forward
+    /// to skip them.
     ///
     /// # Errors
-    /// As [`Self::cursor`]; `out_of_range` when the part is still to come, or ends before it
-    /// begins; `conflicting_settings` for options that a skip cannot follow; `account_full`.
+    /// As [`Self::cursor`]; `out_of_range` if the range is in the future or ends before it begins;
+    /// `conflicting_settings` for options that do not apply to a skip; `account_full`.
     pub async fn replay(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
-        order: ReplayOrder,
+        names: SubscriptionName<'_>,
+        request: ReplayRequest,
         key: Option<IdempotencyKey>,
-    ) -> Result<(Cursor, u64), ServiceError> {
+    ) -> Result<CursorStatus, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth().authorize_resending(principal, resource).await?;
-        ServiceError::check(order.from.problem("/from").into_iter().collect())?;
+        ServiceError::check(request.from.problem("/from").into_iter().collect())?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        check_run(found)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        check_run(subscription)?;
         self.catalog()
-            .authorize_start(principal, route, order.from)
+            .authorize_start(principal, route, request.from)
             .await?;
-        let (from, last) = self.messaging().beginning(route, order.from).await?;
+        let SequenceRange { first: from, last } =
+            self.messaging().resolve_start(route, request.from).await?;
         ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
-        if let Some(to) = order.to {
+        if let Some(to) = request.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
-        if found.owner.is_some() {
-            let (cursor, _) = self
+        if subscription.owner.is_some() {
+            let CursorStatus { cursor, .. } = self
                 .messaging()
-                .cursor_of(route.topic.group, found.id)
+                .cursor_of(route.topic.group, subscription.id)
                 .await??;
-            if cursor.is_skipped_by(from, order.to) {
+            if cursor.is_skipped_by(from, request.to) {
                 self.auth()
                     .authorize(principal, Action::Redrive, resource)
                     .await?;
             }
         }
-        if timers::fires(&catalog, &found.settings.config) {
-            self.check_timer_replay((route.topic.group, found.id), from, &order)
+        if timers::fires(&catalog, &subscription.settings.config) {
+            self.check_timer_replay(route.topic.group, subscription.id, from, &request)
                 .await?;
         }
-        self.check_replayed((route.topic.group, found.id), from, &order)
+        self.check_replayed(route.topic.group, subscription.id, from, &request)
             .await?;
         if from <= last {
             self.messaging().check_storage()?;
@@ -110,39 +115,41 @@ impl Jobs<'_> {
             .audit(principal, Action::Redrive, resource)
             .await?;
         let replay = Replay {
-            subscription: found.id,
+            subscription: subscription.id,
             from,
-            to: order.to,
-            has_new_ids: order.has_new_ids,
+            to: request.to,
+            has_new_ids: request.has_new_ids,
         };
         let target = self.context.topic_target(&route.topic, key);
-        let (mut cursor, last) = match self.change(target, replay).await? {
-            Execution::First(cursor) => (cursor, last),
+        let CursorStatus { mut cursor, last } = match self.change(target, replay).await? {
+            Execution::First(cursor) => CursorStatus { cursor, last },
             Execution::Repeat(_) => {
-                let read = self.messaging().cursor_of(route.topic.group, found.id);
+                let read = self
+                    .messaging()
+                    .cursor_of(route.topic.group, subscription.id);
                 read.await??
             }
         };
-        self.auth()
-            .conceal(principal, (topic, name), &mut cursor.obstacle);
-        Ok((cursor, last))
+        self.auth().conceal(principal, names, &mut cursor.obstacle);
+        Ok(CursorStatus { cursor, last })
     }
 
-    /// Refuses a replay whose old times would mix with the present timers and state of a plugin.
+    /// Refuses a replay whose old event times would mix with a plugin's current timers and state.
     async fn check_timer_replay(
         self,
-        (group, id): (GroupId, SubscriptionId),
+        group: GroupId,
+        id: SubscriptionId,
         from: u64,
-        order: &ReplayOrder,
+        request: &ReplayRequest,
     ) -> Result<(), ServiceError> {
-        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
+        let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
         let pending = self
             .messaging()
-            .summarize_timers((group, id))
+            .summarize_timers(group, id)
             .await?
             .size
             .keys;
-        let (pointer, detail) = if order.to.is_some() {
+        let (pointer, detail) = if request.to.is_some() {
             let detail = "the plugin has timers, which later events may cancel: omit `to`";
             ("/to", detail)
         } else if from < cursor.next && cursor.state.keys + pending > 0 {
@@ -163,16 +170,17 @@ impl Jobs<'_> {
     /// Refuses the options of a replay if `from` only skips events.
     async fn check_replayed(
         self,
-        (group, id): (GroupId, SubscriptionId),
+        group: GroupId,
+        id: SubscriptionId,
         from: u64,
-        order: &ReplayOrder,
+        request: &ReplayRequest,
     ) -> Result<(), ServiceError> {
-        let pointer = match order.to {
+        let pointer = match request.to {
             Some(_) => "/to",
-            None if order.has_new_ids => "/ids",
+            None if request.has_new_ids => "/ids",
             None => return Ok(()),
         };
-        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
+        let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
         let next = cursor.replay.map_or(cursor.next, |replay| replay.then);
         if from <= next {
             return Ok(());
@@ -185,7 +193,7 @@ impl Jobs<'_> {
         Err(ServiceError::problem(pointer, code, detail))
     }
 
-    /// Changes a cursor, as soon as its group has heard of the subscription.
+    /// Commits a change of a cursor. Retries until the group has adopted the subscription.
     async fn change<C>(self, target: Target, change: C) -> Result<Execution<Cursor>, ServiceError>
     where
         C: Paired<Outcome = Cursor> + Clone,
@@ -207,8 +215,8 @@ impl Jobs<'_> {
         }
     }
 
-    /// The subscriptions of a topic that have not come to an event yet.
-    pub(crate) async fn still_to_come(
+    /// Returns the subscriptions of a topic whose cursors have not passed the event `sequence`.
+    pub(crate) async fn subscriptions_before(
         self,
         route: &TopicRoute,
         sequence: u64,
@@ -219,7 +227,7 @@ impl Jobs<'_> {
                 .messaging()
                 .cursor_of(route.topic.group, follower.id)
                 .await?;
-            let done = cursor.map_or(0, |(cursor, _)| {
+            let done = cursor.map_or(0, |CursorStatus { cursor, .. }| {
                 cursor.replay.map_or(cursor.next, |replay| replay.then)
             });
             if done <= sequence {

@@ -1,4 +1,4 @@
-//! Keeps the steps of cursors short and fair, and names what slows a cursor down.
+//! Keeps the steps of cursors short and fair, and reports why a cursor is slow.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use millrace_model::router::PlanError;
 
 use crate::ServiceError;
 
-/// Steps that read, plan and commit at one time, in total and for one account. This bounds the
-/// memory of their events and plans.
+/// The maximum number of concurrent steps, in total and for one account. This bounds the memory of
+/// their events and plans.
 const TURNS: usize = 12;
 const ACCOUNT_TURNS: usize = 8;
 
@@ -34,6 +34,12 @@ pub(super) struct CursorTurns {
     slow: Turns,
 }
 
+/// The permission to run one step, until it is dropped.
+pub(super) struct StepTurn {
+    _slow: Option<Turn>,
+    _all: Turn,
+}
+
 /// How fast the recent steps of a cursor were.
 #[derive(Default)]
 pub(super) struct Pace {
@@ -50,18 +56,21 @@ impl CursorTurns {
         }
     }
 
-    pub(super) async fn take(&self, tenant: Tenant, pace: &Pace) -> (Option<Turn>, Turn) {
+    pub(super) async fn take(&self, tenant: Tenant, pace: &Pace) -> StepTurn {
         let slow = if pace.has_overrun {
             Some(self.slow.take(tenant).await)
         } else {
             None
         };
-        (slow, self.all.take(tenant).await)
+        StepTurn {
+            _slow: slow,
+            _all: self.all.take(tenant).await,
+        }
     }
 }
 
 impl Pace {
-    /// How many events the next step takes. An event that is blocked is tried alone.
+    /// Returns how many events the next step takes. A blocked event is tried alone.
     pub(super) fn items(&self, cursor: &Cursor) -> u32 {
         match cursor.obstacle.as_ref().map(|it| it.code.as_str()) {
             None | Some(SLOW | THROTTLED | BUSY) => self.size.items(limit::PAGE_ITEMS_MAX),
@@ -69,7 +78,7 @@ impl Pace {
         }
     }
 
-    /// Whether the next step takes one of the turns for slow cursors.
+    /// Returns whether the next step takes one of the turns for slow cursors.
     pub(super) fn has_overrun(&self) -> bool {
         self.has_overrun
     }
@@ -91,7 +100,7 @@ impl Pace {
         };
     }
 
-    /// The obstacle of a cursor that has a backlog, if its plugin is slow.
+    /// Returns the obstacle to report for a backlog, if the plugin is slow.
     pub(super) fn slowness(&self) -> Option<Obstacle> {
         (self.slow_steps >= SLOW_STEPS).then(|| {
             let ms = SLOW_EVENT.as_millis();
@@ -100,18 +109,18 @@ impl Pace {
     }
 }
 
-/// Whether the cursor continues without a pause in spite of this obstacle.
+/// Returns whether the cursor continues without a pause in spite of this obstacle.
 pub(crate) fn is_advisory(obstacle: &Obstacle) -> bool {
     obstacle.code == SLOW && obstacle.plugin.is_none()
 }
 
-/// The obstacle of a cursor that has long been waiting for a turn.
+/// Builds the obstacle of a cursor that has waited too long for a turn.
 pub(super) fn no_turn() -> Obstacle {
     let detail = "the subscription is waiting for its turn behind other busy subscriptions";
     obstacle(BUSY, detail.to_owned())
 }
 
-/// The obstacle of a cursor whose step failed.
+/// Builds the obstacle of a cursor whose step failed.
 pub(super) fn failure(error: &ServiceError) -> Obstacle {
     let detail = match error {
         ServiceError::Planning(PlanError::FuelSpent(plugin)) => {

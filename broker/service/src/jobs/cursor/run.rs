@@ -4,31 +4,29 @@
 //! the new cursor position. The group rejects a step that was planned for another position, so a
 //! new leader resumes from the stored cursor and overlapping leaders cause no duplicates.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_lane::{Tenant, Turn};
+use millrace_lane::Tenant;
 use millrace_model::Proposal;
-use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
 use millrace_model::log::command::Advance;
 use millrace_model::log::query::{EventsWanted, KeptEvent};
-use millrace_model::{Name, Outcome, Refusal, Revision, SubscriptionId, limit};
+use millrace_model::{Outcome, Refusal, Revision, SubscriptionId, limit};
 use tokio::time::timeout;
 
-use super::draft::{Here, Tried};
-use super::pace::{self, CursorTurns, Pace};
+use super::draft::{Attempts, StepInputs};
+use super::pace::{self, CursorTurns, Pace, StepTurn};
 use super::timers;
+use crate::base::lookup::{ResolvedSubscription, VersionedSubscription};
 use crate::catalog::phase::Phase;
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
-use crate::messaging::plugin_state::StepMemory;
 use crate::messaging::plugin_state::changes::Changes;
-use crate::{Jobs, Leadership, ServiceError, Stop, Supervisor, Task};
+use crate::{CursorStatus, Jobs, Leadership, ServiceError, Stop, Supervisor, Task};
 
-/// How long a subscription waits for an event before it looks by itself.
+/// How long a subscription waits to be notified of an event before it reads its cursor again.
 const EVENT_WAIT: Duration = Duration::from_secs(2);
 
 /// The read budget of each subscription: one page. The turns bound how many are in memory.
@@ -40,42 +38,34 @@ const TURN_WAIT: Duration = Duration::from_secs(5);
 /// After this many consecutive failures to read or commit, the error is reported as an obstacle.
 const FAILURES_MAX: u32 = 3;
 
-/// The first pause before an event is tried again. Each is twice as long as the one before.
+/// The first pause before an event is retried. It doubles with each attempt.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The longest pause after a plugin has failed …
+/// The longest pause after a plugin has failed.
 const PLUGIN_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// … and while there is no room, or no leader.
+/// The longest pause for any other obstacle, such as a full queue or a missing leader.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The pause between the first retries of a version on trial. A stopped subscription has no other
-/// events, so its guard judges by these.
+/// The pause between the first retries of a version on trial. A stopped subscription processes no
+/// other events, so its guard depends on these retries for a score.
 const TRIAL_PAUSE: Duration = Duration::from_millis(25);
 
 /// How many retries have that pause.
 const TRIAL_RETRIES: u32 = 1_000;
 
-/// The topic, name and version of the subscription that a task runs.
-type Target = (Name, Name, Revision);
-
-/// A subscription in the catalog.
-pub(super) type Place<'p> = (&'p Arc<Catalog>, &'p Arc<TopicRoute>, &'p Arc<Subscription>);
-
-/// What a task knows between two steps.
+/// The state that a task keeps between two steps.
 #[derive(Default)]
-struct Known {
-    /// Where the subscription is, unless the group has to be asked.
+struct TaskState {
+    /// The cached cursor; `None` if it must be read from the group.
     cursor: Option<Cursor>,
-    tried: Tried,
-    /// Events that were planned, and so counted in scores and tallies, but not applied.
-    counted: BTreeSet<u64>,
-    /// What a version that is tried has changed in its copy of the state, and the step of the
-    /// cursor that this belongs to. At any other step the copy begins anew.
+    attempts: Attempts,
+    /// The cursor step and the writes of a trial version's copy of the state. At any other step,
+    /// the copy starts empty.
     copied: Option<(u64, Changes)>,
-    /// Whether the last step that was committed changed nothing.
-    was_in_vain: bool,
-    /// The timers that fired in the present step.
+    /// Whether the last committed step changed nothing.
+    made_no_progress: bool,
+    /// The number of timers that fired in the current step.
     fired: u64,
     pace: Pace,
     /// An obstacle to store in the cursor before the next step.
@@ -94,91 +84,95 @@ impl Jobs<'_> {
     }
 
     /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
-    /// the longest pause before the next try.
-    async fn take_on(
+    /// the longest pause before the next attempt.
+    async fn advance_cursor(
         self,
-        (catalog, route, subscription): Place<'_>,
+        resolved: ResolvedSubscription<'_>,
         turns: &CursorTurns,
-        known: &mut Known,
+        state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
+        let ResolvedSubscription {
+            route,
+            subscription,
+            ..
+        } = resolved;
         let config = &subscription.settings.config;
-        let place = (catalog, route, subscription);
         let tenant = Tenant::of(&route.topic.name, subscription.id.0.into());
         if config.migration().is_some() {
-            let _turn = turns.take(tenant, &known.pace).await;
+            let _turn = turns.take(tenant, &state.pace).await;
             return self
-                .migrate(place, &mut known.cursor, &mut known.pace)
+                .migrate(resolved, &mut state.cursor, &mut state.pace)
                 .await;
         }
         if config.paused {
             // The task ends soon. Until then nothing may be planned, which would park the events.
             return Ok(Some(PAUSE_MAX));
         }
-        if let Some(obstacle) = known.unreported.take() {
-            return self.report(place, &obstacle, known).await;
+        if let Some(obstacle) = state.unreported.take() {
+            return self.report(resolved, &obstacle, state).await;
         }
         let group = route.topic.group;
-        let cursor = match known.cursor.take() {
+        let cursor = match state.cursor.take() {
             Some(cursor) => cursor,
-            None => self.messaging().cursor_of(group, subscription.id).await??.0,
+            None => {
+                self.messaging()
+                    .cursor_of(group, subscription.id)
+                    .await??
+                    .cursor
+            }
         };
-        if known.relayed != Some(cursor.step) {
+        if state.relayed != Some(cursor.step) {
             self.context
                 .await_earlier_steps(&route.topic, subscription)
                 .await?;
-            known.relayed = Some(cursor.step);
+            state.relayed = Some(cursor.step);
         }
-        let Ok(turn) = timeout(TURN_WAIT, turns.take(tenant, &known.pace)).await else {
-            known.unreported = cursor.obstacle.is_none().then(pace::no_turn);
+        let Ok(turn) = timeout(TURN_WAIT, turns.take(tenant, &state.pace)).await else {
+            state.unreported = cursor.obstacle.is_none().then(pace::no_turn);
             return Ok(None);
         };
-        // One more than the step takes shows whether there is a backlog.
-        let most = (known.pace.items(&cursor) + 1).min(limit::PAGE_ITEMS_MAX);
+        // Read one event more than the step takes, to see whether there is a backlog.
+        let max = (state.pace.items(&cursor) + 1).min(limit::PAGE_ITEMS_MAX);
         let wanted = EventsWanted::From(cursor.next);
         let mut read = self
             .messaging()
-            .read_retained(&route.topic, wanted, most)
+            .read_retained(&route.topic, wanted, max)
             .await?;
-        let here = Here {
-            catalog,
-            route,
-            subscription,
-            cursor: &cursor,
-            blocked: None,
-            now: None,
-        };
+        let inputs = StepInputs::new(resolved, &cursor);
         let first = read.items.first().map(|(event, _)| event.sequence);
         if first.is_none() {
-            return self.idle(here, turn, known).await;
+            return self.idle(inputs, turn, state).await;
         }
         if first != Some(cursor.next) {
-            // The topic has dropped what is between: the group knows how far the subscription is.
+            // The topic has dropped the events in between, and the group has moved the cursor.
             return Ok(None);
         }
         let last = cursor.replay.map_or(u64::MAX, |replay| replay.to);
         read.items.retain(|(event, _)| event.sequence <= last);
-        self.take_step(here, &read.items, known).await
+        self.take_step(inputs, &read.items, state).await
     }
 
     /// Fires the due timers of a subscription that has no events left, or waits for either.
     async fn idle(
         self,
-        here: Here<'_>,
-        turn: (Option<Turn>, Turn),
-        known: &mut Known,
+        inputs: StepInputs<'_>,
+        turn: StepTurn,
+        state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
-        let (wait, now) = self.timer_wait(here).await?.unzip();
+        let (wait, now) = self.timer_wait(inputs).await?.unzip();
         let wait = wait.unwrap_or(EVENT_WAIT);
         // An obstacle without an event is that of a timer, which may be gone.
-        if wait.is_zero() || here.cursor.obstacle.is_some() {
+        if wait.is_zero() || inputs.cursor.obstacle.is_some() {
             let now = now.filter(|_| wait.is_zero());
-            return self.take_step(Here { now, ..here }, &[], known).await;
+            return self
+                .take_step(StepInputs { now, ..inputs }, &[], state)
+                .await;
         }
         drop(turn);
-        let (topic, last) = (&here.route.topic, here.cursor.next - 1);
+        let (topic, last) = (&inputs.route.topic, inputs.cursor.next - 1);
         let next = self.context.log().next_event(topic.group, topic.id, last);
-        // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
-        // have dropped what came: the group is asked for the cursor in any case.
+        // A replay sends no notification, so it is noticed after `EVENT_WAIT` at the latest. The
+        // topic may drop a new event at once, so the cursor is read again in any case.
         let _ = timeout(wait.min(EVENT_WAIT), next).await;
         Ok(None)
     }
@@ -186,116 +180,127 @@ impl Jobs<'_> {
     /// Stores an obstacle in the cursor by a step without events, if events or timers are waiting.
     async fn report(
         self,
-        (catalog, route, subscription): Place<'_>,
+        resolved: ResolvedSubscription<'_>,
         obstacle: &Obstacle,
-        known: &mut Known,
+        state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
         let found = self
             .messaging()
-            .cursor_of(route.topic.group, subscription.id);
-        let (cursor, last) = found.await??;
-        let here = Here {
-            catalog,
-            route,
-            subscription,
-            cursor: &cursor,
+            .cursor_of(resolved.route.topic.group, resolved.subscription.id);
+        let CursorStatus { cursor, last } = found.await??;
+        let inputs = StepInputs {
             blocked: Some(obstacle),
-            now: None,
+            ..StepInputs::new(resolved, &cursor)
         };
         if cursor.lag(last) == 0
-            && !matches!(self.timer_wait(here).await?, Some((Duration::ZERO, _)))
+            && !matches!(self.timer_wait(inputs).await?, Some((Duration::ZERO, _)))
         {
             return Ok(None);
         }
-        self.take_step(here, &[], known).await
+        self.take_step(inputs, &[], state).await
     }
 
-    /// Plans and commits a step, and keeps in `known` only what the group has applied of it.
+    /// Plans and commits a step, and keeps in `state` only the part that the group has applied.
     async fn take_step(
         self,
-        here: Here<'_>,
+        inputs: StepInputs<'_>,
         events: &[(KeptEvent, Bytes)],
-        known: &mut Known,
+        state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
-        let names = (&**here.route, &**here.subscription);
         let memory = self
             .messaging()
-            .memory(here.catalog, names, Some(here.cursor))
+            .memory(inputs.resolved(), Some(inputs.cursor))
             .await?;
-        let copied = known.copied.take();
-        let copied = copied.filter(|(step, _)| *step == here.cursor.step);
+        let copied = state.copied.take();
+        let copied = copied.filter(|(step, _)| *step == inputs.cursor.step);
         if let (Some(memory), Some((_, changed))) = (&memory, copied) {
             memory.resume_canary(changed);
         }
-        let stepped = self.commit_step((here, memory.as_ref()), events, known);
-        let stepped = stepped.await;
+        let inputs = StepInputs {
+            memory: memory.as_ref(),
+            ..inputs
+        };
+        let stepped = self.commit_step(inputs, events, state).await;
         // If a commit with an unknown outcome was applied, the cursor is at another step than this.
-        let reached = known.cursor.as_ref().unwrap_or(here.cursor);
-        let position = reached.next + std::mem::take(&mut known.fired);
-        let changed = memory.and_then(|memory| memory.take_canary_changes(position));
-        known.copied = changed.map(|changed| (reached.step, changed));
-        known.counted = known.counted.split_off(&reached.next);
-        known.cursor.take_if(|cursor| cursor.obstacle.is_some());
+        let reached = state.cursor.as_ref().unwrap_or(inputs.cursor);
+        let position = reached.next + std::mem::take(&mut state.fired);
+        let changed = inputs
+            .memory
+            .and_then(|memory| memory.take_canary_changes(position));
+        state.copied = changed.map(|changed| (reached.step, changed));
+        state.attempts.counted_events = state.attempts.counted_events.split_off(&reached.next);
+        state.cursor.take_if(|cursor| cursor.obstacle.is_some());
         stepped
     }
 
-    /// Plans and commits a step. If the group takes it, `known` has the new cursor.
+    /// Plans and commits a step. If the group accepts it, stores the new cursor in `state`.
     async fn commit_step(
         self,
-        (here, memory): (Here<'_>, Option<&Arc<StepMemory>>),
+        inputs: StepInputs<'_>,
         events: &[(KeptEvent, Bytes)],
-        known: &mut Known,
+        state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
-        let cursor = here.cursor;
-        let earlier = (&mut known.tried, &mut known.counted, &mut known.pace);
-        let step = self.plan_step((here, memory), events, earlier);
-        let step = step.await;
+        let cursor = inputs.cursor;
+        let step = self
+            .plan_step(inputs, events, &mut state.attempts, &mut state.pace)
+            .await;
         let Advance { upto, obstacle, .. } = &step.command;
-        // Each step removes some expired values, which may be what the plugin needs to go on.
-        let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
+        // Even an empty step removes some expired values, which may unblock a plugin whose state is
+        // full.
+        let may_free_space = cursor.state.keys > 0 && !state.made_no_progress;
         let has_plans = !step.command.events.is_empty();
-        // Timers that do not fire although they are due must not spin.
-        let in_vain = here.now.map(|_| timers::SLACK);
-        if *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle && !may_make_room {
-            return Ok(rest(obstacle.as_ref()).or(in_vain));
+        // Pause if due timers did not fire, to avoid a busy loop.
+        let idle_pause = inputs.now.map(|_| timers::SLACK);
+        if *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle && !may_free_space {
+            return Ok(max_pause(obstacle.as_ref()).or(idle_pause));
         }
-        let (group, is_replay) = (here.route.topic.group, cursor.replay.is_some());
+        let (group, is_replay) = (inputs.route.topic.group, cursor.replay.is_some());
         let step = Proposal {
             command: step.command.into(),
             payloads: step.payloads,
         };
         match self
             .context
-            .commit_as(group, step, is_replay, reached)
+            .commit_as(group, step, is_replay, read_step_outcome)
             .await?
         {
-            Ok((reached, fired)) => {
-                (known.was_in_vain, known.fired) = (reached.step == cursor.step, fired);
+            Ok(StepOutcome {
+                cursor: reached,
+                fired,
+            }) => {
+                (state.made_no_progress, state.fired) = (reached.step == cursor.step, fired);
                 if !events.is_empty() || has_plans {
-                    known.relayed = Some(reached.step);
+                    state.relayed = Some(reached.step);
                 }
-                let rest = rest(reached.obstacle.as_ref()).or(in_vain.filter(|_| fired == 0));
-                known.cursor = Some(reached);
+                let rest =
+                    max_pause(reached.obstacle.as_ref()).or(idle_pause.filter(|_| fired == 0));
+                state.cursor = Some(reached);
                 Ok(rest)
             }
-            // The catalog has changed, or the cursor has: both are looked at again.
+            // The catalog or the cursor has changed. The next attempt reads both again.
             Err(Refusal::StalePlan(_)) => Ok(Some(PAUSE_MAX)),
             Err(refusal) => Err(refusal.into()),
         }
     }
 }
 
-/// The cursor after a step, and the number of timers that fired.
-fn reached(outcome: Outcome) -> Option<(Cursor, u64)> {
+/// The result of a committed step.
+struct StepOutcome {
+    cursor: Cursor,
+    /// The number of timers that fired.
+    fired: u64,
+}
+
+fn read_step_outcome(outcome: Outcome) -> Option<StepOutcome> {
     match outcome {
-        Outcome::Cursor(cursor) => Some((cursor, 0)),
-        Outcome::Fired(cursor, fired) => Some((cursor, fired)),
+        Outcome::Cursor(cursor) => Some(StepOutcome { cursor, fired: 0 }),
+        Outcome::Fired(cursor, fired) => Some(StepOutcome { cursor, fired }),
         _ => None,
     }
 }
 
-/// The longest pause before a subscription retries after this obstacle.
-fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
+/// Returns the longest pause before a subscription retries after this obstacle.
+fn max_pause(obstacle: Option<&Obstacle>) -> Option<Duration> {
     let obstacle = obstacle.filter(|it| !pace::is_advisory(it));
     obstacle.map(|obstacle| match obstacle.plugin {
         Some(_) => PLUGIN_PAUSE_MAX,
@@ -303,16 +308,20 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
     })
 }
 
-/// Each version of a subscription has its own task, so that a task's memory is neither used for
-/// another deployment nor lost in the middle of one.
-fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Target> {
+/// Returns the tasks that this node must run. Each version of a subscription has its own task, so
+/// that a task's state is neither used for another deployment nor lost in the middle of one.
+fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), VersionedSubscription> {
     let mut wanted = BTreeMap::new();
     let routes = leadership.catalog.topics.values();
     for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
         for follower in route.followers() {
             let (config, version) = (&follower.settings.config, follower.settings.version);
             if !config.paused || config.migration().is_some() {
-                let target = (route.topic.name.clone(), follower.name.clone(), version);
+                let target = VersionedSubscription {
+                    topic: route.topic.name.clone(),
+                    name: follower.name.clone(),
+                    version,
+                };
                 wanted.insert((follower.id, version), target);
             }
         }
@@ -321,11 +330,20 @@ fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Targe
 }
 
 /// Runs one version of a subscription.
-async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, task: Task) {
-    let (topic, name, version) = target;
+async fn run(
+    jobs: OwnedPart<JobsState>,
+    target: VersionedSubscription,
+    turns: CursorTurns,
+    task: Task,
+) {
+    let VersionedSubscription {
+        topic,
+        name,
+        version,
+    } = target;
     let context = jobs.part().context.isolated(READ_BYTES);
     let jobs = jobs.part().with(&context);
-    let mut known = Known::default();
+    let mut state = TaskState::default();
     let (mut pause, mut failures, mut group) = (PAUSE, 0, None);
     let mut trial_retries = 0..TRIAL_RETRIES;
     loop {
@@ -333,21 +351,30 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
         let route = catalog.topics.get(&topic);
         let found = route.and_then(|route| {
             let subscription = route.subscriptions.get(&name)?;
-            (subscription.settings.version == version).then_some((&catalog, route, subscription))
+            (subscription.settings.version == version).then_some(ResolvedSubscription {
+                catalog: &catalog,
+                route,
+                subscription,
+            })
         });
-        let Some(place @ (_, route, subscription)) = found else {
+        let Some(resolved) = found else {
             return;
         };
+        let ResolvedSubscription {
+            route,
+            subscription,
+            ..
+        } = resolved;
         if group.replace(route.topic.group) != Some(route.topic.group) {
-            (known.cursor, known.relayed) = (None, None);
+            (state.cursor, state.relayed) = (None, None);
         }
-        // The task outlasts a move, or a trial would score its blocked events again.
+        // Keep the task during a move. A new one would score the blocked events of a trial again.
         if route.topic.arriving_from().is_some() {
             drop(catalog);
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        let taken = task.catch_panic(jobs.take_on(place, &turns, &mut known));
+        let taken = task.catch_panic(jobs.advance_cursor(resolved, &turns, &mut state));
         let taken = taken.await;
         failures = if taken.is_err() { failures + 1 } else { 0 };
         let rest = match taken {
@@ -361,12 +388,12 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
             {
                 TRIAL_PAUSE
             }
-            Ok(Some(most)) => most,
-            Err(denied) => {
-                let code = denied.code();
-                tracing::debug!(%topic, subscription = %name, code, %denied, "cursor step failed");
+            Ok(Some(max)) => max,
+            Err(error) => {
+                let code = error.code();
+                tracing::debug!(%topic, subscription = %name, code, %error, "cursor step failed");
                 if failures == FAILURES_MAX {
-                    (known.unreported, failures) = (Some(pace::failure(&denied)), 0);
+                    (state.unreported, failures) = (Some(pace::failure(&error)), 0);
                 }
                 PAUSE_MAX
             }

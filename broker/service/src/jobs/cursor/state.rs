@@ -15,27 +15,27 @@ use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::messaging::plugin_state::timers::NEXT_TIMER;
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
-use crate::{Charge, Jobs, Principal, ServiceError};
+use crate::{Charge, CursorStatus, Jobs, Principal, ServiceError, SubscriptionName};
 
-/// About how many bytes of values end a page.
+/// The size of values at which a page ends.
 const PAGE_BYTES: usize = 3 * 1024 * 1024;
 
-/// Some of what a plugin remembers.
+/// A page of a plugin's state or timers.
 #[derive(Debug)]
 pub struct StatePage {
     /// Keys with their values, in order.
     pub entries: Vec<Entry>,
     /// For each timer among them, the digests of the versions that have set it.
     pub set_by: Vec<Vec<String>>,
-    /// Where to go on, if there may be more.
+    /// The key after which to continue, if there may be more.
     pub next: Option<String>,
-    /// How much there is in all.
+    /// The size of the whole state.
     pub size: Size,
     /// The summary of the timers.
     pub timers: TimerPage,
-    /// Bytes of the entries.
+    /// The size of `entries`, in bytes.
     pub bytes: usize,
-    /// The room of the answer.
+    /// The memory reserved for the response.
     pub charge: Charge,
 }
 
@@ -56,7 +56,7 @@ pub struct StateChange {
     pub import: Option<ImportPart>,
 }
 
-/// The state after a change, or the present one after a dry run.
+/// The state after a change, or the current one after a dry run.
 #[derive(Debug)]
 pub struct StateChanged {
     /// The size of its values.
@@ -67,8 +67,8 @@ pub struct StateChanged {
 
 impl StateChange {
     fn check(&self, now: Timestamp) -> Result<(), ServiceError> {
-        let most = limit::PAGE_ITEMS_MAX.into();
-        ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, most)?;
+        let max = limit::PAGE_ITEMS_MAX.into();
+        ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, max)?;
         if self.import.is_some() && (self.is_dry || !self.cancelled.is_empty()) {
             let detail = "a part of an import has no dry run, and cancels no timers";
             return Err(ServiceError::problem(
@@ -78,7 +78,7 @@ impl StateChange {
             ));
         }
         let count = self.items.len() + self.timers.len();
-        ServiceError::check_range("/items", count as u64, 0, most)?;
+        ServiceError::check_range("/items", count as u64, 0, max)?;
         let latest = now.plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
         if let Some((at, ..)) = self.timers.iter().find(|it| it.1.id.due > latest) {
             let place = format!("/items/{at}/due_at");
@@ -86,27 +86,27 @@ impl StateChange {
             return Err(ServiceError::problem(&place, "out_of_range", detail));
         }
         for (at, Write { key, value }) in &self.items {
-            let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
-            ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
+            let (place, max) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
+            ServiceError::check_range(&place, key.len() as u64, 1, max as u64)?;
             let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
-            let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
-            ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
+            let (place, max) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
+            ServiceError::check_range(&place, bytes as u64, 0, max as u64)?;
         }
         Ok(())
     }
 }
 
-/// The writes of imported timers, with their setters.
-fn numbered(
+/// Converts imported timers to writes, with the numbers of the versions that set them.
+fn timer_writes(
     versions: &Versions,
     timers: Vec<(usize, Timer, Vec<String>)>,
 ) -> Result<Vec<Write>, ServiceError> {
     let writes = timers.into_iter().map(|(at, timer, set_by)| {
-        let (place, most) = (
+        let (place, max) = (
             format!("/items/{at}/set_by"),
             limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX,
         );
-        ServiceError::check_range(&place, set_by.len() as u64, 0, most as u64)?;
+        ServiceError::check_range(&place, set_by.len() as u64, 0, max as u64)?;
         let Some(setters) = versions.imported_setters(&set_by) else {
             let detail = "the timer is from a version with other stages, so its window could skip \
                           a redaction: deploy that version first, or import with `--adopt-timers`";
@@ -122,17 +122,17 @@ fn numbered(
 }
 
 impl Jobs<'_> {
-    /// Shows what the plugin of a subscription remembers.
+    /// Reads a page of the state of a subscription's plugin.
     ///
     /// # Errors
     /// As [`Self::cursor`], and `overloaded`.
     pub async fn state(
         self,
         principal: Principal,
-        place: (&str, &str),
+        names: SubscriptionName<'_>,
         wanted: StateSelection,
     ) -> Result<StatePage, ServiceError> {
-        self.state_page(principal, place, (wanted, false)).await
+        self.state_page(principal, names, wanted, false).await
     }
 
     /// As [`Self::state`], for the pending timers. An entry expires when its timer is due.
@@ -142,78 +142,85 @@ impl Jobs<'_> {
     pub async fn timers(
         self,
         principal: Principal,
-        place: (&str, &str),
+        names: SubscriptionName<'_>,
         wanted: StateSelection,
     ) -> Result<StatePage, ServiceError> {
-        self.state_page(principal, place, (wanted, true)).await
+        self.state_page(principal, names, wanted, true).await
     }
 
-    /// How many timers of a subscription are pending and overdue, and the next one.
+    /// Returns the next timer of a subscription, and how many are pending and overdue.
     ///
     /// # Errors
     /// As [`Self::cursor`].
     pub async fn timer_summary(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        names: SubscriptionName<'_>,
     ) -> Result<TimerPage, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(found)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        super::check_run(subscription)?;
         self.messaging()
-            .summarize_timers((route.topic.group, found.id))
+            .summarize_timers(route.topic.group, subscription.id)
             .await
     }
 
     async fn state_page(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
-        (wanted, are_timers): (StateSelection, bool),
+        names: SubscriptionName<'_>,
+        wanted: StateSelection,
+        are_timers: bool,
     ) -> Result<StatePage, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Peek, resource)
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(found)?;
-        let (cursor, _) = self
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        super::check_run(subscription)?;
+        let CursorStatus { cursor, .. } = self
             .messaging()
-            .cursor_of(route.topic.group, found.id)
+            .cursor_of(route.topic.group, subscription.id)
             .await??;
-        let most = match &wanted {
+        let max = match &wanted {
             StateSelection::Keys(_) => usize::MAX,
             StateSelection::Prefix { limit, .. } => *limit as usize,
         };
         let entries: Vec<Entry> = if are_timers {
-            let (place, wanted) = ((route.topic.group, found.id), TimerSelection::ByKey(wanted));
-            self.messaging().timers_of(place, wanted).await?.entries
+            let wanted = TimerSelection::ByKey(wanted);
+            self.messaging()
+                .timers_of(route.topic.group, subscription.id, wanted)
+                .await?
+                .entries
         } else {
-            let question = Query::State {
-                subscription: found.id,
+            let query = Query::State {
+                subscription: subscription.id,
                 step: None,
                 of_next: false,
                 wanted,
             };
-            self.context.read(route.topic.group, question).await??
+            self.context.read(route.topic.group, query).await??
         };
         let bytes = entries
             .iter()
             .map(|(key, value)| key.len() + value.bytes.len());
         let bytes = bytes.sum();
-        let is_cut = entries.len() >= most || bytes >= PAGE_BYTES;
+        let is_cut = entries.len() >= max || bytes >= PAGE_BYTES;
         let last = entries.last().filter(|_| is_cut);
         let timers = entries.iter().filter(|_| are_timers);
         let set_by = timers.map(|entry| {
-            let event = Timer::from_entry(entry.clone()).event(&route.topic.name, &found.name);
-            let setters = found.versions.setters(&event).into_iter();
+            let event =
+                Timer::from_entry(entry.clone()).event(&route.topic.name, &subscription.name);
+            let setters = subscription.versions.setters(&event).into_iter();
             setters
-                .filter_map(|it| found.versions.get(it)?.digest())
+                .filter_map(|it| subscription.versions.get(it)?.digest())
                 .collect()
         });
         Ok(StatePage {
@@ -222,7 +229,7 @@ impl Jobs<'_> {
             size: cursor.state,
             timers: self
                 .messaging()
-                .summarize_timers((route.topic.group, found.id))
+                .summarize_timers(route.topic.group, subscription.id)
                 .await?,
             bytes,
             charge: self.context.charge(bytes).await?,
@@ -230,8 +237,8 @@ impl Jobs<'_> {
         })
     }
 
-    /// Sets what the plugin of a subscription remembers: these keys, in place of all others if it
-    /// `clears`.
+    /// Writes keys and timers to the state of a subscription's plugin. With `clears`, they replace
+    /// all others.
     ///
     /// # Errors
     /// As [`Self::cursor`]; `out_of_range`, `limit_reached`, or `deployment_open` while another
@@ -239,30 +246,32 @@ impl Jobs<'_> {
     pub async fn set_state(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        names: SubscriptionName<'_>,
         change: StateChange,
     ) -> Result<StateChanged, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Put, resource)
             .await?;
         change.check(self.context.clock().now())?;
-        // No timer has such a key, and the tables take no long ones.
+        // Skip invalid keys: no timer has one, and the tables cannot store overlong keys.
         let cancelled = change
             .cancelled
             .into_iter()
             .filter(|key| timer::is_key(key));
         let cancelled = cancelled.map(|key| Write { key, value: None });
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(found)?;
-        check_not_migrating(&found.settings.config)?;
-        let set = numbered(&found.versions, change.timers)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        super::check_run(subscription)?;
+        check_not_migrating(&subscription.settings.config)?;
+        let set = timer_writes(&subscription.versions, change.timers)?;
         let timers = Vec::from_iter(cancelled.chain(set));
-        let config = &found.settings.config;
-        // A timer delivers without an event, and makes its message of the state.
+        let config = &subscription.settings.config;
+        // A timer delivers messages without an event and builds them from the state, so this change
+        // can send to the subscription's destinations.
         if timers.iter().any(|it| it.value.is_some())
-            || !change.items.is_empty() && self.uses_timers(&catalog, route, found).await?
+            || !change.items.is_empty() && self.uses_timers(&catalog, route, subscription).await?
         {
             self.auth()
                 .authorize_destinations(principal, topic, config)
@@ -275,15 +284,17 @@ impl Jobs<'_> {
             check_feature(&catalog, Feature::StagedImports, "a staged import")?;
         }
         if change.is_dry {
-            let read = self.messaging().cursor_of(route.topic.group, found.id);
+            let read = self
+                .messaging()
+                .cursor_of(route.topic.group, subscription.id);
             return Ok(StateChanged {
-                size: read.await??.0.state,
-                uses_timers: self.uses_timers(&catalog, route, found).await?,
+                size: read.await??.cursor.state,
+                uses_timers: self.uses_timers(&catalog, route, subscription).await?,
             });
         }
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
-            subscription: found.id,
+            subscription: subscription.id,
             clears: change.clears,
             writes: change.items.into_iter().map(|(_, write)| write).collect(),
             timers,
@@ -316,19 +327,22 @@ impl Jobs<'_> {
         self.change(target, stage).await?.first()
     }
 
-    /// Whether the plugin uses timers, or an earlier version has set any since the last reset.
+    /// Returns whether the plugin uses timers, or an earlier version has set any since the last
+    /// reset.
     async fn uses_timers(
         self,
         catalog: &Catalog,
         route: &TopicRoute,
-        found: &Subscription,
+        subscription: &Subscription,
     ) -> Result<bool, ServiceError> {
-        let mut plugins = found.settings.config.all_plugins();
+        let mut plugins = subscription.settings.config.all_plugins();
         if plugins.any(|it| has_timers(catalog, slice::from_ref(it))) {
             return Ok(true);
         }
-        let place = (route.topic.group, found.id);
-        let page = self.messaging().timers_of(place, NEXT_TIMER).await?;
+        let page = self
+            .messaging()
+            .timers_of(route.topic.group, subscription.id, NEXT_TIMER)
+            .await?;
         Ok(page.size.space > 0)
     }
 }

@@ -8,14 +8,15 @@ use crate::Jobs;
 use crate::catalog::schedules::times::Times;
 use crate::messaging::event::key_of;
 
-/// The key under which an event is accepted once.
+/// Derives the idempotency key of a schedule's event at one time.
 pub(super) fn key(name: &Name, at: Timestamp) -> DeduplicationKey {
     key_of("schedule", format!("{name}\n{}", at.0).as_bytes())
 }
 
 impl Jobs<'_> {
-    /// The last event of a run of accepted ones, from `first` up to `until`; `None` if `first` is
-    /// not known to be accepted. Events are published in order, so none before the result is owed.
+    /// Finds the last of the consecutive accepted events from `first` up to `until`, by binary
+    /// search. Returns `None` if `first` is not known to be accepted. Events are published in
+    /// order, so none before the result is still due.
     pub(super) async fn last_accepted(
         self,
         schedule: &Schedule,
@@ -37,7 +38,7 @@ impl Jobs<'_> {
         Some(last)
     }
 
-    /// False if the group cannot say: the event is then published again, under its key.
+    /// Returns false if the group is unavailable. The event is then published again, under its key.
     async fn is_accepted(self, schedule: &Schedule, at: Timestamp) -> bool {
         let places: Vec<_> = {
             let catalog = self.context.log().catalog();
@@ -60,7 +61,7 @@ impl Jobs<'_> {
         for (group, scope) in places {
             let results =
                 self.messaging()
-                    .earlier_results(group, scope, key(&schedule.name, at), false);
+                    .find_earlier_results(group, scope, key(&schedule.name, at), false);
             if matches!(results.await, Ok(Ok(Some(_)))) {
                 return true;
             }

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_request_takes_comes_back() {
+    fn a_requests_memory_is_released() {
         let admission = Admission::new(1, 10);
         let mut first = admission.admit(Payer::Sole).expect("room");
         assert!(admission.admit(Payer::Sole).is_err());

@@ -93,8 +93,8 @@ impl ReceiveLimit {
 
     fn try_reserve(&self, max: u32) -> u32 {
         let mut allowance = self.allowance();
-        // `room` counts one more, which a sender may take in advance.
-        let unused = allowance.pace.room() - 1;
+        // `allowance` counts one more, which a sender may take in advance.
+        let unused = allowance.pace.allowance() - 1;
         let count = max.min(unused.saturating_sub(allowance.reserved));
         allowance.reserved += count;
         count

@@ -13,7 +13,7 @@ use crate::base::error::ServiceError;
 use crate::messaging::Messaging;
 
 impl Messaging<'_> {
-    /// The stored progress of the link that owns `buffer`.
+    /// Reads the stored progress of the link that owns `buffer`.
     ///
     /// # Errors
     /// `queue_not_found`, `queue_moving`, or an availability error.
@@ -24,7 +24,7 @@ impl Messaging<'_> {
         Ok(read.await?.into())
     }
 
-    /// Up to `limit` entries behind the sequence `after`, as many as fit a batch.
+    /// Reads up to `limit` entries after the sequence `after`, as many as fit into one batch.
     ///
     /// # Errors
     /// As [`Self::link_progress`].
@@ -88,9 +88,10 @@ impl Messaging<'_> {
             upto,
             progress,
         };
-        let command = match self.context.format().has(Feature::AccountableLinks) {
-            true => Command::ConfirmWithTally(Box::new(ConfirmWithTally { confirm, tally })),
-            false => confirm.into(),
+        let command = if self.context.format().has(Feature::AccountableLinks) {
+            Command::ConfirmWithTally(Box::new(ConfirmWithTally { confirm, tally }))
+        } else {
+            confirm.into()
         };
         self.context
             .commit_any(buffer.group, Proposal::bare(command), Confirm::told)

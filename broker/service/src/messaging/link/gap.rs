@@ -16,23 +16,25 @@ use crate::limits::memory::cut;
 use crate::messaging::Messaging;
 
 impl Messaging<'_> {
-    /// Calls `each` for the retained events that have left `buffer` after its sequence `position`,
-    /// in order, with their numbers of entries. Returns whether an event between them left the
-    /// buffer earlier. Needs an unscoped context.
+    /// Calls `each` in order for the retained events that were sent after the buffer's sequence
+    /// `position`, with the number of such entries. Returns whether the range has holes: events in
+    /// between that were sent earlier. Needs an unscoped context.
     ///
     /// # Errors
     /// An availability error, or the link is gone.
     pub async fn each_sent_after(
         self,
-        (link, buffer): (&Link, &Queue),
+        link: &Link,
+        buffer: &Queue,
         position: u64,
         mut each: impl FnMut(&KeptEvent, &Bytes, u64),
     ) -> Result<bool, ServiceError> {
         let catalog = self.context.fresh().await?;
         let (topic, id) = (topic_of(&catalog, link)?, subscription_of(&catalog, link)?);
         let topic = &topic.topic;
-        // In this order, an event that enters the buffer meanwhile does not look sent.
-        let end = self.cursor_of(topic.group, id).await??.0.next;
+        // The cursor is read before the buffer, so an event that enters the buffer meanwhile is not
+        // mistaken for sent.
+        let end = self.cursor_of(topic.group, id).await??.cursor.next;
         let waiting = self.read_buffer(buffer, 0, 1).await?;
         let waiting = waiting.first().map(|(entry, _)| entry);
         let unsent = match waiting.map(|it| it.stamp) {
@@ -56,15 +58,15 @@ impl Messaging<'_> {
             let entries = made.entries.iter();
             entries.filter(|(_, it)| range.contains(it)).count() as u64
         };
-        let (first, mut from, mut last_kept) = (self.retained_range(topic).await?.0, end, None);
+        let (first, mut from, mut last_kept) = (self.retained_range(topic).await?.first, end, None);
         while from > first && last_kept.is_none() {
             from = first.max(from.saturating_sub(limit::PAGE_ITEMS_MAX.into()));
             let mut events = page(from).await?.events.into_iter();
             let kept = events.rfind(|(_, made)| count(made, 1..position.saturating_add(1)) > 0);
             last_kept = kept.map(|(event, _)| event.sequence);
         }
-        // During a move, an entry's sequence is not recorded. It counts unless a later one was
-        // kept.
+        // During a move, an entry's sequence is not recorded. Such an entry counts as sent after
+        // `position`, unless the target has kept a later one.
         let sent = |event: &KeptEvent, made: &EventOutputs| {
             let unknown = count(made, 0..1)
                 * u64::from(Some(event.sequence) > last_kept && event.sequence < unsent);
@@ -95,8 +97,8 @@ impl Messaging<'_> {
         Ok(has_holes)
     }
 
-    /// The sequence of the first event that the topic of an outbound link has accepted after
-    /// `time`, or of its next event.
+    /// Returns the sequence of the first event that an outbound link's topic accepted after `time`,
+    /// or else the topic's next sequence.
     ///
     /// # Errors
     /// As [`Self::each_sent_after`].
@@ -106,7 +108,10 @@ impl Messaging<'_> {
             time: Some(time.plus_ms(1)),
             ..Start::default()
         };
-        Ok(self.beginning(topic_of(&catalog, link)?, start).await?.0)
+        Ok(self
+            .resolve_start(topic_of(&catalog, link)?, start)
+            .await?
+            .first)
     }
 }
 

@@ -11,7 +11,7 @@ use millrace_model::log::command::Purge;
 use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
 
-use super::pulled::{Past, Pulled, home, letter_name};
+use super::pulled::{Pulled, SourceHistory, letter_name, source_queue};
 use crate::auth::access::{Action, Principal, Resource};
 use crate::base::error::ServiceError;
 use crate::limits::memory::cut;
@@ -19,8 +19,8 @@ use crate::messaging::Messaging;
 use crate::messaging::import::NO_QUEUE;
 
 impl Messaging<'_> {
-    /// Sends up to `max` dead letters of `queue` back to their links, or only those of the
-    /// `selection`. Returns how many.
+    /// Sends up to `max` dead letters of `queue` back to their links, and returns their number.
+    /// With a `selection`, only those sequences are sent.
     pub(crate) async fn redrive_to_links(
         self,
         principal: Principal,
@@ -34,7 +34,7 @@ impl Messaging<'_> {
         };
         let context = self.context.unscoped();
         for link in links_of(&catalog, &queue.name) {
-            if home(&catalog, link).is_none() {
+            if source_queue(&catalog, link).is_none() {
                 // An import can give a letter any source that is not a queue here.
                 let (DestinationRef::Topic(topic) | DestinationRef::Queue(topic)) =
                     link.settings.config.local.as_ref();
@@ -62,7 +62,7 @@ impl Messaging<'_> {
             home.group == queue.group && home.settings.config.kind == queue.settings.config.kind
         };
         let mut far = links_of(&catalog, &queue.name);
-        let far = far.find(|it| !home(&catalog, it).is_some_and(is_near));
+        let far = far.find(|it| !source_queue(&catalog, it).is_some_and(is_near));
         match far.filter(|_| catalog.uses.sources_of(&queue.name).next().is_none()) {
             Some(link) => Err(Refusal::CannotRedrive(format!(
                 "the dead letters of link {:?} cannot go back in the background: omit `per_second`",
@@ -81,7 +81,7 @@ impl Messaging<'_> {
         selection: Option<&[u64]>,
         max: u64,
     ) -> Result<u64, ServiceError> {
-        let (home, name) = (home(catalog, link), letter_name(link));
+        let (home, name) = (source_queue(catalog, link), letter_name(link));
         let local = link.settings.config.local.as_ref();
         let to = home.map_or(local, |it| DestinationRef::Queue(&it.name));
         let is_far = home.is_some_and(|it| it.group != queue.group);
@@ -92,7 +92,7 @@ impl Messaging<'_> {
                 && selection.is_none_or(|it| it.contains(&entry.sequence))
         };
         let (mut moved, mut after) = (0, selection.and_then(|it| it.first()?.checked_sub(1)));
-        // Letters that are rejected again join the end of the queue meanwhile.
+        // Bound the scan, since dead letters that are rejected again join the end of the queue.
         let counters = self
             .context
             .read::<QueueCounters>(queue.group, Query::Counters(queue.id));
@@ -114,7 +114,7 @@ impl Messaging<'_> {
                 if moved == max {
                     break;
                 }
-                match self.move_letter(link, (queue, &entry), to).await? {
+                match self.move_letter(link, queue, &entry, to).await? {
                     Some(count) => moved += count,
                     None => return Ok(moved),
                 }
@@ -123,12 +123,13 @@ impl Messaging<'_> {
         Ok(moved)
     }
 
-    /// Stores a letter at `to`, and then deletes it. Returns 0 if `to` still rejects it, and `None`
-    /// if `to` takes nothing now.
+    /// Stores a dead letter at `to`, and then deletes it. Returns the number of moved messages,
+    /// which is 0 if `to` rejects it again, or `None` if `to` is temporarily unable to accept any.
     async fn move_letter(
         self,
         link: &Link,
-        (queue, entry): (&Queue, &Peeked),
+        queue: &Queue,
+        entry: &Peeked,
         to: DestinationRef<'_>,
     ) -> Result<Option<u64>, ServiceError> {
         let read = self
@@ -140,10 +141,10 @@ impl Messaging<'_> {
         let message = Pulled {
             id: &format!("redrive {} {sequence} {at}", queue.id),
             event: Event::from_json(text).map_err(|it| ServiceError::Problems(it).into()),
-            past: Past::default(),
+            past: SourceHistory::default(),
         };
         let stored = self
-            .store_for(link, (to, None), vec![message], PullKind::Waiting)
+            .store_for(link, to, None, vec![message], PullKind::Waiting)
             .await?;
         if let Some(stopped) = stored.stopped {
             return Ok(stopped.is_permanent().then_some(0));
@@ -152,13 +153,13 @@ impl Messaging<'_> {
             queue: queue.id,
             sequence: Some(sequence),
         };
-        // A consumer that has leased it meanwhile keeps it.
+        // If a consumer has leased the dead letter meanwhile, it is not deleted.
         let deleted = self.context.commit_bare(queue.group, purge).await?;
         Ok(Some(deleted.unwrap_or(0)))
     }
 }
 
-/// The links that have this dead-letter queue.
+/// Returns the links that have this dead-letter queue.
 fn links_of<'c>(catalog: &'c Catalog, queue: &'c Name) -> impl Iterator<Item = &'c Arc<Link>> {
     let links = catalog.links.values();
     links.filter(move |it| it.settings.config.dead_letter.as_ref() == Some(queue))

@@ -19,38 +19,38 @@ use crate::messaging::event::{Refused, key_of};
 use crate::messaging::import::{NO_QUEUE, cut};
 use crate::messaging::transfer::{Origin, PulledItem, Pulls};
 
-/// A message whose age travels with it is kept at least this long, for the consumer that waits.
+/// The minimum retention left to a message that keeps its age, so that a waiting consumer gets it.
 const RETENTION_LEFT_MS_MIN: u64 = 60_000;
 
-/// The same for its `ttl_seconds`. An end in the past would count as none.
+/// The minimum left of its `ttl_seconds`. An expiry time in the past would be ignored.
 const TTL_LEFT_MS_MIN: u64 = 2_000;
 
 /// A message of a link.
 #[derive(Debug)]
 pub struct Pulled<'a> {
-    /// The same for each delivery of this message, and for no other one.
+    /// Identifies the message at its source. Redeliveries have the same id.
     pub id: &'a str,
-    /// The event, or why it can only become a dead letter.
+    /// The event, or the error that makes the message a dead letter.
     pub event: Result<Event, Refused>,
-    /// What it has been through at its source.
-    pub past: Past,
+    /// The message's state at its source.
+    pub past: SourceHistory,
 }
 
 /// The state of a message at its source.
 #[derive(Clone, Debug, Default)]
-pub struct Past {
-    /// Its receives, without the one of the link.
+pub struct SourceHistory {
+    /// The receive count, excluding the link's own receive.
     pub receives: u32,
     /// When the source accepted it.
     pub sent_at: Option<Timestamp>,
-    /// Why it is a dead letter. Its `queue` is looked up here.
+    /// Set if the message is a dead letter. Its `queue` is resolved in this cluster.
     pub letter: Option<DeadLetterOrigin>,
 }
 
 /// How much the destination of an inbound link can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capacity {
-    /// About so many messages.
+    /// An estimate of the number of messages.
     Messages(u64),
     /// A queue behind the topic is full, but the next message may not be for it.
     Doubtful,
@@ -67,30 +67,33 @@ impl Messaging<'_> {
         messages: Vec<Pulled<'_>>,
     ) -> Result<BatchResult, ServiceError> {
         let config = &link.settings.config;
-        let kind = match current(&self.context.full_catalog(), link).drop_oldest {
+        let kind = match current_config(&self.context.full_catalog(), link).drop_oldest {
             Some(true) => PullKind::Dropping,
             _ => PullKind::Waiting,
         };
-        let to = (config.local.as_ref(), Some(link.id(Account::DEFAULT)));
-        self.store_for(link, to, messages, kind).await
+        let counted_for = Some(link.id(Account::DEFAULT));
+        self.store_for(link, config.local.as_ref(), counted_for, messages, kind)
+            .await
     }
 
-    /// Stores a message that the destination has rejected in the link's dead-letter `queue`. It had
-    /// this `sequence` in the buffer. Needs an unscoped context.
+    /// Stores a message that the destination has rejected in the link's dead-letter `queue`.
+    /// `sequence` is its position in the buffer. Needs an unscoped context.
     ///
     /// # Errors
     /// As [`Self::store_pulled`].
     pub async fn store_rejected(
         self,
-        (link, queue): (&Link, &Name),
-        (id, event): (&str, Result<Event, Refused>),
+        link: &Link,
+        queue: &Name,
+        id: &str,
+        event: Result<Event, Refused>,
         sequence: u64,
         cause: &Cause,
     ) -> Result<BatchResult, ServiceError> {
         let catalog = self.context.full_catalog();
         let kind = catalog.queues.get(queue).map(|it| it.settings.config.kind);
         let is_alike = |it: &&Arc<Queue>| Some(it.settings.config.kind) == kind;
-        let home = home(&catalog, link).filter(is_alike);
+        let home = source_queue(&catalog, link).filter(is_alike);
         let reason = format!("{}: {}", cause.code, cause.quote);
         let letter = DeadLetterOrigin {
             queue: home.map_or(NO_QUEUE, |it| it.id),
@@ -102,18 +105,17 @@ impl Messaging<'_> {
             death: DeadLetterReason::Rejected,
             reason: Some(reason),
         };
-        let past = Past {
+        let past = SourceHistory {
             letter: Some(letter),
-            ..Past::default()
+            ..SourceHistory::default()
         };
-        let to = (
-            DestinationRef::Queue(queue),
-            Some(link.id(Account::DEFAULT)),
-        );
+        let counted_for = Some(link.id(Account::DEFAULT));
+        let messages = vec![Pulled { id, event, past }];
         self.store_for(
             link,
-            to,
-            vec![Pulled { id, event, past }],
+            DestinationRef::Queue(queue),
+            counted_for,
+            messages,
             PullKind::Rejected,
         )
         .await
@@ -122,7 +124,8 @@ impl Messaging<'_> {
     pub(super) async fn store_for(
         self,
         link: &Link,
-        (to, counted_for): (DestinationRef<'_>, Option<u64>),
+        to: DestinationRef<'_>,
+        counted_for: Option<u64>,
         messages: Vec<Pulled<'_>>,
         kind: PullKind,
     ) -> Result<BatchResult, ServiceError> {
@@ -137,11 +140,11 @@ impl Messaging<'_> {
             let id: &str = id;
             let sent_at = shared
                 .zip(past.sent_at)
-                .map(|(it, at)| kept_from(it.settings.config.retention_seconds, at, now));
+                .map(|(it, at)| retention_start(it.settings.config.retention_seconds, at, now));
             let ttl = shared.and_then(|it| it.settings.config.ttl_seconds);
             let letter = past.letter.map(|letter| match kind {
                 PullKind::Rejected => letter,
-                PullKind::Waiting | PullKind::Dropping => adopted(&catalog, name, letter),
+                PullKind::Waiting | PullKind::Dropping => adopt_letter(&catalog, name, letter),
             });
             let item = PulledItem {
                 once: EventDeduplication {
@@ -168,46 +171,46 @@ impl Messaging<'_> {
             items,
             now,
         });
-        let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
         let account = name.account().unwrap_or(self.context.account());
         self.store_linked(to, events, &origin, &mut self.context.admit(account)?)
             .await
     }
 
-    /// How many messages of about `bytes` an inbound link can store. Needs the link's context.
+    /// Estimates how many messages of `bytes` an inbound link can store. Needs the link's context.
     ///
     /// # Errors
-    /// Why it can store none.
+    /// The reason why the destination can accept no message now.
     pub async fn capacity(self, link: &Link, bytes: u64) -> Result<Capacity, ServiceError> {
         let (catalog, local) = (self.context.full_catalog(), &link.settings.config.local);
         let (Destination::Queue(name) | Destination::Topic(name)) = local;
         self.check_storage_in(name.account().unwrap_or_default())?;
         let queues = match local {
             Destination::Queue(name) => {
-                let may_drop = current(&catalog, link).drops_oldest(catalog.version);
+                let may_drop = current_config(&catalog, link).drops_oldest(catalog.version);
                 let can_refuse = |it: &&Arc<Queue>| it.is_limited() || it.is_bounded() && !may_drop;
                 Vec::from_iter(catalog.queues.get(name).filter(can_refuse))
             }
             Destination::Topic(name) => refusing_queues(&catalog, name),
         };
-        let mut most = self.within_rates(&catalog, local, bytes)?;
+        let mut max = self.within_rates(&catalog, local, bytes)?;
         for queue in queues.into_iter().flat_map(|it| it.partitions()) {
             let read = self.context.read(queue.group, Query::Vacancy(queue.id));
             let vacancy: Vacancy = read.await??;
-            let by_size = match vacancy.drops_oldest {
-                true => (vacancy.bytes / bytes.max(1)).max(vacancy.is_empty.into()),
-                false => vacancy.bytes.div_ceil(bytes.max(1)),
+            let by_size = if vacancy.drops_oldest {
+                (vacancy.bytes / bytes.max(1)).max(vacancy.is_empty.into())
+            } else {
+                vacancy.bytes.div_ceil(bytes.max(1))
             };
-            most = most.min(vacancy.entries).min(by_size);
+            max = max.min(vacancy.entries).min(by_size);
         }
-        match (most, local) {
+        match (max, local) {
             (0, Destination::Queue(name)) => Err(Refusal::QueueFull(name.to_string()).into()),
             (0, Destination::Topic(_)) => Ok(Capacity::Doubtful),
-            _ => Ok(Capacity::Messages(most)),
+            _ => Ok(Capacity::Messages(max)),
         }
     }
 
-    /// How many messages of `bytes` the rates allow in one or two seconds.
+    /// Returns how many messages of `bytes` the rate limits allow in two seconds.
     fn within_rates(
         self,
         catalog: &Catalog,
@@ -223,7 +226,7 @@ impl Messaging<'_> {
                 (Limited::Published(it.topic.id), rate)
             }),
         };
-        // Taking nothing fails while earlier messages are ahead of a rate.
+        // Taking zero fails while earlier messages have overdrawn the rate limit.
         self.context.take_bytes([0].into_iter())?;
         if let Some((limited, rate)) = limit {
             self.state.rates.take(limited, rate, 0)?;
@@ -236,17 +239,18 @@ impl Messaging<'_> {
         Ok(rate.map_or(u64::MAX, |it| 2 * it))
     }
 
-    /// How many messages the consumers ask for that wait on a queue which this node leads. It is 0
-    /// while the queue has ready messages: those are blocked, and further ones could be too.
+    /// Returns how many messages the waiting consumers of a queue that this node leads have
+    /// requested. Returns 0 while a keyed queue has ready messages, because those are blocked and
+    /// further ones could be too.
     pub async fn demand(self, queue: &str) -> u32 {
         let Some(queue) = self.context.known_queue(queue) else {
             return 0;
         };
-        let wanted = self.context.unscoped().log().demand(queue.group, queue.id);
-        // What exceeds the limit would wait here, while consumers at the source are idle.
-        let wanted = wanted.min(queue.settings.config.max_leased.unwrap_or(u32::MAX));
-        if wanted == 0 || !queue.settings.config.kind.has_lanes() {
-            return wanted;
+        let demand = self.context.unscoped().log().demand(queue.group, queue.id);
+        // Messages beyond `max_leased` would wait here, while consumers at the source are idle.
+        let demand = demand.min(queue.settings.config.max_leased.unwrap_or(u32::MAX));
+        if demand == 0 || !queue.settings.config.kind.has_lanes() {
+            return demand;
         }
         for partition in queue.partitions() {
             let query = Query::Counters(partition.id);
@@ -258,26 +262,26 @@ impl Messaging<'_> {
                 return 0;
             }
         }
-        wanted
+        demand
     }
 }
 
-/// The configuration that `catalog` has for a running link. A new format can add a setting without
-/// a new version, and so without restarting the link.
-fn current<'c>(catalog: &'c Catalog, link: &'c Link) -> &'c LinkConfig {
+/// Returns the configuration that `catalog` has for a running link. A new format can add a setting
+/// without a new version, and so without restarting the link.
+fn current_config<'c>(catalog: &'c Catalog, link: &'c Link) -> &'c LinkConfig {
     let stored = catalog.links.get(&link.name);
     &stored.map_or(link, Arc::as_ref).settings.config
 }
 
-/// The queue that the dead letters of a link go back to: its buffer, or its local queue.
-pub(super) fn home<'c>(catalog: &'c Catalog, link: &Link) -> Option<&'c Arc<Queue>> {
+/// Returns the queue that a link's dead letters go back to: its buffer, or its local queue.
+pub(super) fn source_queue<'c>(catalog: &'c Catalog, link: &Link) -> Option<&'c Arc<Queue>> {
     match &link.settings.config.local {
         Destination::Queue(name) => catalog.queues.get(name),
         Destination::Topic(_) => catalog.link_parts(link).map(|(_, buffer)| buffer),
     }
 }
 
-/// The source that the dead letters of a link name.
+/// Returns the source name that is recorded in a link's dead letters.
 pub(super) fn letter_name(link: &Link) -> String {
     if let Destination::Queue(name) = &link.settings.config.local {
         return name.to_string();
@@ -285,9 +289,14 @@ pub(super) fn letter_name(link: &Link) -> String {
     Parts::buffer_name(&link.name)
 }
 
-/// Gives a pulled dead letter the local queue of its source's name, if that has `destination` as
-/// its dead-letter queue. The other end must not choose where else a redrive delivers.
-fn adopted(catalog: &Catalog, destination: &Name, letter: DeadLetterOrigin) -> DeadLetterOrigin {
+/// Links a pulled dead letter to the local queue with its source's name, if `destination` is that
+/// queue's dead-letter queue. The condition keeps the remote side from choosing where a redrive
+/// delivers.
+fn adopt_letter(
+    catalog: &Catalog,
+    destination: &Name,
+    letter: DeadLetterOrigin,
+) -> DeadLetterOrigin {
     let own = Account::split(&letter.name).1;
     let own = Parts::link_name(own).map_or(own, |_| "link");
     let account = destination.account().unwrap_or_default();
@@ -309,9 +318,9 @@ fn shortened(mut letter: DeadLetterOrigin) -> DeadLetterOrigin {
     letter
 }
 
-/// The time from which the retention of a shared queue counts. Half of it is always left, since
-/// the source may retain messages for longer.
-fn kept_from(retention: Option<u64>, sent_at: Timestamp, now: Timestamp) -> Timestamp {
+/// Returns the time from which a shared queue's retention counts. At least half of the retention is
+/// left, since the source may retain messages for longer.
+fn retention_start(retention: Option<u64>, sent_at: Timestamp, now: Timestamp) -> Timestamp {
     let oldest = retention.map_or(u64::MAX, |it| {
         (it * 1_000)
             .saturating_sub(RETENTION_LEFT_MS_MIN)
@@ -320,7 +329,7 @@ fn kept_from(retention: Option<u64>, sent_at: Timestamp, now: Timestamp) -> Time
     sent_at.max(Timestamp(now.0.saturating_sub(oldest)))
 }
 
-/// The queues that refuse a publish to `topic` when they are full.
+/// Returns the queues that refuse a publish to `topic` when they are full.
 fn refusing_queues<'c>(catalog: &'c Catalog, topic: &Name) -> Vec<&'c Arc<Queue>> {
     let routes = catalog.topics.get(topic).into_iter();
     let configs = routes.flat_map(|it| it.subscriptions.values().map(|it| &it.settings.config));
@@ -344,7 +353,7 @@ mod tests {
         let now = Timestamp(20 * DAY * 1_000);
         let age = |retention, seconds: u64| {
             let sent_at = Timestamp(now.0 - seconds * 1_000);
-            now.since(kept_from(retention, sent_at, now)) / 1_000
+            now.since(retention_start(retention, sent_at, now)) / 1_000
         };
         assert_eq!(age(Some(4 * DAY), DAY), DAY);
         assert_eq!(age(Some(4 * DAY), 5 * DAY), 2 * DAY);

@@ -19,7 +19,7 @@ use crate::messaging::transfer::Origin;
 /// How long a batch waits for those before it, which travel on other connections.
 const TURN_MAX: Duration = Duration::from_secs(10);
 
-/// How often it looks whether another node has committed them.
+/// How often a waiting batch checks whether another node has committed its predecessors.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Messaging<'_> {
@@ -53,7 +53,8 @@ impl Messaging<'_> {
         to: DestinationRef<'_>,
         head: BatchHead,
         events: Vec<Result<Event, Refused>>,
-        (permit, has_left): (&mut Permit, &(dyn Fn() -> bool + Sync)),
+        permit: &mut Permit,
+        has_left: &(dyn Fn() -> bool + Sync),
     ) -> Result<BatchReceipt, ServiceError> {
         self.context.check_other_cluster(head.cluster)?;
         ServiceError::check_range("/head/stream", head.stream, 1, u64::MAX)?;
@@ -88,7 +89,7 @@ impl Messaging<'_> {
                         .send((head.stream, head.sequences[head.sequences.len() - 1])),
                 ),
                 Ok(Some(stopped)) => {
-                    let cause = stopped.error.told();
+                    let cause = stopped.error.to_declined();
                     refusal = Some(BatchRefusal {
                         sequence: head.sequences[stopped.at],
                         code: cause.code,

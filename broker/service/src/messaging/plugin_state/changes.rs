@@ -15,13 +15,13 @@ impl Default for Changes {
     fn default() -> Self {
         Self {
             values: Layer::default(),
-            timers: Layer::of_timers(),
+            timers: Layer::for_timers(),
         }
     }
 }
 
 impl Changes {
-    fn each(&mut self, change: impl FnMut(&mut Layer)) {
+    fn for_both_layers(&mut self, change: impl FnMut(&mut Layer)) {
         [&mut self.values, &mut self.timers]
             .into_iter()
             .for_each(change);
@@ -29,7 +29,7 @@ impl Changes {
 
     /// As [`Layer::begin`].
     pub(super) fn begin(&mut self, at: Timestamp) {
-        self.each(|layer| layer.begin(at));
+        self.for_both_layers(|layer| layer.begin(at));
     }
 
     /// As [`Layer::end`].
@@ -42,35 +42,35 @@ impl Changes {
 
     /// As [`Layer::save`].
     pub(crate) fn save(&mut self, position: u64) {
-        self.each(|layer| layer.save(position));
+        self.for_both_layers(|layer| layer.save(position));
     }
 
     /// As [`Layer::roll_back`].
     pub(super) fn roll_back(&mut self, position: u64) {
-        self.each(|layer| layer.roll_back(position));
+        self.for_both_layers(|layer| layer.roll_back(position));
     }
 
     /// As [`Layer::keep`].
     pub(super) fn keep(&mut self) {
-        self.each(Layer::keep);
+        self.for_both_layers(Layer::keep);
     }
 
     /// As [`Layer::undo_failed`].
     pub(crate) fn undo_failed(&mut self) {
-        self.each(Layer::undo_failed);
+        self.for_both_layers(Layer::undo_failed);
     }
 
     /// As [`Layer::release_savepoints`].
     pub(super) fn release_savepoints(&mut self) {
-        self.each(Layer::release_savepoints);
+        self.for_both_layers(Layer::release_savepoints);
     }
 
-    /// Keys that were written.
+    /// Returns the number of written keys.
     pub(super) fn keys(&self) -> usize {
-        self.values.left.len() + self.timers.left.len()
+        self.values.written.len() + self.timers.written.len()
     }
 
-    /// Bytes that were written.
+    /// Returns the number of written bytes.
     pub(super) fn bytes(&self) -> usize {
         self.values.bytes + self.timers.bytes
     }

@@ -7,25 +7,25 @@ use millrace_model::messaging::state::{Refusal, Size, Value, Write};
 use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::{Timestamp, limit};
 
-/// What some keys had in [`Layer::left`] before they were written.
-type Before = BTreeMap<String, Option<Option<Value>>>;
+/// The entries that keys had in [`Layer::written`] before a write; `None` if a key had none.
+type PreviousValues = BTreeMap<String, Option<Option<Value>>>;
 
 /// Uncommitted writes, layered over the committed state.
 #[derive(Default)]
 pub(crate) struct Layer {
-    /// When the present event was accepted.
+    /// When the current event was accepted.
     pub(crate) at: Timestamp,
     /// The values that the events have written, by key. `None` is a deletion.
-    pub(crate) left: BTreeMap<String, Option<Value>>,
-    /// Bytes written to `left` so far.
+    pub(crate) written: BTreeMap<String, Option<Value>>,
+    /// The bytes written so far.
     pub(crate) bytes: usize,
-    /// What stood in `left` before the present event.
-    before: Before,
-    /// Bytes that the present event has changed.
+    /// The entries that the current event has overwritten.
+    before: PreviousValues,
+    /// The bytes that the current event has written.
     changed: usize,
     /// The events that can still be undone, oldest first.
     savepoints: Vec<Savepoint>,
-    /// For timers: those in `left`, in the order of firing.
+    /// In a layer of timers: the timers in `written`, in the order of firing.
     due: Option<BTreeSet<TimerId>>,
 }
 
@@ -33,21 +33,21 @@ pub(crate) struct Layer {
 struct Savepoint {
     position: u64,
     bytes: usize,
-    before: Before,
+    before: PreviousValues,
 }
 
 impl Layer {
-    pub(crate) fn of_timers() -> Self {
+    pub(crate) fn for_timers() -> Self {
         Self {
             due: Some(BTreeSet::new()),
             ..Self::default()
         }
     }
 
-    /// The earliest timer.
+    /// Returns the timer that is due first.
     pub(crate) fn next_timer(&self) -> Option<Timer> {
         let key = &self.due.as_ref()?.first()?.key;
-        Some(Timer::from_entry((key.clone(), self.left[key].clone()?)))
+        Some(Timer::from_entry((key.clone(), self.written[key].clone()?)))
     }
 
     /// Deletes a key between two events.
@@ -59,13 +59,13 @@ impl Layer {
         }
     }
 
-    /// Sets or removes an entry of `left`, and returns the one before.
+    /// Sets or removes an entry of `written`, and returns the previous one.
     fn replace(&mut self, key: &str, entry: Option<Option<Value>>) -> Option<Option<Value>> {
         let due = |entry: &Option<Option<Value>>| entry.as_ref()?.as_ref()?.expires_at;
         let new = due(&entry);
         let before = match entry {
-            Some(value) => self.left.insert(key.to_owned(), value),
-            None => self.left.remove(key),
+            Some(value) => self.written.insert(key.to_owned(), value),
+            None => self.written.remove(key),
         };
         if let Some(index) = &mut self.due {
             let id = |due| TimerId {
@@ -86,14 +86,14 @@ impl Layer {
         (self.at, self.changed) = (at, 0);
     }
 
-    /// Whether a new key fits, beside these writes and what is `committed`.
+    /// Returns whether a new key fits, in addition to these writes and the `committed` state.
     pub(crate) fn has_capacity(&self, committed: Size, key: &str, value: &Value) -> bool {
         let bytes = (self.bytes + key.len() + value.bytes.len()) as u64;
-        committed.keys + (self.left.len() as u64) < limit::STATE_KEYS_MAX
+        committed.keys + (self.written.len() as u64) < limit::STATE_KEYS_MAX
             && committed.bytes + bytes <= limit::STATE_BYTES_MAX
     }
 
-    /// Changes a key for the present event, within the limits of one event.
+    /// Writes a key for the current event, within the limits of one event.
     pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
         let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
         self.changed += bytes;
@@ -109,7 +109,7 @@ impl Layer {
         Ok(())
     }
 
-    /// Ends the present event and returns its writes; undoes them unless the event `holds`.
+    /// Ends the current event. Returns its writes if `holds` is set, and otherwise undoes them.
     pub(crate) fn end(&mut self, holds: bool) -> Vec<Write> {
         let before = std::mem::take(&mut self.before);
         if !holds {
@@ -118,7 +118,7 @@ impl Layer {
         }
         let writes = before.keys().map(|key| Write {
             key: key.clone(),
-            value: self.left[key].clone(),
+            value: self.written[key].clone(),
         });
         let writes = writes.collect();
         if let Some(savepoint) = self.savepoints.last_mut() {
@@ -129,12 +129,12 @@ impl Layer {
         writes
     }
 
-    /// The next writes belong to the event or timer at this position.
+    /// Starts a savepoint for the event or timer at this position.
     pub(crate) fn save(&mut self, position: u64) {
         self.savepoints.push(Savepoint {
             position,
             bytes: self.bytes,
-            before: Before::new(),
+            before: PreviousValues::new(),
         });
     }
 
@@ -177,7 +177,7 @@ impl Layer {
         self.end(false);
         self.release_savepoints();
         let (at, mut bytes, are_timers) = (self.at, 0, self.due.is_some());
-        self.left.retain(|key, value| {
+        self.written.retain(|key, value| {
             let live = value
                 .as_ref()
                 .filter(|value| are_timers || value.is_there(at));
@@ -187,24 +187,25 @@ impl Layer {
         self.bytes = bytes;
         Size {
             space: 0,
-            keys: self.left.len() as u64,
+            keys: self.written.len() as u64,
             bytes: bytes as u64,
         }
     }
 
-    fn restore(&mut self, before: Before) {
+    fn restore(&mut self, before: PreviousValues) {
         for (key, value) in before {
             self.replace(&key, value);
         }
     }
 
-    /// The changes of keys with a prefix that are behind `after`, and not behind `end`, up to the
-    /// one that makes `limit` live values. If a page of changes comes first, also returns the last
-    /// key of that page.
-    pub(crate) fn part(
+    /// Returns the writes to keys with `prefix` in the range `after < key <= end`, up to `limit`
+    /// live values. If a full page of writes is reached first, also returns the last key of that
+    /// page.
+    pub(crate) fn scan_writes(
         &self,
         prefix: &str,
-        (after, end): (Option<&str>, Option<&str>),
+        after: Option<&str>,
+        end: Option<&str>,
         mut limit: u32,
     ) -> (Vec<(String, Option<Value>)>, Option<String>) {
         let from = match after.filter(|after| *after >= prefix) {
@@ -212,7 +213,7 @@ impl Layer {
             None => Bound::Included(prefix),
         };
         let mut part = Vec::new();
-        for (key, value) in self.left.range::<str, _>((from, Bound::Unbounded)) {
+        for (key, value) in self.written.range::<str, _>((from, Bound::Unbounded)) {
             if limit == 0 || !key.starts_with(prefix) || end.is_some_and(|end| key.as_str() > end) {
                 break;
             }

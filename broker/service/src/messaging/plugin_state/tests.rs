@@ -59,7 +59,7 @@ async fn a_scan_skips_uncommitted_deletions_in_bounded_steps() {
 }
 
 #[tokio::test]
-async fn a_version_that_is_tried_goes_on_with_its_own_changes() {
+async fn a_trial_version_keeps_its_own_changes() {
     let tried = || StepMemory {
         copy: Some(Arc::new(StepMemory::empty().copied())),
         ..StepMemory::empty()
@@ -86,18 +86,18 @@ async fn keys_values_and_changes_have_limits() {
         key: "k".repeat(key),
         value: Some(value(&"v".repeat(bytes), None)),
     };
-    let most = (limit::STATE_KEY_BYTES_MAX, limit::STATE_VALUE_BYTES_MAX);
+    let max = (limit::STATE_KEY_BYTES_MAX, limit::STATE_VALUE_BYTES_MAX);
     for (write, refusal) in [
         (write(0, 1), Err(Refusal::BadKey)),
-        (write(most.0 + 1, 1), Err(Refusal::BadKey)),
-        (write(1, most.1 + 1), Err(Refusal::TooLarge)),
-        (write(most.0, most.1), Ok(())),
+        (write(max.0 + 1, 1), Err(Refusal::BadKey)),
+        (write(1, max.1 + 1), Err(Refusal::TooLarge)),
+        (write(max.0, max.1), Ok(())),
     ] {
         assert_eq!(memory.write(write).await, Ok(refusal));
     }
     let mut refused = 0;
     for _ in 0..20 {
-        let written = memory.write(write(1, most.1)).await.expect("nothing moves");
+        let written = memory.write(write(1, max.1)).await.expect("nothing moves");
         refused += usize::from(written.is_err());
     }
     assert!((1..20).contains(&refused), "{refused}");

@@ -24,32 +24,32 @@ pub(crate) struct DueTimers<'m> {
     is_cut: bool,
 }
 
-/// What comes before an event.
-pub(crate) enum Next {
+/// The next item that a step must process.
+pub(crate) enum NextItem {
     Timer(Timer),
     /// No timer is due.
     Event,
-    /// Only a later step can tell.
+    /// The page of committed timers is used up, so the step must end.
     Unknown,
 }
 
 impl DueTimers<'_> {
-    /// The first timer that is due by `until`. It stays the first until it is removed from the
-    /// memory.
-    pub(crate) fn next(&mut self, until: Timestamp) -> Next {
+    /// Returns the first timer that is due by `until`. Returns the same one until it is removed
+    /// from the state.
+    pub(crate) fn next(&mut self, until: Timestamp) -> NextItem {
         {
-            let changed = &self.memory.changes().timers.left;
+            let changed = &self.memory.changes().timers.written;
             let is_changed = |timer: &mut Timer| changed.contains_key(&timer.id.key);
             while self.committed.pop_front_if(is_changed).is_some() {}
         }
         if self.committed.is_empty() && self.is_cut {
-            return Next::Unknown;
+            return NextItem::Unknown;
         }
         let both = [self.committed.front().cloned(), self.memory.next_timer()];
         let first = both.into_iter().flatten().min_by(|a, b| a.id.cmp(&b.id));
         first
             .filter(|it| it.id.due <= until)
-            .map_or(Next::Event, Next::Timer)
+            .map_or(NextItem::Event, NextItem::Timer)
     }
 }
 
@@ -57,7 +57,8 @@ impl Messaging<'_> {
     /// Reads the timers of a subscription. An older format has none.
     pub(crate) async fn timers_of(
         self,
-        (group, subscription): (GroupId, SubscriptionId),
+        group: GroupId,
+        subscription: SubscriptionId,
         wanted: TimerSelection,
     ) -> Result<TimerPage, ServiceError> {
         if !self.context.full_catalog().has(Feature::Timers) {
@@ -71,22 +72,26 @@ impl Messaging<'_> {
         Ok(self.context.read(group, query).await??)
     }
 
-    /// The next timer of a subscription, and how many are pending and overdue.
+    /// Returns the next timer of a subscription, and how many are pending and overdue.
     pub(crate) async fn summarize_timers(
         self,
-        place: (GroupId, SubscriptionId),
+        group: GroupId,
+        subscription: SubscriptionId,
     ) -> Result<TimerPage, ServiceError> {
-        let next = self.timers_of(place, NEXT_TIMER).await?;
+        let next = self.timers_of(group, subscription, NEXT_TIMER).await?;
         let Some(due) = next.first_due() else {
             return Ok(next);
         };
-        match self.group_time(place.0).await? {
+        match self.group_time(group).await? {
             now if now < due => Ok(next),
-            now => self.timers_of(place, TimerSelection::Summary(now)).await,
+            now => {
+                self.timers_of(group, subscription, TimerSelection::Summary(now))
+                    .await
+            }
         }
     }
 
-    /// The time by which a group fires timers. It does not follow a jump of the wall clock.
+    /// Returns the time by which a group fires timers. It ignores jumps of the wall clock.
     pub(crate) async fn group_time(self, group: GroupId) -> Result<Timestamp, ServiceError> {
         if !self.context.full_catalog().has(Feature::Timers) {
             return Ok(self.context.clock().now());
@@ -134,7 +139,7 @@ impl StepMemory {
     }
 
     pub(super) async fn find_timer(&self, key: String) -> Result<Option<Timer>, Moved> {
-        let changed = self.changes().timers.left.get(&key).cloned();
+        let changed = self.changes().timers.written.get(&key).cloned();
         if let Some(value) = changed {
             return Ok(value.map(|value| Timer::from_entry((key, value))));
         }

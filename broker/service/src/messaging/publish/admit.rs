@@ -13,8 +13,8 @@ use crate::messaging::event::{CheckedEvent, missing_key, too_large};
 use crate::schema::{self, Budget, Schema};
 use crate::{Incoming, Messaging, Refused, ServiceError};
 
-/// After this time, a request's checks give their slot in the lane to the next request. If its
-/// client has left, they end there.
+/// How long a request's checks run before they yield their slot in the lane. If the client has
+/// disconnected, they end there.
 const TURN: Duration = Duration::from_millis(20);
 
 impl Messaging<'_> {
@@ -29,7 +29,7 @@ impl Messaging<'_> {
         self.admit_attempt(catalog, route, events, false).await
     }
 
-    /// The same for one attempt of a publish. A repeat does not count in a trial's score.
+    /// As [`Self::admit_events`], for one attempt of a publish. A repeat is not scored in a trial.
     pub(super) async fn admit_attempt(
         self,
         catalog: &Arc<Catalog>,
@@ -39,43 +39,46 @@ impl Messaging<'_> {
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
         let config = &route.topic.settings.config;
         if config.has_admission() {
-            self.ask_admission(catalog, route, &mut events, is_repeat)
+            self.run_admission(catalog, route, &mut events, is_repeat)
                 .await?;
         }
-        let taken = events
+        let checked = events
             .into_iter()
-            .map(|event| event?.checked_for_topic(config));
-        let taken = taken.collect();
+            .map(|event| event?.check_for_topic(config));
+        let checked = checked.collect();
         match self.state.schemas.of(catalog, &route.topic).await? {
-            Some(schema) => self.checked(&route.topic, schema, taken).await,
-            None => Ok(taken),
+            Some(schema) => self.check_schemas(&route.topic, schema, checked).await,
+            None => Ok(checked),
         }
     }
 
     /// Lets the admission plugin of a topic change or refuse events.
-    async fn ask_admission(
+    async fn run_admission(
         self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         events: &mut [Result<Incoming, Refused>],
         is_repeat: bool,
     ) -> Result<(), ServiceError> {
-        let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
-        let count = asked.len();
-        let mut request = self.plan_request(catalog, route, asked);
+        let inputs: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
+        let count = inputs.len();
+        let mut request = self.plan_request(catalog, route, inputs);
         request.is_repeat = is_repeat;
         let on_trial = route.topic.settings.config.admission_canary.is_some();
         let rules = on_trial.then(|| self.topic_rules(catalog, &route.topic));
-        let answers = self.context.router().admit(request, rules).await?;
-        if answers.len() != count {
+        let results = self.context.router().admit(request, rules).await?;
+        if results.len() != count {
             return Err(ServiceError::bug(
                 "the number of admission results differs from the number of events",
             ));
         }
-        let mut answers = answers.into_iter();
+        let mut results = results.into_iter();
         for slot in events {
             let Ok(incoming) = slot else { continue };
-            match answers.next().expect("their number was looked at") {
+            match results
+                .next()
+                .expect("the number of results was checked above")
+            {
                 Ok(None) => {}
                 Ok(Some(mut changed)) => {
                     // Without its path, an event of a link could be sent back to its source.
@@ -87,8 +90,8 @@ impl Messaging<'_> {
                 }
                 Err(rejection) => {
                     let id = Some(std::mem::take(&mut incoming.event.id));
-                    let denied = rejection.into();
-                    *slot = Err(Refused { id, denied });
+                    let error = rejection.into();
+                    *slot = Err(Refused { id, error });
                 }
             }
         }
@@ -96,13 +99,13 @@ impl Messaging<'_> {
     }
 
     /// Checks the data of events: inline if that is quick, else on a blocking thread.
-    pub(crate) async fn checked(
+    pub(crate) async fn check_schemas(
         self,
         topic: &Arc<Topic>,
         schema: Arc<Schema>,
         mut events: Vec<Result<CheckedEvent, Refused>>,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
-        let data = |taken: &CheckedEvent| taken.event.data.bytes().len();
+        let data = |checked: &CheckedEvent| checked.event.data.bytes().len();
         let bytes: usize = events.iter().flatten().map(data).sum();
         if schema.is_quick(bytes) {
             let mut budget = Budget::new(bytes);
@@ -111,9 +114,11 @@ impl Messaging<'_> {
             }
             return Ok(events);
         }
-        let (own, of) = (self.owned(), Arc::clone(topic));
+        let (messaging, of) = (self.owned(), Arc::clone(topic));
         let check = move |mut slot, budget: &mut Budget| {
-            own.part().check_schema(&of, &schema, &mut slot, budget);
+            messaging
+                .part()
+                .check_schema(&of, &schema, &mut slot, budget);
             slot
         };
         self.in_turns(topic, events, bytes, check).await
@@ -130,19 +135,20 @@ impl Messaging<'_> {
     ) -> Result<Vec<R>, ServiceError> {
         let account = schema::owner(topic, self.context.account());
         let mut done = Vec::with_capacity(items.len());
-        let mut state = (items.into_iter(), Budget::new(bytes), check);
-        while state.0.len() > 0 {
+        let mut items = items.into_iter();
+        let (mut budget, mut check) = (Budget::new(bytes), check);
+        while items.len() > 0 {
             let turn = move || {
-                let (began, (items, budget, check)) = (Instant::now(), &mut state);
-                for item in items {
-                    done.push(check(item, budget));
+                let began = Instant::now();
+                for item in &mut items {
+                    done.push(check(item, &mut budget));
                     if began.elapsed() >= TURN {
                         break;
                     }
                 }
-                (state, done)
+                (items, budget, check, done)
             };
-            (state, done) = schema::in_lane(account, turn).await?;
+            (items, budget, check, done) = schema::in_lane(account, turn).await?;
         }
         Ok(done)
     }
@@ -155,16 +161,16 @@ impl Messaging<'_> {
         slot: &mut Result<CheckedEvent, Refused>,
         budget: &mut Budget,
     ) {
-        let Ok(taken) = slot else { return };
-        if let Some(denied) = self.violation(topic, schema, &taken.event, budget) {
-            let id = Some(std::mem::take(&mut taken.event.id));
-            *slot = Err(Refused { id, denied });
+        let Ok(checked) = slot else { return };
+        if let Some(error) = self.schema_violation(topic, schema, &checked.event, budget) {
+            let id = Some(std::mem::take(&mut checked.event.id));
+            *slot = Err(Refused { id, error });
         }
     }
 
-    /// Why the topic's schema refuses an event. Where the topic only warns, a violation is counted
-    /// and logged.
-    fn violation(
+    /// Returns the error if an event violates the topic's schema. If the topic only warns, counts
+    /// and logs the violation instead.
+    fn schema_violation(
         self,
         topic: &Topic,
         schema: &Schema,
@@ -185,28 +191,30 @@ impl Messaging<'_> {
     }
 
     /// Checks events again after their topic has changed. Returns the refusal of each, if any.
-    pub(super) async fn refusals(
+    pub(super) async fn recheck(
         self,
         catalog: &Catalog,
         topic: &Arc<Topic>,
         passed: &CheckedEvents,
     ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
         let schema = self.state.schemas.of(catalog, topic).await?;
-        let (most, key_required) = {
+        let (max, key_required) = {
             let config = &topic.settings.config;
             (config.event_bytes_max(), config.key_required)
         };
-        let (own, of) = (self.owned(), Arc::clone(topic));
+        let (messaging, of) = (self.owned(), Arc::clone(topic));
         let (events, sizes) = (Arc::clone(&passed.events), Arc::clone(&passed.bytes));
         let refusal = move |at: usize, budget: &mut Budget| {
             let (event, bytes) = (&events[at], sizes[at]);
-            if bytes > most {
-                return Some(too_large(bytes, most));
+            if bytes > max {
+                return Some(too_large(bytes, max));
             }
             if key_required && event.partition_key().is_none() {
                 return Some(missing_key());
             }
-            own.part().violation(&of, schema.as_ref()?, event, budget)
+            messaging
+                .part()
+                .schema_violation(&of, schema.as_ref()?, event, budget)
         };
         let (all, bytes) = (
             (0..passed.events.len()).collect(),

@@ -1,25 +1,23 @@
-//! Plans events and commits them with their plans. Retries if the catalog changes in between.
+//! Admits, plans and commits the events of a publish. Starts over if the catalog changes meanwhile.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::log::command::Transferred;
-use millrace_model::log::command::{EventOptions, Paired, Publish, Routed};
+use millrace_model::log::command::{EventOptions, Paired, Publish, Routed, Transferred};
 use millrace_model::observe::trace::SPANS;
-use millrace_model::router::{Plan, PlanError};
-use millrace_model::{GroupId, KeyScope, Proposal, Refusal, limit};
-use tokio::time::Instant;
+use millrace_model::router::Plan;
+use millrace_model::{GroupId, KeyScope, Proposal, Refusal};
 use tracing::{Instrument as _, info_span};
 
 use super::results::{PendingResult, deduplication, pending, refused, results};
+use super::retry::Retries;
 use super::{EventResult, Request, Slot, size};
 use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
 use crate::context::commit::GroupResult;
-use crate::context::locate::MOVE_MAX;
 use crate::messaging::cross_group;
-use crate::messaging::event::{DeduplicationRules, outlives};
+use crate::messaging::event::{DeduplicationRules, expiry_error};
 use crate::messaging::ordered::{self, keep_order};
 use crate::messaging::retained::id_crc;
 use crate::messaging::transfer::Origin;
@@ -38,16 +36,25 @@ pub(super) struct Publishing<'a> {
     pub(super) origin: Option<&'a Origin>,
 }
 
-/// Whether a topic and its subscriptions are configured alike, wherever they are.
-fn has_same_versions(one: &TopicRoute, other: &TopicRoute) -> bool {
-    let versions = |route: &TopicRoute| {
-        let all = route.subscriptions.values();
-        Vec::from_iter(all.map(|it| it.settings.version))
-    };
-    one.topic.settings.version == other.topic.settings.version && versions(one) == versions(other)
+/// The catalog on which one attempt of a publish is based.
+#[derive(Clone, Copy)]
+struct Snapshot<'a> {
+    catalog: &'a Arc<Catalog>,
+    route: &'a Arc<TopicRoute>,
+    /// Whether the previous attempt ran the same plugin versions, and so counted in their scores.
+    is_repeat: bool,
 }
 
-impl Publishing<'_> {
+/// A command that is ready to be committed.
+struct Draft {
+    proposal: Proposal<Publish>,
+    /// One for each event of the request, including those that the command leaves out.
+    pending: Vec<PendingResult>,
+}
+
+type PublishResult = GroupResult<<Publish as Paired>::Outcome>;
+
+impl<'a> Publishing<'a> {
     /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns
     /// one result for each event of the request. If the request has an idempotency key and no event
     /// is accepted, another attempt may have succeeded meanwhile: its results are returned.
@@ -71,89 +78,104 @@ impl Publishing<'_> {
         let Some(key) = self.options.deduplication else {
             return Ok(results);
         };
-        let recalled = Box::pin(self.messaging.publish_before_refusal(self.topic, key)).await?;
-        Ok(recalled.unwrap_or(results))
+        let earlier = Box::pin(self.messaging.find_earlier_before_refusal(self.topic, key)).await?;
+        Ok(earlier.unwrap_or(results))
     }
 
+    /// Admits, plans and commits the events. Starts over if the plan is stale or the topic moves.
     async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
-        let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
-        let (mut attempt, mut move_deadline, mut planned) = (0, None, None);
+        let (context, name) = (self.messaging.context, self.topic.name.as_str());
+        let body_bytes = permit.bytes();
+        let mut retries = Retries::default();
         loop {
-            attempt += 1;
-            let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
-            let catalog = self.messaging.context.catalog_with(is_there).await?;
+            let catalog = context
+                .catalog_with(|it| it.topics.contains_key(name))
+                .await?;
             let route = lookup::topic(&catalog, name)?;
-            let before = planned.replace(Arc::clone(route));
-            let is_repeat = before.is_some_and(|it| has_same_versions(&it, route));
-            let admitted = self.admitted(&catalog, route, is_repeat).await?;
-            let own = admitted.as_ref().map_or(*self, |request| Publishing {
-                topic: &route.topic,
-                request,
-                ..*self
-            });
-            let refusals = own.refusals(&catalog, route).await?;
-            let count = own.request.passed.stored.len();
-            let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = count);
-            let events = Arc::clone(&own.request.passed.events);
-            let mut request = self.messaging.plan_request(&catalog, route, events);
-            (request.explain, request.is_repeat) = (self.explain, is_repeat);
-            let plans = match self.messaging.plan(request).instrument(span).await {
-                // The request's own outdated plan has spent that fuel.
-                Err(ServiceError::Planning(PlanError::FuelSpent(_)))
-                    if (2..limit::PLAN_ATTEMPTS_MAX).contains(&attempt) =>
-                {
-                    continue;
-                }
+            let snapshot = Snapshot {
+                catalog: &catalog,
+                route,
+                is_repeat: retries.begin(route),
+            };
+
+            let admitted = self.admit(snapshot).await?;
+            let current = self.with_admitted(route, admitted.as_ref());
+            let refusals = current.recheck(snapshot).await?;
+
+            let plans = match current.plan(snapshot).await {
+                Err(error) if retries.allows_replanning(&error) => continue,
                 plans => plans?,
             };
-            let changed = admitted.iter().flat_map(|request| &request.passed.stored);
-            let changed = changed.map(Bytes::len).sum::<usize>();
-            permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;
-            let (proposal, pending) = own.planned(&catalog, route, plans, refusals);
+            permit.grow_to(body_bytes + size::attempt_bytes(admitted.as_ref(), &plans))?;
+            let Draft { proposal, pending } = current.draft(snapshot, plans, refusals);
             if proposal.payloads.is_empty() {
                 return refused(pending);
             }
+
             let group = route.topic.group;
-            let context = self.messaging.context;
-            let answered = match route.topic.arriving_from() {
-                Some(from) => {
-                    let commit = self.commit_arriving((from, group), proposal);
-                    Box::pin(commit.instrument(spans::commit(group))).await?
-                }
-                None if self.is_ordered() => Box::pin(self.propose(group, proposal)).await?,
-                None => {
-                    context
-                        .commit(group, proposal)
-                        .instrument(spans::commit(group))
-                        .await?
-                }
+            let outcome = if route.topic.arriving_from().is_some() || self.is_ordered() {
+                // Boxed, to keep the future of an ordinary publish small.
+                Box::pin(self.commit_arriving_or_ordered(&route.topic, proposal)).await?
+            } else {
+                context
+                    .commit(group, proposal)
+                    .instrument(spans::commit(group))
+                    .await?
             };
-            match answered {
-                Ok(accepted) => {
-                    return results(pending, accepted, self.options.deduplication.is_some());
-                }
-                Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
-                    wait(attempt).await;
-                }
-                Err(Refusal::TopicMoving)
-                    if Instant::now()
-                        < *move_deadline.get_or_insert_with(|| Instant::now() + MOVE_MAX) =>
-                {
-                    // A long wait must leave attempts for the revision that ends the move.
-                    attempt = attempt.min(limit::PLAN_ATTEMPTS_MAX / 2);
-                    wait(attempt).await;
-                }
-                Err(refusal) => return Err(refusal.into()),
+
+            let has_key = self.options.deduplication.is_some();
+            match outcome {
+                Ok(accepted) => return results(pending, accepted, has_key),
+                Err(refusal) => wait(retries.after_refusal(refusal)?).await,
             }
         }
+    }
+
+    /// Substitutes the output of the admission plugin, which was checked against `route`.
+    fn with_admitted(&self, route: &'a TopicRoute, admitted: Option<&'a Request>) -> Self {
+        admitted.map_or(*self, |request| Self {
+            topic: &route.topic,
+            request,
+            ..*self
+        })
+    }
+
+    /// Asks the router for the plan of each event. An `async fn` would enlarge the future.
+    fn plan(
+        &self,
+        snapshot: Snapshot<'_>,
+    ) -> impl Future<Output = Result<Vec<Plan>, ServiceError>> {
+        let count = self.request.passed.stored.len();
+        let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = count);
+        let events = Arc::clone(&self.request.passed.events);
+        let mut request = self
+            .messaging
+            .plan_request(snapshot.catalog, snapshot.route, events);
+        request.explain = self.explain;
+        request.is_repeat = snapshot.is_repeat;
+        self.messaging.plan(request).instrument(span)
+    }
+
+    async fn commit_arriving_or_ordered(
+        &self,
+        topic: &Topic,
+        proposal: Proposal<Publish>,
+    ) -> PublishResult {
+        let Some(from) = topic.arriving_from() else {
+            return self.propose(topic.group, proposal).await;
+        };
+        self.commit_arriving(from, topic.group, proposal)
+            .instrument(spans::commit(topic.group))
+            .await
     }
 
     /// Commits in the new group of a moving topic, unless a key of the request is still in transit.
     async fn commit_arriving(
         &self,
-        groups: (GroupId, GroupId),
+        from: GroupId,
+        to: GroupId,
         proposal: Proposal<Publish>,
-    ) -> GroupResult<<Publish as Paired>::Outcome> {
+    ) -> PublishResult {
         let (context, publish) = (self.messaging.context, &proposal.command);
         let ids = publish
             .events
@@ -161,29 +183,21 @@ impl Publishing<'_> {
             .filter_map(|it| Some(it.options.once?.key));
         let keys = ids.chain(self.options.deduplication).collect();
         if !context
-            .keys_have_arrived(groups, KeyScope::Topic(publish.topic), keys)
+            .keys_have_arrived(from, to, KeyScope::Topic(publish.topic), keys)
             .await?
         {
             return Ok(Err(Refusal::TopicMoving));
         }
-        self.propose(groups.1, proposal).await
+        self.propose(to, proposal).await
     }
 
-    async fn propose(
-        &self,
-        group: GroupId,
-        proposal: Proposal<Publish>,
-    ) -> GroupResult<<Publish as Paired>::Outcome> {
+    async fn propose(&self, group: GroupId, proposal: Proposal<Publish>) -> PublishResult {
         let context = self.messaging.context;
         match self.origin {
             Some(origin) => {
+                let events = Transferred::Publish(proposal.command);
                 origin
-                    .commit(
-                        context,
-                        group,
-                        (Transferred::Publish(proposal.command), 0..0),
-                        proposal.payloads,
-                    )
+                    .commit(context, group, events, 0..0, proposal.payloads)
                     .await
             }
             None if self.options.is_ordered => {
@@ -194,99 +208,103 @@ impl Publishing<'_> {
         }
     }
 
-    /// Whether the first refusal ends the batch.
+    /// Returns whether the first refusal ends the batch.
     fn is_ordered(&self) -> bool {
         self.origin.is_some() || self.options.is_ordered
     }
 
-    /// The request after the topic's admission plugin has run; `None` if the topic has none. Each
-    /// attempt begins with the events as they came: so one version of the plugin admits an event.
-    async fn admitted(
-        &self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
-        is_repeat: bool,
-    ) -> Result<Option<Request>, ServiceError> {
+    /// Runs the topic's admission plugin; `None` if it has none. Each attempt starts from the
+    /// original events, so that an event passes through only one version of the plugin.
+    async fn admit(&self, snapshot: Snapshot<'_>) -> Result<Option<Request>, ServiceError> {
+        let Snapshot {
+            catalog,
+            route,
+            is_repeat,
+        } = snapshot;
         if !route.topic.settings.config.has_admission() {
             return Ok(None);
         }
         let passed = &self.request.passed;
         let event = |slot: &Slot| match slot {
             Slot::Refused(refused) => Err(refused.clone()),
-            Slot::Passed(at) => Ok(Incoming::of_size(
+            Slot::Passed(at) => Ok(Incoming::with_size(
                 passed.events[*at].clone(),
                 passed.bytes[*at],
             )),
         };
         let events = self.request.slots.iter().map(event).collect();
-        // Boxed: events that meet no such plugin pay nothing for it.
+        // Boxed, so that publishes without an admission plugin have a small future.
         let admitting = self
             .messaging
             .admit_attempt(catalog, route, events, is_repeat);
-        let mut taken = Box::pin(admitting).await?;
+        let mut checked = Box::pin(admitting).await?;
         if self.is_ordered() {
-            keep_order(&mut taken);
+            keep_order(&mut checked);
         }
-        Ok(Some(Request::sort(taken)))
+        Ok(Some(Request::from_checked(checked)))
     }
 
-    /// The refusal of each event, if any. Empty unless the topic has changed since the first check.
-    async fn refusals(
+    /// Checks the events again if the topic has changed since the first check. Returns the refusal
+    /// of each event, if any, or an empty list if the topic is unchanged.
+    async fn recheck(
         &self,
-        catalog: &Catalog,
-        route: &TopicRoute,
+        snapshot: Snapshot<'_>,
     ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
+        let Snapshot { catalog, route, .. } = snapshot;
         if route.topic.settings.version == self.topic.settings.version {
             return Ok(Vec::new());
         }
         self.messaging
-            .refusals(catalog, &route.topic, &self.request.passed)
+            .recheck(catalog, &route.topic, &self.request.passed)
             .await
     }
 
-    /// The events with their plans, ready to be committed.
-    fn planned(
+    /// Builds the command from the plans, leaving out the events that are refused.
+    fn draft(
         &self,
-        catalog: &Catalog,
-        route: &TopicRoute,
+        snapshot: Snapshot<'_>,
         plans: Vec<Plan>,
         refusals: Vec<Option<ServiceError>>,
-    ) -> (Proposal<Publish>, Vec<PendingResult>) {
+    ) -> Draft {
+        let Snapshot { catalog, route, .. } = snapshot;
         let Request { slots, passed } = self.request;
         let mut events = Vec::with_capacity(plans.len());
         let mut payloads = Vec::with_capacity(plans.len());
         let config = &route.topic.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
-        let known = DeduplicationRules::of_topic(config);
-        let headers = passed.events.iter();
-        let headers = headers.enumerate().map(|(at, event)| {
-            (
-                Origin::options(self.origin, at, self.options.of(event, known)),
-                id_crc(&event.id),
-            )
-        });
+        let rules = DeduplicationRules::for_topic(config);
+        let headers = passed
+            .events
+            .iter()
+            .enumerate()
+            .map(|(at, event)| EventHeader {
+                options: Origin::options(self.origin, at, self.options.of(event, rules)),
+                id_crc: id_crc(&event.id),
+            });
         let since = plans.iter().map(|plan| plan.since).max();
         let mut plans = plans.into_iter().zip(headers).zip(&passed.stored);
         let (mut refusals, mut stopped) = (refusals.into_iter(), None);
         let now = self.messaging.context.clock().now();
         let entry = |slot: &Slot| match slot {
             Slot::Refused(refused) => PendingResult {
-                refused: Some(refused.denied.clone()),
+                refused: Some(refused.error.clone()),
                 ..PendingResult::default()
             },
             Slot::Passed(at) => {
-                let ((mut plan, headers), stored) =
-                    plans.next().expect("each that goes on has a plan");
+                let ((mut plan, header), stored) =
+                    plans.next().expect("each checked event has a plan");
                 if let Some(pulls) = Origin::pulls(self.origin) {
                     let deliveries = plan.deliveries.iter_mut();
                     deliveries.for_each(|it| pulls.adapt(*at, &mut it.marks));
                 }
                 let refused = refusals.next().flatten().or_else(|| stopped.clone());
-                let refused = refused.or_else(|| late(catalog, &plan, headers.0.delay_ms_at(now)));
+                let refused = refused.or_else(|| {
+                    late_delivery_error(catalog, &plan, header.options.delay_ms_at(now))
+                });
                 let entry = pending_result(&mut plan, refused);
                 if entry.refused.is_none() {
                     payloads.push(stored.clone());
-                    events.push(routed(plan, headers, &mut payloads));
+                    events.push(to_routed(plan, header, &mut payloads));
                 } else if self.is_ordered() {
                     stopped.clone_from(&entry.refused);
                 }
@@ -306,20 +324,27 @@ impl Publishing<'_> {
                 .map(|key| deduplication(key, window_ms, &pending, self.options.is_ordered)),
             events,
         };
-        (Proposal { command, payloads }, pending)
+        let proposal = Proposal { command, payloads };
+        Draft { proposal, pending }
     }
 }
 
-/// The parts of an event that the command needs beside its plan: its options, and the checksum of
-/// its id.
-type EventHeader = (EventOptions, [u8; 4]);
+/// The parts of an event that the command needs besides its plan.
+pub(crate) struct EventHeader {
+    pub(crate) options: EventOptions,
+    pub(crate) id_crc: [u8; 4],
+}
 
-/// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
-/// over the delay of the event.
-pub(crate) fn late(catalog: &Catalog, plan: &Plan, delay_ms: Option<u64>) -> Option<ServiceError> {
+/// Returns an error if a queue of the plan would drop the event before its delay ends. A delivery's
+/// own delay overrides `delay_ms`.
+pub(crate) fn late_delivery_error(
+    catalog: &Catalog,
+    plan: &Plan,
+    delay_ms: Option<u64>,
+) -> Option<ServiceError> {
     plan.deliveries.iter().find_map(|delivery| {
         let delay_ms = delivery.delay_ms.or(delay_ms)?;
-        outlives(catalog.queue(delivery.queue)?, Some(delay_ms))
+        expiry_error(catalog.queue(delivery.queue)?, Some(delay_ms))
     })
 }
 
@@ -334,11 +359,8 @@ fn pending_result(plan: &mut Plan, refused: Option<ServiceError>) -> PendingResu
 }
 
 /// Converts a plan for the command. Bodies that plugins changed are appended to `payloads`.
-pub(crate) fn routed(
-    plan: Plan,
-    (options, id_crc): EventHeader,
-    payloads: &mut Vec<Bytes>,
-) -> Routed {
+pub(crate) fn to_routed(plan: Plan, header: EventHeader, payloads: &mut Vec<Bytes>) -> Routed {
+    let EventHeader { options, id_crc } = header;
     let routed = Routed {
         payloads: 1 + u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),
         deliveries: plan.deliveries,

@@ -11,7 +11,7 @@ use millrace_model::{DeduplicationKey, Feature};
 use crate::{EventResult, Messaging, Options, ServiceError};
 
 impl Messaging<'_> {
-    /// The options with the digest that a publish to this topic stores.
+    /// Returns the options with the digest that a publish to this topic stores.
     pub(super) fn with_masked_digest(self, topic: &Topic, mut options: Options) -> Options {
         if let Some((key, secret)) = options.deduplication.zip(options.key_secret)
             && topic.settings.config.has_admission()
@@ -23,9 +23,9 @@ impl Messaging<'_> {
         options
     }
 
-    /// The results of an earlier request that stored another form of the same digest, because the
-    /// admission, the shared secret or the format has changed since. `options` are not masked.
-    pub(super) async fn earlier_with_other_mask(
+    /// Finds an earlier request that stored another form of the same digest, because the admission,
+    /// the shared secret or the format has changed since. `options` must not be masked.
+    pub(super) async fn find_earlier_with_other_mask(
         self,
         topic: &Topic,
         options: Options,
@@ -37,7 +37,7 @@ impl Messaging<'_> {
         let mut forms = Vec::from_iter(shared.map(|it| masked(key, secret, &it)));
         forms.push(key);
         for form in forms {
-            match self.earlier_publish(topic, form).await {
+            match self.find_earlier_publish(topic, form).await {
                 Err(error) if is_key_reused(&error) => {}
                 found => return found,
             }

@@ -1,4 +1,4 @@
-//! Hides from the results of a publish what the publisher may not `get`.
+//! Removes the names of resources that the publisher may not `get` from its results.
 
 use millrace_model::Refusal;
 use millrace_model::catalog::Topic;
@@ -9,8 +9,8 @@ use crate::auth::redact::HIDDEN;
 use crate::{Messaging, Principal, Published, ServiceError};
 
 impl Messaging<'_> {
-    /// Removes from the results of a publish the subscriptions that the publisher may not `get`.
-    /// Errors name no queue or subscription to a publisher of another account who may not either.
+    /// Removes the subscriptions that the publisher may not `get` from the explanations. For a
+    /// publisher of another account, also hides such queues and subscriptions in errors.
     #[must_use]
     pub fn redact_published(
         self,
@@ -27,19 +27,19 @@ impl Messaging<'_> {
                 self.auth()
                     .may_get(principal, Resource::Subscription(topic, &it.name))
             });
-            if let Err(denied) = &mut event.result {
-                self.redact_refusal(principal, topic, denied);
+            if let Err(error) = &mut event.result {
+                self.redact_refusal(principal, topic, error);
             }
         }
         published
     }
 
     /// Within one account the names stay: a publisher must be able to report what blocks it.
-    fn redact_refusal(self, principal: Principal, topic: &Topic, denied: &mut ServiceError) {
+    fn redact_refusal(self, principal: Principal, topic: &Topic, error: &mut ServiceError) {
         if self.auth().home(principal) == self.context.account() {
             return;
         }
-        match denied {
+        match error {
             ServiceError::Refused(Refusal::QueueFull(queue)) => {
                 let name = self.context.account().short(queue).into_owned();
                 if !self.auth().may_get(principal, Resource::Queue(&name)) {

@@ -7,26 +7,34 @@ use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{DeduplicationKey, KeyScope, QueueKind, Revision, TopicId};
 
-use crate::messaging::retries::unknown;
+use crate::messaging::retries::to_outcome_unknown;
 use crate::{EventResult, Messaging, ServiceError};
 
-/// Which topics need an early lookup at the newest revision. Finding out visits every subscription.
+/// Caches which topics need an early lookup, since finding out visits every subscription.
 #[derive(Debug, Default)]
-pub(crate) struct EarlyLookups(Mutex<(Revision, BTreeMap<TopicId, bool>)>);
+pub(crate) struct EarlyLookups(Mutex<LookupCache>);
+
+#[derive(Debug, Default)]
+struct LookupCache {
+    revision: Revision,
+    topics: BTreeMap<TopicId, bool>,
+}
 
 impl EarlyLookups {
     fn get(&self, revision: Revision, topic: TopicId, compute: impl FnOnce() -> bool) -> bool {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.0 != revision {
-            *known = (revision, BTreeMap::new());
+        if known.revision != revision {
+            known.revision = revision;
+            known.topics.clear();
         }
-        *known.1.entry(topic).or_insert_with(compute)
+        *known.topics.entry(topic).or_insert_with(compute)
     }
 }
 
 impl Messaging<'_> {
-    /// Whether a retry must be recognized before its plugins run or its command is committed: a
-    /// trial would score it twice, or the first attempt's events may still be between groups.
+    /// Returns whether a retry must be recognized before its plugins run or its command is
+    /// committed. Otherwise a trial would score it twice, or it could succeed while the first
+    /// attempt's events are still between groups.
     pub(super) fn needs_early_lookup(self, topic: &Topic) -> bool {
         if topic.moving.is_some() || !topic.left.is_empty() {
             return true;
@@ -41,20 +49,20 @@ impl Messaging<'_> {
         known.get(catalog.revision, topic.id, compute)
     }
 
-    /// The results of an earlier request with this key, if there was one.
-    pub(super) async fn earlier_publish(
+    /// Returns the results of an earlier request with this key, if there was one.
+    pub(super) async fn find_earlier_publish(
         self,
         topic: &Topic,
         key: DeduplicationKey,
     ) -> Result<Option<Vec<EventResult>>, ServiceError> {
         let scope = KeyScope::Topic(topic.id);
         let mut results = self
-            .earlier_results(topic.group, scope, key, false)
+            .find_earlier_results(topic.group, scope, key, false)
             .await??;
         if results.is_none()
             && let Some(from) = topic.arriving_from()
         {
-            results = self.earlier_results(from, scope, key, false).await??;
+            results = self.find_earlier_results(from, scope, key, false).await??;
         }
         if results.is_some() {
             Box::pin(self.context.await_repeated_publish(topic)).await?;
@@ -62,22 +70,25 @@ impl Messaging<'_> {
         Ok(results)
     }
 
-    /// The same before a refusal, where the local catalog must not predate a move of the topic.
-    pub(super) async fn publish_before_refusal(
+    /// As [`Self::find_earlier_publish`], with a fresh catalog. A refusal is final, so the lookup
+    /// must not miss a move of the topic.
+    pub(super) async fn find_earlier_before_refusal(
         self,
         topic: &Topic,
         key: DeduplicationKey,
     ) -> Result<Option<Vec<EventResult>>, ServiceError> {
-        let catalog = self.context.fresh().await.map_err(unknown)?;
+        let catalog = self.context.fresh().await.map_err(to_outcome_unknown)?;
         let topic = catalog
             .topics
             .get(&topic.name)
             .map_or(topic, |it| &it.topic);
-        self.earlier_publish(topic, key).await.map_err(unknown)
+        self.find_earlier_publish(topic, key)
+            .await
+            .map_err(to_outcome_unknown)
     }
 }
 
-/// Whether a topic's events can meet a trial, or reach a FIFO queue in another group.
+/// Returns whether a topic's events can reach a trial, or a FIFO queue in another group.
 fn has_trial_or_remote_fifo(catalog: &Catalog, first: &Arc<TopicRoute>) -> bool {
     let is_spread = catalog.placement.groups().nth(1).is_some();
     let (mut next, mut seen) = (vec![first], BTreeSet::new());

@@ -1,4 +1,4 @@
-//! The checks of a topic, for the results of admission plugins that are compared.
+//! Applies a topic's checks to the outputs of admission plugins in trials and backtests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ struct Rules {
 }
 
 impl Messaging<'_> {
-    /// The checks that follow a topic's admission plugin.
+    /// Returns the checks that follow a topic's admission plugin.
     pub(crate) fn topic_rules(
         self,
         catalog: &Arc<Catalog>,
@@ -47,18 +47,18 @@ impl Messaging<'_> {
 }
 
 impl TopicRules for Rules {
-    /// An event whose schema cannot be checked now passes: that is not the plugin's fault.
+    /// An event passes if the schema cannot be checked now, since the plugin is not at fault.
     fn refusal(&self, event: Event) -> BoxFuture<'_, Option<Problem>> {
         Box::pin(async move {
             let (messaging, config) = (self.messaging.part(), &self.topic.settings.config);
-            let mut checked = Incoming::new(event).checked_for_topic(config);
+            let mut checked = Incoming::new(event).check_for_topic(config);
             if checked.is_ok() && config.schema_mode == SchemaMode::Reject {
                 let schema = self.schemas.of(&self.catalog, &self.topic);
                 let schema = schema.await.ok()??;
-                let all = messaging.checked(&self.topic, schema, vec![checked]);
+                let all = messaging.check_schemas(&self.topic, schema, vec![checked]);
                 checked = all.await.ok()?.pop()?;
             }
-            let refusal = checked.err()?.denied.told();
+            let refusal = checked.err()?.error.to_declined();
             let pointer = refusal.pointer.unwrap_or_default();
             Some(Problem::new(pointer, &refusal.code, refusal.detail))
         })

@@ -7,8 +7,16 @@ use millrace_model::Decision;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::router::{Explained, Plan};
 
-/// About how many bytes of memory a plan takes.
-pub(crate) fn memory(plan: &Plan) -> usize {
+use super::Request;
+
+/// Estimates the bytes that an attempt adds to its request: the admitted events, and the plans.
+pub(super) fn attempt_bytes(admitted: Option<&Request>, plans: &[Plan]) -> usize {
+    let events = admitted.iter().flat_map(|request| &request.passed.stored);
+    events.map(Bytes::len).sum::<usize>() + plans.iter().map(plan_bytes).sum::<usize>()
+}
+
+/// Estimates the bytes of memory that a plan takes.
+fn plan_bytes(plan: &Plan) -> usize {
     let deliveries = plan.deliveries.capacity() * size_of::<Delivery>();
     let parked = plan.parked.iter().map(parked_bytes);
     let decisions = plan.decisions.iter().map(decision_bytes);

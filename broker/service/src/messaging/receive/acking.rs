@@ -13,9 +13,9 @@ use crate::{Messaging, Principal, ServiceError, SettleAction};
 
 impl Messaging<'_> {
     /// Acknowledges `receipts` as [`Self::settle`] does. With `may_lease`, the same commit leases
-    /// what is ready, if the queue allows that. A caller that gets no messages goes on with
-    /// [`Self::receive`]. If `left` is ready before the commit of a long poll, its leases are
-    /// returned.
+    /// ready messages, if the queue allows that. A caller that gets no messages continues with
+    /// [`Self::receive`]. If the client of a long poll disconnects (`left`) before the commit, the
+    /// leases are returned.
     ///
     /// # Errors
     /// Those of both operations. An invalid or unauthorized request acknowledges nothing.
@@ -34,12 +34,12 @@ impl Messaging<'_> {
                 .await?;
         }
         self.check_receive(name, request).await?;
-        let most = limit::RECEIVE_MESSAGES_MAX;
-        if receipts.len() > most as usize {
+        let max = limit::RECEIVE_MESSAGES_MAX;
+        if receipts.len() > max as usize {
             return Err(ServiceError::problem(
                 "/ack",
                 "batch_too_large",
-                format!("must have at most {most} receipts"),
+                format!("must have at most {max} receipts"),
             ));
         }
         let valid: Option<Vec<_>> = receipts.iter().copied().collect();
@@ -113,7 +113,8 @@ impl Messaging<'_> {
         }
         let mut settle = Settle::all(queue.id, receipts.iter().copied(), how.verb(format));
         settle.is_late = how.is_late();
-        let (receive, wait) = request.of(queue, self.context.nonce());
+        let receive = request.command(queue, self.context.nonce());
+        let wait = request.wait(queue);
         let (outcome, messages) = self
             .context
             .log()

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::Messaging;
 
 impl Messaging<'_> {
-    /// Receives within the limit of the queue: fewer messages, or later.
+    /// Receives within the queue's rate limit, by leasing fewer messages or by waiting.
     pub(super) async fn receive_rate_limited(
         self,
         queue: Arc<Queue>,
@@ -30,14 +30,14 @@ impl Messaging<'_> {
         let messages = self.receive_from(&queue, receive, left).await?;
         reservation.spend(messages.as_ref().map_or(0, Vec::len));
         Ok(messages.map_err(|refusal| match refusal {
-            // The group reports the same to a receive that waited there.
+            // A receive that waited in the group would get the same error.
             Refusal::QueueNotFound(which) if has_waited => Refusal::QueueMoving(which),
             refusal => refusal,
         }))
     }
 
-    /// Whether the limit was set or lowered since `queue` was looked up, and leases that ignored
-    /// the new limit can be returned without counting as a receive.
+    /// Returns whether the limit was set or lowered since `queue` was looked up, and leases that
+    /// ignored the new limit can be returned without counting as a receive.
     pub(super) fn must_follow_new_limit(self, queue: &Queue) -> bool {
         let rate = |queue: &Queue| queue.settings.config.max_received_per_second;
         let present = self.context.known_queue(queue.name.as_str());

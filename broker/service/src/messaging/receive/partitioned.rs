@@ -66,7 +66,7 @@ impl<'a> Messaging<'a> {
             Ok(_) => {}
             Err(_) => self.state.partitions.note_failure(first.group),
         }
-        // Other consumers can be faster every time.
+        // Other consumers may win every race, so the attempts after the deadline are limited.
         let mut late_tries = 0;
         while late_tries <= 2 * queue.partition_count() {
             let leased = match self.ready_partition(&queue, until).await? {
@@ -82,7 +82,8 @@ impl<'a> Messaging<'a> {
         Ok(Ok(Vec::new()))
     }
 
-    /// A partition with entries to lease; `None` if all available ones are empty at `until`.
+    /// Waits for a partition with entries to lease; `None` if all available ones are empty at
+    /// `until`.
     async fn ready_partition(self, queue: &Queue, until: Instant) -> Reply<Option<&Queue>> {
         // One receiver of this node watches, and the others queue behind it.
         let turn = self.state.partitions.turn(queue);
@@ -135,7 +136,7 @@ impl<'a> Messaging<'a> {
         }
     }
 
-    /// Whether the queue has more partitions than when it was looked up.
+    /// Returns whether the queue has more partitions than when it was looked up.
     pub(super) fn was_raised(self, queue: &Queue) -> bool {
         let catalog = self.context.full_catalog();
         catalog

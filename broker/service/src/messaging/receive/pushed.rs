@@ -14,21 +14,22 @@ use super::Share;
 use super::{Leased, ReceiveRequest, Received};
 use crate::SettleAction;
 use crate::context::commit::GroupResult;
-use crate::limits::memory::answer_bytes;
+use crate::limits::memory::response_bytes;
 use crate::limits::memory::shares::Holder;
-use crate::messaging::attempt::without_events;
+use crate::messaging::attempt::to_unread_messages;
 use crate::{Messaging, ServiceError};
 
 impl Messaging<'_> {
-    /// Whether the cluster's format lets a pusher return leases uncounted, and skip messages.
+    /// Returns whether the cluster's format lets a pusher return leases uncounted, and skip
+    /// messages.
     #[must_use]
     pub fn has_uncounted_return(self) -> bool {
         self.context.full_catalog().has(Feature::UncountedReturn)
     }
 
-    /// Leases messages of a queue to push them. With `after`, only those behind that sequence, and
-    /// without a long poll; this needs [`Self::has_uncounted_return`]. Waits as long as the
-    /// queue has used up its share of memory, and holds no lease meanwhile.
+    /// Leases messages of a queue to push them. With `after`, leases only larger sequences and does
+    /// not long-poll; this needs [`Self::has_uncounted_return`]. While the queue has used up its
+    /// share of memory, waits without holding a lease.
     ///
     /// # Errors
     /// As [`Self::receive`].
@@ -57,7 +58,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// Settles `accepted` messages as [`SettleAction::Succeed`], and leases what is ready in the
+    /// Settles `accepted` messages as [`SettleAction::Succeed`], and leases ready messages in the
     /// same commit. After `None`, the caller must settle them itself.
     pub async fn succeed_and_receive(
         self,
@@ -80,7 +81,7 @@ impl Messaging<'_> {
         Some(self.hand_out(leased, Some(share)).await.unwrap_or_default())
     }
 
-    /// Takes the memory for the messages from the queue's share, and returns those that exceed it.
+    /// Charges the messages to the queue's share of memory, and releases those that exceed it.
     async fn fit_share(self, leased: &mut Leased) -> Share {
         let mut share = self.context.responses().shares().open(leased.holder);
         let messages = leased.messages.iter();
@@ -111,11 +112,12 @@ impl Messaging<'_> {
         let leased = self
             .context
             .locate(queue.name.as_str(), |_, queue| async move {
-                let (receive, wait) = request.of(&queue, nonce);
+                let receive = request.command(&queue, nonce);
+                let wait = request.wait(&queue);
                 match after {
-                    // The queue was created again: its own task pushes it.
+                    // The queue was recreated, and the new queue has its own push task.
                     _ if queue.id != id => Ok(Ok(self.leased(&queue, Vec::new()))),
-                    Some(after) => self.lease_after(&queue, receive, (after, wait)).await,
+                    Some(after) => self.lease_after(&queue, receive, after, wait).await,
                     None => self.lease(queue, receive, wait, stays).await,
                 }
             });
@@ -127,7 +129,8 @@ impl Messaging<'_> {
         self,
         queue: &Queue,
         receive: Receive,
-        (after, wait): (u64, Duration),
+        after: u64,
+        wait: Duration,
     ) -> GroupResult<Leased> {
         let until = Instant::now() + wait;
         let reservation = self.state.rates.reserve(queue, receive.max, until).await;
@@ -157,11 +160,11 @@ impl Messaging<'_> {
         }
         Ok(leases.map(|leases| {
             reservation.spend(leases.len());
-            self.leased(queue, without_events(leases))
+            self.leased(queue, to_unread_messages(leases))
         }))
     }
 }
 
 fn bytes(message: &Message) -> usize {
-    answer_bytes(std::iter::once(message.lease.payload))
+    response_bytes(std::iter::once(message.lease.payload))
 }

@@ -21,7 +21,7 @@ use crate::messaging::transfer::Origin;
 
 /// An event that has passed the checks.
 pub(super) struct Item {
-    /// Its position among those events.
+    /// The event's index in the request's checked events.
     at: usize,
     pub(super) options: EventOptions,
     marks: Marks,
@@ -39,7 +39,7 @@ impl Sending<'_> {
         self,
         queue: Arc<Queue>,
     ) -> GroupResult<Vec<EventResult>> {
-        match self.results_before_raise(&queue).await? {
+        match self.find_earlier_before_raise(&queue).await? {
             Ok(None) => {}
             Ok(Some(results)) => return Ok(Ok(results)),
             Err(refusal) => return Ok(Err(refusal)),
@@ -68,7 +68,7 @@ impl Sending<'_> {
         }
         let result = |slot: &Slot| EventResult {
             result: match slot {
-                Slot::Refused(refused) => Err(refused.denied.clone()),
+                Slot::Refused(refused) => Err(refused.error.clone()),
                 Slot::Passed(at) => items[*at].result.clone(),
             },
             explained: Vec::new(),
@@ -77,8 +77,8 @@ impl Sending<'_> {
         Ok(Ok(self.request.slots.iter().map(result).collect()))
     }
 
-    /// The results of a batch that was remembered as a whole while the queue had one partition.
-    pub(super) async fn results_before_raise(
+    /// Finds the results of a batch that was recorded as a whole while the queue had one partition.
+    pub(super) async fn find_earlier_before_raise(
         self,
         queue: &Queue,
     ) -> GroupResult<Option<Vec<EventResult>>> {
@@ -94,11 +94,11 @@ impl Sending<'_> {
             .log()
             .adopted(queue.group, context.revision())
             .await?;
-        let mut results = self.earlier_results(queue, key).await?;
+        let mut results = self.find_earlier_results(queue, key).await?;
         if matches!(results, Ok(None)) {
             results = self
                 .messaging
-                .earlier_results(queue.group, KeyScope::Queue(queue.id), key, false)
+                .find_earlier_results(queue.group, KeyScope::Queue(queue.id), key, false)
                 .await?;
         }
         Ok(results.map(|it| it.filter(|it| it.len() == count)))
@@ -106,7 +106,7 @@ impl Sending<'_> {
 
     pub(super) fn items(self, queue: &Queue) -> Vec<Item> {
         let (config, events) = (&queue.settings.config, &self.request.passed.events);
-        let rules = DeduplicationRules::of_queue(config);
+        let rules = DeduplicationRules::for_queue(config);
         let window_ms = self.options.window_ms.unwrap_or(rules.window_ms);
         let marks = self.marks(config.kind);
         let any = self.messaging.any_partition(queue, &BTreeSet::new());
@@ -116,7 +116,7 @@ impl Sending<'_> {
                 Origin::options(self.origin, at, self.options.of(&events[at], rules)),
                 marks.get(at).copied().unwrap_or_default(),
             );
-            // Each event is remembered by itself, since a raise changes how a batch is split.
+            // Each event gets its own key, since a raise changes how a batch is split.
             let request_key = self
                 .options
                 .deduplication
@@ -217,8 +217,8 @@ impl Sending<'_> {
             let (context, group) = (self.messaging.context, partition.group);
             Ok::<_, ServiceError>(match self.origin {
                 Some(origin) => {
-                    let events = (Transferred::Send(command), indexes.into_iter());
-                    Box::pin(origin.commit(context, group, events, payloads)).await??
+                    let (events, indexes) = (Transferred::Send(command), indexes.into_iter());
+                    Box::pin(origin.commit(context, group, events, indexes, payloads)).await??
                 }
                 None => {
                     context

@@ -15,12 +15,12 @@ use crate::context::locate::moving;
 use crate::messaging::publish::{Request, Slot};
 use crate::{EventResult, Incoming, Messaging, Options, Refused, ServiceError};
 
-/// A partitioned queue remembers each event by itself. If it knows none of the first few, the
-/// request counts as new, so that a refusal stays cheap.
+/// A partitioned queue records a key for each event. If it has none for this many leading events,
+/// the request counts as new, so that a refusal stays cheap.
 const PROBED_EVENTS: usize = 4;
 
-/// Whether the request may be a retry to a partitioned queue whose limits have changed since the
-/// first attempt. Other queues remember a request as a whole.
+/// Returns whether the request may be a retry to a partitioned queue whose limits have changed
+/// since the first attempt. Other queues record a request as a whole.
 pub(super) fn may_meet_new_limits(queue: &Queue, options: Options, now: Timestamp) -> bool {
     let own_ms = queue.settings.config.deduplication_seconds * 1_000;
     let window_ms = options.window_ms.unwrap_or(own_ms);
@@ -29,11 +29,13 @@ pub(super) fn may_meet_new_limits(queue: &Queue, options: Options, now: Timestam
         && now < queue.settings.updated_at.plus_ms(window_ms)
 }
 
-/// The positions of the events that the queue's limits refuse now, but that it has stored before.
-pub(super) async fn stored_before(
+/// Returns the indexes of the events that an earlier attempt stored, but that the queue's limits
+/// refuse now.
+pub(super) async fn find_stored_events(
     messaging: Messaging<'_>,
     queue: &Queue,
-    (events, options): (&[Result<Incoming, Refused>], Options),
+    events: &[Result<Incoming, Refused>],
+    options: Options,
     is_refused: &(dyn Fn(&Incoming) -> bool + Sync),
 ) -> Result<BTreeSet<usize>, ServiceError> {
     let refused = (0..events.len()).filter(|at| events[*at].as_ref().is_ok_and(is_refused));
@@ -41,8 +43,8 @@ pub(super) async fn stored_before(
     if refused.is_empty() {
         return Ok(stored);
     }
-    let unlimited = events.iter().map(|it| it.clone()?.taken(usize::MAX));
-    let request = Request::sort(unlimited.collect());
+    let unlimited = events.iter().map(|it| it.clone()?.check_size(usize::MAX));
+    let request = Request::from_checked(unlimited.collect());
     let sending = Sending {
         messaging,
         request: &request,
@@ -56,7 +58,12 @@ pub(super) async fn stored_before(
         Slot::Refused(_) => None,
     };
     for chunk in Vec::from_iter(refused.iter().filter_map(item)).chunks(64) {
-        let found = try_join_all(chunk.iter().map(|(_, it)| sending.recall_one(queue, it))).await?;
+        let found = try_join_all(
+            chunk
+                .iter()
+                .map(|(_, it)| sending.find_earlier_event(queue, it)),
+        )
+        .await?;
         stored.extend(
             chunk
                 .iter()
@@ -68,19 +75,22 @@ pub(super) async fn stored_before(
 }
 
 impl Sending<'_> {
-    /// Events that an earlier attempt has not stored in a partitioned queue get `refusal`. Without
-    /// one, such a queue is not asked, since its commands recognize each event.
-    pub(super) async fn recall(
+    /// Returns the results of an earlier send with this key, if there was one.
+    ///
+    /// In a partitioned queue, events that the earlier attempt did not store get `refusal`. Without
+    /// a `refusal`, the events are not looked up one by one, since the commands recognize each of
+    /// them.
+    pub(super) async fn find_earlier_send(
         self,
         queue: Arc<Queue>,
         key: DeduplicationKey,
         refusal: Option<&ServiceError>,
     ) -> GroupResult<Option<Vec<EventResult>>> {
         if !queue.is_partitioned() {
-            return self.recorded(&queue, key).await;
+            return self.find_earlier_in_queue(&queue, key).await;
         }
-        match (self.results_before_raise(&queue).await?, refusal) {
-            (Ok(None), Some(refusal)) => match self.recall_each(&queue, refusal).await {
+        match (self.find_earlier_before_raise(&queue).await?, refusal) {
+            (Ok(None), Some(refusal)) => match self.find_earlier_events(&queue, refusal).await {
                 // A group may not have adopted a new partition yet.
                 Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
                     Ok(Err(moving(queue.name.as_str())))
@@ -91,8 +101,8 @@ impl Sending<'_> {
         }
     }
 
-    /// The record of the key in the queue's group, or in the one that it is leaving.
-    pub(super) async fn recorded(
+    /// Looks up the key in the group that the queue is leaving, and then in its current group.
+    pub(super) async fn find_earlier_in_queue(
         self,
         queue: &Queue,
         key: DeduplicationKey,
@@ -100,18 +110,18 @@ impl Sending<'_> {
         let (messaging, scope) = (self.messaging, KeyScope::Queue(queue.id));
         if let Some(moving) = queue.moving.filter(|it| it.leaves) {
             let left = messaging
-                .earlier_results(moving.from, scope, key, true)
+                .find_earlier_results(moving.from, scope, key, true)
                 .await?;
             if !matches!(left, Ok(None)) {
                 return Ok(left);
             }
         }
         messaging
-            .earlier_results(queue.group, scope, key, false)
+            .find_earlier_results(queue.group, scope, key, false)
             .await
     }
 
-    async fn recall_each(
+    async fn find_earlier_events(
         self,
         queue: &Queue,
         refusal: &ServiceError,
@@ -119,14 +129,16 @@ impl Sending<'_> {
         let (items, mut found) = (self.items(queue), Vec::new());
         let (first, rest) = items.split_at(items.len().min(PROBED_EVENTS));
         for items in [first].into_iter().chain(rest.chunks(64)) {
-            found.extend(try_join_all(items.iter().map(|it| self.recall_one(queue, it))).await?);
+            found.extend(
+                try_join_all(items.iter().map(|it| self.find_earlier_event(queue, it))).await?,
+            );
             if found.iter().all(Option::is_none) {
                 return Ok(None);
             }
         }
         let result = |slot: &Slot| EventResult {
             result: match slot {
-                Slot::Refused(refused) => Err(refused.denied.clone()),
+                Slot::Refused(refused) => Err(refused.error.clone()),
                 Slot::Passed(at) => found[*at].ok_or_else(|| refusal.clone()),
             },
             explained: Vec::new(),
@@ -135,7 +147,7 @@ impl Sending<'_> {
         Ok(Some(self.request.slots.iter().map(result).collect()))
     }
 
-    async fn recall_one(
+    async fn find_earlier_event(
         self,
         queue: &Queue,
         item: &Item,
@@ -149,7 +161,10 @@ impl Sending<'_> {
             .raised_from
             .map_or(first + 1, |_| queue.partition_count());
         for index in first..end {
-            if let Some(results) = self.recorded(queue.partition(index), once.key).await?? {
+            if let Some(results) = self
+                .find_earlier_in_queue(queue.partition(index), once.key)
+                .await??
+            {
                 let accepted = results.into_iter().find_map(|it| it.result.ok());
                 let is_duplicate = !item.has_request_key;
                 return Ok(accepted.map(|it| Accepted { is_duplicate, ..it }));

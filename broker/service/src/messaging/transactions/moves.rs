@@ -10,8 +10,8 @@ use super::{KIND, TransactionData};
 use crate::{Messaging, PeekRequest, Principal, ServiceError};
 
 impl Messaging<'_> {
-    /// Refuses to take a queue away from `group` while it has an open transaction that can be
-    /// committed only there. Needs the service of all accounts.
+    /// Refuses to move a queue out of `group` while it has an open transaction that can be
+    /// committed only there. Needs an unscoped context.
     ///
     /// # Errors
     /// `groups_differ`, or the error of a peek.
@@ -50,8 +50,8 @@ impl Messaging<'_> {
     }
 }
 
-/// The queue with `transactions` that moves together with `queue`, if any. Such a queue has no
-/// dead-letter queue, so it is the last one in the chain.
+/// Returns the queue with `transactions` that moves together with `queue`, if any. Such a queue has
+/// no dead-letter queue, so it is the last one in the chain.
 pub(crate) fn transaction_queue<'a>(catalog: &'a Catalog, queue: &'a Queue) -> Option<&'a Queue> {
     let chain = std::iter::successors(Some(queue), |queue| {
         let dead_letter = queue.settings.config.dead_letter.as_ref()?;
@@ -61,7 +61,7 @@ pub(crate) fn transaction_queue<'a>(catalog: &'a Catalog, queue: &'a Queue) -> O
     chain.find(|queue| queue.settings.config.transactions.is_some())
 }
 
-/// Whether `holder` is a transaction with topics, all of which are in `group`.
+/// Returns whether `holder` is a transaction with topics, all of which are in `group`.
 fn is_bound_to(catalog: &Catalog, queue: &Queue, holder: &Event, group: GroupId) -> bool {
     if holder.kind != KIND {
         return false;

@@ -13,21 +13,21 @@ use millrace_model::config::topic::SchemaMode;
 use millrace_model::{Data, Event, Refusal, Timestamp, limit};
 use serde_json::value::RawValue;
 
-use super::{KIND, TransactionData, TransactionEvent, checked, groups_differ};
+use super::{KIND, TransactionData, TransactionEvent, check_for_destination, groups_differ};
 use crate::base::lookup;
 
-use crate::messaging::event::outlives;
+use crate::messaging::event::expiry_error;
 use crate::{IdempotencyKey, Incoming, Messaging, Options, Principal, ServiceError};
 
 /// How often one idempotency key prepares again after a rollback. Further prepares ignore the key.
 const PREPARES_PER_KEY_MAX: u64 = 16;
 
-/// A transaction that waits.
+/// An open transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Prepared {
     /// Its sequence in the queue.
     pub sequence: u64,
-    /// When it can be received, if nobody decides before.
+    /// When the transaction becomes receivable, unless it is committed or rolled back before.
     pub first_query_at: Timestamp,
 }
 
@@ -55,8 +55,8 @@ impl Messaging<'_> {
     ) -> Result<Prepared, ServiceError> {
         let queue = self.queue_for_events(principal, queue).await?;
         let rules = queue.settings.config.transactions.ok_or_else(not_enabled)?;
-        let most = limit::TRANSACTION_EVENTS_MAX as u64;
-        ServiceError::check_range("/messages", messages.len() as u64, 1, most)?;
+        let max = limit::TRANSACTION_EVENTS_MAX as u64;
+        ServiceError::check_range("/messages", messages.len() as u64, 1, max)?;
         for (to, _) in &messages {
             self.auth().authorize_for(principal, to.as_ref()).await?;
         }
@@ -68,7 +68,7 @@ impl Messaging<'_> {
         };
         let keys = key.into_iter();
         for key in keys.flat_map(|key| (0..PREPARES_PER_KEY_MAX).map(move |it| key.step(it))) {
-            // Also after a refusal: an earlier attempt may have passed the checks.
+            // Try even if the checks failed, since an earlier attempt may have passed them.
             let sequence = self.store(&queue, draft.clone(), delay_ms, Some(key));
             let sequence = sequence.await?;
             if let Some(at) = self.prepared_at(queue.name.as_str(), sequence).await {
@@ -92,7 +92,7 @@ impl Messaging<'_> {
             if let Destination::Topic(name) = &to {
                 topics.push(Arc::clone(lookup::topic(&catalog, name.as_str())?));
             }
-            let stored = self.acceptable(&catalog, &to, incoming).await;
+            let stored = self.check_event(&catalog, &to, incoming).await;
             let stored = stored.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
             let text = String::from_utf8(stored.to_vec()).ok();
             let event = text.and_then(|text| RawValue::from_string(text).ok());
@@ -103,25 +103,25 @@ impl Messaging<'_> {
             check_groups(&topics, home)?;
         }
         check_capacity(&catalog, home, &held)?;
-        let holder = holder(queue, &held)?;
+        let holder = holder_event(queue, &held)?;
         Ok(Draft { holder, topics })
     }
 
-    /// The stored form of an event, unless a commit would refuse the event now.
-    async fn acceptable(
+    /// Returns the stored form of an event, or the error that a commit would give now.
+    async fn check_event(
         self,
         catalog: &Arc<Catalog>,
         to: &Destination,
         incoming: Incoming,
     ) -> Result<Bytes, ServiceError> {
-        let taken = checked(catalog, to, incoming)?;
-        let delay_ms = taken.event.deliver_at();
+        let checked = check_for_destination(catalog, to, incoming)?;
+        let delay_ms = checked.event.deliver_at();
         let delay_ms = delay_ms.map(|at| at.since(self.context.clock().now()));
         let name = match to {
             Destination::Topic(name) => name,
             Destination::Queue(name) => {
-                let late = outlives(lookup::queue(catalog, name.as_str())?, delay_ms);
-                return late.map_or(Ok(taken.stored), Err);
+                let late = expiry_error(lookup::queue(catalog, name.as_str())?, delay_ms);
+                return late.map_or(Ok(checked.stored), Err);
             }
         };
         let route = lookup::topic(catalog, name.as_str())?;
@@ -144,7 +144,7 @@ impl Messaging<'_> {
         }
         if config.has_admission() {
             // The rules of the topic apply to the event that the plugin returns.
-            return Ok(taken.stored);
+            return Ok(checked.stored);
         }
         let may_be_late = delay_ms.is_some_and(|delay_ms| {
             let whole = self.context.full_catalog();
@@ -154,17 +154,17 @@ impl Messaging<'_> {
         if may_be_late {
             // Only a plan says which queues get the event. Plans count in the metrics of
             // subscriptions, so no other event gets one before its commit.
-            self.to_topic(catalog, name, taken.event).await?;
+            self.plan_for_topic(catalog, name, checked.event).await?;
         } else if config.schema_mode == SchemaMode::Warn {
             // A warning is counted once, at the commit.
-            let checked = Incoming::new(taken.event).checked_for_topic(config);
-            checked.map_err(|refused| refused.denied)?;
+            let result = Incoming::new(checked.event).check_for_topic(config);
+            result.map_err(|refused| refused.error)?;
         } else {
-            let events = vec![Ok(Incoming::new(taken.event))];
-            let checked = self.admit_events(catalog, route, events).await?.remove(0);
-            checked.map_err(|refused| refused.denied)?;
+            let events = vec![Ok(Incoming::new(checked.event))];
+            let result = self.admit_events(catalog, route, events).await?.remove(0);
+            result.map_err(|refused| refused.error)?;
         }
-        Ok(taken.stored)
+        Ok(checked.stored)
     }
 
     /// Sends a transaction to its queue, and returns its sequence.
@@ -177,7 +177,7 @@ impl Messaging<'_> {
     ) -> Result<u64, ServiceError> {
         let (event, topics) = match draft {
             Ok(Draft { holder, topics }) => (Ok(Incoming::new(holder)), topics),
-            Err(denied) => (Err(denied.into()), Vec::new()),
+            Err(error) => (Err(error.into()), Vec::new()),
         };
         let options = Options {
             deduplication: key.map(IdempotencyKey::digests),
@@ -187,20 +187,20 @@ impl Messaging<'_> {
         // The queue may begin to move between two attempts.
         let check = |queue: &Queue| check_groups(&topics, queue);
         let sent = self
-            .send_if(queue, vec![event], (options, None), &check)
+            .send_if(queue, vec![event], options, None, &check)
             .await?;
         let result = sent.events().next().map(|(_, event)| event.result.clone());
         let accepted = result.ok_or_else(|| ServiceError::bug("a send has a result"))??;
         Ok(accepted.sequence)
     }
 
-    /// When a transaction was prepared, or the present time if that is not known any more. `None`
-    /// if it was rolled back: a producer that prepares it again wants to commit it.
+    /// Returns when a transaction was prepared, or the current time if that is no longer known.
+    /// Returns `None` if it was rolled back, so that the caller prepares a new one.
     async fn prepared_at(self, queue: &str, sequence: u64) -> Option<Timestamp> {
         if let Ok(Some(entry)) = self.entry(queue, sequence).await {
             return Some(entry.enqueued_at);
         }
-        match self.ended(queue, sequence, true).await {
+        match self.ended_transaction(queue, sequence, true).await {
             Err(ServiceError::Refused(Refusal::TransactionClosed(_))) => None,
             _ => Some(self.context.clock().now()),
         }
@@ -231,8 +231,8 @@ fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceE
     Ok(())
 }
 
-/// Refuses more events for a queue than it holds when it is empty. A queue in another group takes
-/// them all the same.
+/// Refuses more events for a queue than it can hold when empty. Queues in other groups are exempt,
+/// because deliveries from another group cannot be refused.
 fn check_capacity(
     catalog: &Catalog,
     home: &Queue,
@@ -247,18 +247,18 @@ fn check_capacity(
         let refuses = config.overflow == Overflow::Refuse
             && queue.partitions().any(|it| it.target() == home.target());
         // All of them may go to one partition.
-        let most = config
+        let max = config
             .max_entries
             .map(|it| it.div_ceil(queue.partition_count().into()));
         let count = messages.iter().filter(|(other, _)| other == to).count() as u64;
-        if let Some(most) = most.filter(|most| refuses && count > *most) {
+        if let Some(max) = max.filter(|max| refuses && count > *max) {
             let each = if queue.is_partitioned() {
                 " per partition"
             } else {
                 ""
             };
             let detail = format!(
-                "{count} events are routed to queue {name}, which holds at most {most}{each}: \
+                "{count} events are routed to queue {name}, which holds at most {max}{each}: \
                  raise its `max_entries`"
             );
             return Err(ServiceError::problem("/messages", "out_of_range", detail));
@@ -273,8 +273,11 @@ fn not_enabled() -> ServiceError {
     ServiceError::problem("", "no_transactions", detail)
 }
 
-/// The event that holds a transaction in its queue.
-fn holder(queue: &Queue, messages: &[(Destination, Box<RawValue>)]) -> Result<Event, ServiceError> {
+/// Builds the event that holds a transaction in its queue.
+fn holder_event(
+    queue: &Queue,
+    messages: &[(Destination, Box<RawValue>)],
+) -> Result<Event, ServiceError> {
     let messages = messages.iter().map(|(to, event)| TransactionEvent {
         to: to.clone(),
         event,

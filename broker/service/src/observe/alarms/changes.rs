@@ -141,9 +141,10 @@ mod tests {
         let (mut firing, mut said) = (Firing::new(), Vec::new());
         for (minute, (value, is_silenced)) in (1_u64..).zip(steps) {
             let mut changes = Changes::new(&config, Timestamp(minute * 60_000), &firing);
-            let verdict = match *value > 0.0 {
-                true => Verdict::Fires(*value),
-                false => Verdict::Rests(0.0),
+            let verdict = if *value > 0.0 {
+                Verdict::Fires(*value)
+            } else {
+                Verdict::Rests(0.0)
             };
             changes.note("q", firing.get("q"), verdict, || *is_silenced);
             let news;

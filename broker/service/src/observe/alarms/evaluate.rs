@@ -51,7 +51,7 @@ async fn run(observe: OwnedPart<ObserveState>, task: Task) {
             let most = shares.of(&alarm.name);
             if !is_idle(alarm, most, &catalog) {
                 observe
-                    .evaluate_if_due((alarm, most), &catalog, &mut done)
+                    .evaluate_if_due(alarm, most, &catalog, &mut done)
                     .await;
             }
         }
@@ -70,7 +70,8 @@ impl Observe<'_> {
     /// Evaluates an alarm if a period has ended since its last evaluation.
     async fn evaluate_if_due(
         self,
-        (alarm, most): (&Arc<Alarm>, usize),
+        alarm: &Arc<Alarm>,
+        most: usize,
         catalog: &Arc<Catalog>,
         done: &mut BTreeMap<Name, (Revision, u64)>,
     ) {
@@ -82,7 +83,7 @@ impl Observe<'_> {
         if done.get(&alarm.name) == Some(&mark) {
             return;
         }
-        match self.evaluate_and_record((alarm, most), catalog, end).await {
+        match self.evaluate_and_record(alarm, most, catalog, end).await {
             Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
             // Tried again in a second: the sample is late, or there is no majority.
             Ok(false) | Err(ServiceError::Unavailable(_)) => {}
@@ -97,7 +98,8 @@ impl Observe<'_> {
     /// enough of it yet, and may soon.
     async fn evaluate_and_record(
         self,
-        (alarm, most): (&Arc<Alarm>, usize),
+        alarm: &Arc<Alarm>,
+        most: usize,
         catalog: &Arc<Catalog>,
         end: u64,
     ) -> Result<bool, ServiceError> {
@@ -105,9 +107,8 @@ impl Observe<'_> {
         let account = alarm.name.account().unwrap_or_default();
         let (owned, alarm, catalog) = (self.owned(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
-        let evaluation = tokio::task::spawn_blocking(move || {
-            owned.part().evaluate((&alarm, most), &catalog, end)
-        });
+        let evaluation =
+            tokio::task::spawn_blocking(move || owned.part().evaluate(&alarm, most, &catalog, end));
         let Some(mut note) = evaluation
             .await
             .map_err(|_| ServiceError::bug("an alarm evaluation panicked"))?
@@ -130,9 +131,10 @@ impl Observe<'_> {
 
     /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.
     async fn diagnose_all(self, account: Account, note: &mut AlarmEvaluation) {
-        let context = match account.is_default() {
-            true => self.context.clone(),
-            false => self.context.within(account),
+        let context = if account.is_default() {
+            self.context.clone()
+        } else {
+            self.context.within(account)
         };
         let observe = self.with(&context);
         let told = note.news.iter_mut();
@@ -154,7 +156,8 @@ impl Observe<'_> {
     /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
     fn evaluate(
         self,
-        (alarm, most): (&Alarm, usize),
+        alarm: &Alarm,
+        most: usize,
         catalog: &Catalog,
         end: u64,
     ) -> Option<AlarmEvaluation> {
@@ -170,8 +173,8 @@ impl Observe<'_> {
             if !view.knows(end) {
                 return None;
             }
-            let things = Targets::of(alarm.name.account().unwrap_or_default(), catalog);
-            for object in view::watched(self, (config, most), &things) {
+            let targets = Targets::of(alarm.name.account().unwrap_or_default(), catalog);
+            for object in view::watched(self, config, most, &targets) {
                 let fired = before.remove(&object.name);
                 let verdict = view.verdict(&object, end, fired.is_some());
                 changes.note(&object.name, fired.as_ref(), verdict, || {

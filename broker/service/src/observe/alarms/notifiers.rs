@@ -78,7 +78,7 @@ impl Observe<'_> {
             .await?;
         let missing = || lookup::missing("notifier", name, Refusal::NotifierNotFound);
         let name = Name::new(name).map_err(|_| missing())?;
-        let number = self.note_telling(CatalogCommand::TestNotifier { name });
+        let number = self.commit_notifier_progress(CatalogCommand::TestNotifier { name });
         let number = number.await?;
         let ended = async {
             loop {
@@ -127,9 +127,10 @@ impl Observe<'_> {
             (beat > before.0 / every).then(|| (notifier.name.clone(), beat))
         });
         let due: Vec<_> = due.collect();
-        match due.is_empty() || self.context.leadership().leads_catalog() {
-            true => due,
-            false => Vec::new(),
+        if due.is_empty() || self.context.leadership().leads_catalog() {
+            due
+        } else {
+            Vec::new()
         }
     }
 
@@ -156,7 +157,7 @@ impl Observe<'_> {
     ///
     /// # Errors
     /// An availability error: then the notifier is told again.
-    pub async fn end_telling(
+    pub async fn end_notification(
         self,
         record: u64,
         notifier: &Name,
@@ -167,10 +168,10 @@ impl Observe<'_> {
             notifier: notifier.clone(),
             failure,
         };
-        self.note_telling(command).await.map(|_| ())
+        self.commit_notifier_progress(command).await.map(|_| ())
     }
 
-    async fn note_telling(self, command: CatalogCommand) -> Result<u64, ServiceError> {
+    async fn commit_notifier_progress(self, command: CatalogCommand) -> Result<u64, ServiceError> {
         let proposal = Proposal::bare(Command::from(command));
         let read = |outcome| match outcome {
             Outcome::AlarmNoted(number) => Some(number),

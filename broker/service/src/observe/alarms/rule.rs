@@ -58,7 +58,7 @@ impl Periods {
 
 /// The verdict on an object for the period that ends at `end`. It depends on whether the alarm
 /// fires for the object already.
-pub(super) fn look(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool) -> Verdict {
+pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool) -> Verdict {
     let periods = Periods::of(rule, line);
     let holds = |value, threshold: &Number| {
         let threshold = threshold.as_f64().unwrap_or(f64::NAN);
@@ -69,9 +69,10 @@ pub(super) fn look(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool) -
     };
     if is_firing {
         let clear = rule.clear_threshold.as_ref().unwrap_or(&rule.threshold);
-        return match holds(value, clear) {
-            true => Verdict::Fires(value),
-            false => Verdict::Rests(value),
+        return if holds(value, clear) {
+            Verdict::Fires(value)
+        } else {
+            Verdict::Rests(value)
         };
     }
     let mut earlier = (1..periods.consecutive).map(|ago| {
@@ -97,7 +98,7 @@ pub(super) fn episodes(rule: &AlarmConfig, line: &Line, now: u64) -> Vec<Episode
     let begin = line.from.next_multiple_of(seconds) + seconds * consecutive;
     for end in (begin..=now).step_by(usize::try_from(seconds).unwrap_or(usize::MAX)) {
         let present = found.last_mut().filter(|it| it.until.is_none());
-        match (look(rule, line, end, present.is_some()), present) {
+        match (verdict(rule, line, end, present.is_some()), present) {
             (Verdict::Fires(value), Some(episode))
                 if rule.comparison.holds(value, episode.peak) =>
             {

@@ -150,7 +150,7 @@ impl Observe<'_> {
                     found: BTreeMap::new(),
                 };
                 let most = shares.of(&alarm.name.full(account));
-                observe.add_states((alarm, most), &catalog, &mut page);
+                observe.add_states(alarm, most, &catalog, &mut page);
                 page.found.into_values()
             });
             AlarmStates {
@@ -163,12 +163,7 @@ impl Observe<'_> {
     }
 
     /// Adds the states of an alarm to a page.
-    fn add_states(
-        self,
-        (alarm, most): (&Arc<Alarm>, usize),
-        catalog: &Catalog,
-        page: &mut Page<'_>,
-    ) {
+    fn add_states(self, alarm: &Arc<Alarm>, most: usize, catalog: &Catalog, page: &mut Page<'_>) {
         let config = &alarm.settings.config;
         self.add_firing(alarm, catalog, page);
         // Without further periods, whatever holds fires.
@@ -178,7 +173,7 @@ impl Observe<'_> {
             Some(AlarmState::Pending) | None => config.consecutive == 1,
         };
         if config.enabled && !is_known {
-            self.add_quiet((alarm, most), catalog, page);
+            self.add_quiet(alarm, most, catalog, page);
         }
     }
 
@@ -201,19 +196,14 @@ impl Observe<'_> {
     }
 
     /// Adds the objects for which an alarm does not fire.
-    fn add_quiet(
-        self,
-        (alarm, most): (&Arc<Alarm>, usize),
-        catalog: &Catalog,
-        page: &mut Page<'_>,
-    ) {
+    fn add_quiet(self, alarm: &Arc<Alarm>, most: usize, catalog: &Catalog, page: &mut Page<'_>) {
         let config = &alarm.settings.config;
         let end = last_period(config.period_seconds, self.context.clock().now());
         let view = View::at(self, config, end);
         let standing = catalog.standing.get(&alarm.name);
         let fires = |name: &str| standing.is_some_and(|it| it.firing.contains_key(name));
-        let things = Targets::seen(catalog, self.context.account());
-        let objects = view::watched(self, (config, most), &things);
+        let targets = Targets::seen(catalog, self.context.account());
+        let objects = view::watched(self, config, most, &targets);
         let states = objects.filter(|it| !fires(&it.name)).map(|object| {
             let (state, value) = match view.verdict(&object, end, false) {
                 Verdict::Fires(value) | Verdict::Pending(value) => {

@@ -33,9 +33,10 @@ impl<'t> Targets<'t> {
         Self {
             catalog: whole,
             account,
-            first: match account.is_default() {
-                true => String::new(),
-                false => format!("{account}:"),
+            first: if account.is_default() {
+                String::new()
+            } else {
+                format!("{account}:")
             },
         }
     }

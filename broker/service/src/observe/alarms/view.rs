@@ -51,36 +51,37 @@ fn topics_of(names: &str) -> &str {
 /// there may be a million.
 pub(super) fn watched<'w>(
     observe: Observe<'w>,
-    (config, most): (&'w AlarmConfig, usize),
-    things: &'w Targets<'w>,
+    config: &'w AlarmConfig,
+    most: usize,
+    targets: &'w Targets<'w>,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
     let objects = match config.object() {
         Some(Kind::Queue) => {
             let is_whole = config.dead_letter_queues || config.only().is_some();
-            let left_out = (!is_whole).then(|| things.dead_letter_queues());
+            let left_out = (!is_whole).then(|| targets.dead_letter_queues());
             let mut left_out = left_out.unwrap_or_default();
             if config.metric == "queue.unattended_seconds" {
                 // Their consumers get nothing, however many there are.
-                left_out.extend(things.paused_queues());
+                left_out.extend(targets.paused_queues());
             }
-            let queues = things.queues().take(most);
+            let queues = targets.queues().take(most);
             let queues = queues.filter(move |(name, _)| !left_out.contains(name));
-            those(config, queues)
+            watched_objects(config, queues)
         }
-        Some(Kind::Link) => those(config, things.links().take(most)),
-        Some(Kind::Topic) => those(config, things.topics().take(most)),
-        Some(Kind::Subscription) => those(config, things.subscriptions().take(most)),
-        Some(Kind::Plugin) => those(config, things.plugins().take(most)),
+        Some(Kind::Link) => watched_objects(config, targets.links().take(most)),
+        Some(Kind::Topic) => watched_objects(config, targets.topics().take(most)),
+        Some(Kind::Subscription) => watched_objects(config, targets.subscriptions().take(most)),
+        Some(Kind::Plugin) => watched_objects(config, targets.plugins().take(most)),
         Some(Kind::Group) => {
             let groups = observe.groups();
-            those(
+            watched_objects(
                 config,
                 groups.map(|id| (id.to_string(), StatsKey::Group(id))),
             )
         }
         Some(Kind::Node) => {
             let nodes = observe.nodes().into_iter();
-            those(config, nodes.map(|id| (id.to_string(), StatsKey::Node(id))))
+            watched_objects(config, nodes.map(|id| (id.to_string(), StatsKey::Node(id))))
         }
         None => return Box::new(std::iter::empty()),
     };
@@ -98,7 +99,7 @@ pub(super) fn watched<'w>(
 }
 
 /// The things that an alarm watches.
-fn those<'w, N: AsRef<str> + 'w>(
+fn watched_objects<'w, N: AsRef<str> + 'w>(
     config: &'w AlarmConfig,
     all: impl Iterator<Item = (N, StatsKey)> + 'w,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
@@ -123,7 +124,8 @@ impl<'v> View<'v> {
     pub(super) fn new(
         observe: Observe<'v>,
         config: &'v AlarmConfig,
-        (from, until): (u64, u64),
+        from: u64,
+        until: u64,
     ) -> Self {
         let is_whole = matches!(
             config.statistic(),
@@ -153,7 +155,7 @@ impl<'v> View<'v> {
     /// What can be seen at the end of a period.
     pub(super) fn at(observe: Observe<'v>, config: &'v AlarmConfig, end: u64) -> Self {
         let span = config.period_seconds * (config.consecutive + 1);
-        Self::new(observe, config, (end.saturating_sub(span), end))
+        Self::new(observe, config, end.saturating_sub(span), end)
     }
 
     /// Whether this node knows what was at a time.
@@ -169,7 +171,7 @@ impl<'v> View<'v> {
     /// The verdict on an object for the period that ends at `end`.
     pub(super) fn verdict(&self, object: &Object, end: u64, is_firing: bool) -> Verdict {
         match (self.line(object), self.config.missing) {
-            (Some(line), _) => rule::look(self.config, &line, end, is_firing),
+            (Some(line), _) => rule::verdict(self.config, &line, end, is_firing),
             (None, Missing::Fire) => Verdict::Fires(0.0),
             (None, Missing::Clear) => Verdict::Rests(0.0),
         }

@@ -8,7 +8,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, Name};
 
-use super::attention::{EXAMINED_MAX, Examined, Scope};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -17,7 +17,7 @@ const FIX: &str = "End this subscription with the same stages, or give its own t
                    admission.";
 
 impl Observe<'_> {
-    pub(super) fn examine_admissions(self, scope: Scope<'_>) -> Examined {
+    pub(super) fn examine_admissions(self, scope: Scope<'_>) -> ExaminedFindings {
         let may_get = |resource| self.auth().may_get(scope.principal, resource);
         let routes = scope.catalog.topics.values();
         let all = routes.flat_map(|it| it.subscriptions.values().map(move |one| (&it.topic, one)));

@@ -5,7 +5,7 @@ use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severit
 use millrace_model::observe::metric::Object;
 use millrace_model::{Account, limit};
 
-use super::attention::{EXAMINED_MAX, Examined, WAIT_MAX};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
 use super::findings::finding;
 use crate::observe::alarms::{AlarmState, AlarmStatesQuery, AlarmView};
 use crate::{Observe, Principal};
@@ -22,7 +22,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         known: &[ResourceFinding],
-    ) -> Examined {
+    ) -> ExaminedFindings {
         let wanted = AlarmStatesQuery {
             alarm: None,
             state: Some(AlarmState::Firing),
@@ -33,7 +33,7 @@ impl Observe<'_> {
         let Ok(Ok(firing)) =
             tokio::time::timeout(WAIT_MAX, self.alarm_states(principal, wanted)).await
         else {
-            return Examined::default();
+            return ExaminedFindings::default();
         };
         let is_known = |new: &ResourceFinding| {
             known.iter().any(|it| {

@@ -1,5 +1,6 @@
 //! The diagnosis of a whole account: what needs attention, ranked over all resources.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(super) struct Scope<'s> {
 }
 
 /// The findings of one kind of resource, and how many suspects were not examined.
-pub(super) type Examined = (Vec<ResourceFinding>, usize);
+pub(super) type ExaminedFindings = (Vec<ResourceFinding>, usize);
 
 impl Observe<'_> {
     /// Ranks what needs attention among the resources that the caller may see. It needs no quorum.
@@ -47,9 +48,10 @@ impl Observe<'_> {
         let auth = self.auth();
         let sees_cluster = auth.may_get(principal, Resource::Cluster);
         // A refusal waits for the catalog's leader, so ask for a right that the caller has.
-        let (action, resource) = match sees_cluster {
-            true => (Action::Get, Resource::Cluster),
-            false => (Action::List, Resource::Queue("")),
+        let (action, resource) = if sees_cluster {
+            (Action::Get, Resource::Cluster)
+        } else {
+            (Action::List, Resource::Queue(""))
         };
         auth.authorize(principal, action, resource).await?;
         let status = self.state.cluster.cluster_status().await;
@@ -80,7 +82,7 @@ impl Observe<'_> {
             self.examine_links(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[Examined; 3]>::from(parts).into_iter().chain([
+        for (found, left) in <[ExaminedFindings; 3]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
             self.examine_webhooks(scope),
             self.examine_admissions(scope),
@@ -125,7 +127,7 @@ impl Observe<'_> {
         rows.collect()
     }
 
-    async fn examine_queues(self, scope: Scope<'_>) -> Examined {
+    async fn examine_queues(self, scope: Scope<'_>) -> ExaminedFindings {
         let rows = self.visible_queues(scope).into_iter();
         let rows = rows.filter(|row| !scope.leaderless.contains(&row.queue.group));
         let mut suspects: Vec<_> = rows
@@ -191,8 +193,17 @@ impl Observe<'_> {
 const FULL: u64 = 980_000;
 const NEARLY_FULL: u64 = 800_000;
 
+/// Sorts the queue that is most likely in trouble first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Suspicion {
+    /// 0 is the most severe.
+    level: u8,
+    /// The age of the oldest message, in seconds.
+    age: Reverse<u64>,
+}
+
 /// For a queue whose stats suggest a finding: a key that sorts the likely worst first.
-fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
+fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
     let (state, totals, receivers) = (row.now.state, row.now.totals, row.now.receivers);
     let is_push = row.queue.settings.config.push.is_some();
     let is_paused = row.queue.settings.config.paused;
@@ -218,5 +229,8 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
         is_stuck && (has_entries && totals.redelivered > 0 || is_push),
     ];
     let level = (0..).zip(levels).find(|(_, holds)| *holds)?.0;
-    Some((level, u64::MAX - age))
+    Some(Suspicion {
+        level,
+        age: Reverse(age),
+    })
 }

@@ -97,7 +97,7 @@ impl Facts<'_> {
             }
         };
         let all = [
-            self.full_partition().or_else(|| self.room()),
+            self.full_partition().or_else(|| self.capacity()),
             self.letters(),
             self.dying(),
             self.expiring(),
@@ -146,7 +146,7 @@ impl Facts<'_> {
         Some(finding(Cause::Full, Severity::Bad, text, Evidence::default()).with(MAKE_SPACE))
     }
 
-    fn room(&self) -> Option<Finding> {
+    fn capacity(&self) -> Option<Finding> {
         let config = &self.queue.settings.config;
         let share = |has: u64, most: Option<u64>| most.map_or(0.0, |it| number(has) / number(it));
         let entries = share(self.counters.entries(), config.max_entries);
@@ -241,12 +241,13 @@ impl Facts<'_> {
             names if names.is_empty() => names,
             names => format!(" from {names}"),
         };
-        let text = match self.has_others {
-            true => format!(
+        let text = if self.has_others {
+            format!(
                 "Unhandled: up to {}{from}, or other messages.",
                 letters(ready)
-            ),
-            false => format!("Unhandled: {}{from}.", letters(ready)),
+            )
+        } else {
+            format!("Unhandled: {}{from}.", letters(ready))
         };
         let evidence = Evidence {
             names: self.letters_of.clone(),
@@ -263,7 +264,7 @@ impl Facts<'_> {
     }
 
     fn again(&self) -> Option<Finding> {
-        let (lately, _) = self.flow.lately()?;
+        let (lately, _) = self.flow.recent()?;
         let ratio = number(lately.redelivered) / number(lately.received.max(1));
         if ratio < AGAIN.0 || lately.redelivered < AGAIN.1 {
             return None;
@@ -300,7 +301,7 @@ impl Facts<'_> {
     }
 
     fn dying(&self) -> Option<Finding> {
-        let (lately, seconds) = self.flow.lately().filter(|(it, _)| it.dead_lettered > 0)?;
+        let (lately, seconds) = self.flow.recent().filter(|(it, _)| it.dead_lettered > 0)?;
         let rule = self.queue.settings.config.dead_letter.as_ref()?;
         let count = lately.dead_lettered;
         let text = format!("{} within {}.", became(count), time(seconds));
@@ -318,7 +319,7 @@ impl Facts<'_> {
 
     fn growing(&self) -> Option<Finding> {
         let growth = self.flow.growth();
-        let (lately, _) = self.flow.lately()?;
+        let (lately, _) = self.flow.recent()?;
         if growth <= GROWTH_MIN || self.age() < BEHIND_MIN || lately.received == 0 {
             return None;
         }

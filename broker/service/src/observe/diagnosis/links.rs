@@ -10,17 +10,17 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Figures, LinkFigures, Object};
 use millrace_model::{Advice, Feature, Name};
 
-use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
 use super::filters::run_phrase;
 use super::findings::{counted, finding};
 use crate::auth::access::Resource;
 use crate::{Observe, Principal};
 
 impl Observe<'_> {
-    pub(super) async fn examine_links(self, scope: Scope<'_>) -> Examined {
+    pub(super) async fn examine_links(self, scope: Scope<'_>) -> ExaminedFindings {
         // Every link would repeat the outage, after waiting for it.
         if !scope.leaderless.is_empty() {
-            return Examined::default();
+            return ExaminedFindings::default();
         }
         let is_suspect = |link: &Arc<Link>| {
             if link.settings.config.paused || has_dead_letters(scope, link) {

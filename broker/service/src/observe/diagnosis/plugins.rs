@@ -45,7 +45,7 @@ impl Observe<'_> {
                     return None;
                 }
                 let losing =
-                    self.losing_subscriptions(scope, &runs.losing, (plugin.as_str(), version));
+                    self.losing_subscriptions(scope, &runs.losing, plugin.as_str(), version);
                 let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
                 if losing.is_empty() && named.any(|it| *it == name || *it == full) {
                     return None;
@@ -55,7 +55,7 @@ impl Observe<'_> {
                     [self.command("plugin logs", &[&name])],
                 );
                 Some(
-                    failure((failures, events), losing)
+                    failure(failures, events, losing)
                         .with(fix)
                         .about(Object::Plugin, &name),
                 )
@@ -69,7 +69,8 @@ impl Observe<'_> {
         self,
         scope: Scope<'_>,
         ids: &BTreeSet<SubscriptionId>,
-        plugin: (&str, &str),
+        plugin: &str,
+        version: &str,
     ) -> Vec<String> {
         let all = scope.catalog.topics.iter().flat_map(|(topic, route)| {
             route
@@ -84,7 +85,7 @@ impl Observe<'_> {
                 && matches!(config.on_failure, OnFailure::Skip | OnFailure::Reject)
                 && config
                     .all_plugins()
-                    .any(|it| (it.name.as_str(), it.version.as_str()) == plugin)
+                    .any(|it| it.name.as_str() == plugin && it.version == version)
                 && self.auth().may_get(scope.principal, resource)
         });
         losing
@@ -94,7 +95,7 @@ impl Observe<'_> {
     }
 }
 
-fn failure((failures, events): (u64, u64), losing: Vec<String>) -> Finding {
+fn failure(failures: u64, events: u64, losing: Vec<String>) -> Finding {
     let users = match losing.join(", ") {
         names if names.is_empty() => names,
         names => {

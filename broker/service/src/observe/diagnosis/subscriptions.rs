@@ -9,12 +9,12 @@ use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, CliCommand};
 
 use super::NO_TIMERS;
-use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
 use super::findings::{counted, finding};
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::observe::survey::SubscriptionRow;
-use crate::{Observe, ParkedSelection};
+use crate::{Observe, ParkedSelection, SubscriptionName};
 
 /// Obstacles under which a subscription still makes progress.
 const SLOWING: [&str; 3] = ["plugin_overloaded", "plugin_slow", "overloaded"];
@@ -28,7 +28,7 @@ impl Observe<'_> {
         rows.collect()
     }
 
-    pub(super) async fn examine_subscriptions(self, scope: Scope<'_>) -> Examined {
+    pub(super) async fn examine_subscriptions(self, scope: Scope<'_>) -> ExaminedFindings {
         let mut rows = self.visible_subscriptions(scope);
         rows.sort_by_key(|it| Reverse(it.parked + it.lag));
         let examined = rows.iter().take(EXAMINED_MAX).map(|row| async move {
@@ -73,7 +73,9 @@ impl Observe<'_> {
         }
         if row.holds_timers
             && !is_paused
-            && let Some(held) = self.held_timers(scope.principal, (topic, name)).await
+            && let Some(held) = self
+                .held_timers(scope.principal, SubscriptionName::new(topic, name))
+                .await
         {
             let reset = self.command("plugin state reset", &[&path]);
             all.push(timers_held(held.size.keys, reset));
@@ -87,7 +89,7 @@ impl Observe<'_> {
             .find_parked(route.topic.group, own.id, &any, 1)
             .await;
         // The detail can quote the event, and so needs `peek`.
-        let (code, plugin) = match first.map(|(mut it, _)| it.pop()) {
+        let (code, plugin) = match first.map(|mut it| it.found.pop()) {
             Ok(None) => return all,
             Ok(Some(first)) => (Some(first.code), first.plugin),
             Err(_) => (None, None),
@@ -137,9 +139,10 @@ fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
         detail,
         plugin,
     } = obstacle;
-    let (cause, severity, state) = match SLOWING.contains(&code.as_str()) {
-        true => (Cause::SubscriptionSlowed, Severity::Warn, "slowed"),
-        false => (Cause::SubscriptionBlocked, Severity::Bad, "blocked"),
+    let (cause, severity, state) = if SLOWING.contains(&code.as_str()) {
+        (Cause::SubscriptionSlowed, Severity::Warn, "slowed")
+    } else {
+        (Cause::SubscriptionBlocked, Severity::Bad, "blocked")
     };
     let text = format!("The subscription is {state} ({code}): {detail}. Events that wait: {lag}.");
     let evidence = Evidence {

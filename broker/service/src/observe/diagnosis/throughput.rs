@@ -9,7 +9,7 @@ use millrace_model::watch::Range;
 const SPAN: u64 = 3_600;
 
 /// What counts as lately, in seconds.
-const LATELY: u64 = 300;
+const RECENT_SECONDS: u64 = 300;
 
 /// What counts as just now, in seconds.
 const NOW: u64 = 60;
@@ -67,8 +67,8 @@ impl Throughput {
     }
 
     /// What happened lately.
-    pub(super) fn lately(&self) -> Option<(Point, u64)> {
-        self.since(LATELY)
+    pub(super) fn recent(&self) -> Option<(Point, u64)> {
+        self.since(RECENT_SECONDS)
     }
 
     /// The dead letters since a time in seconds since 1970, as far as the totals reach back.
@@ -120,7 +120,9 @@ impl Throughput {
             return false;
         };
         let rate = number(now.came) / number(seconds);
-        rate >= JUMP_MIN && length >= LATELY && rate >= JUMP * number(before.came) / number(length)
+        rate >= JUMP_MIN
+            && length >= RECENT_SECONDS
+            && rate >= JUMP * number(before.came) / number(length)
     }
 }
 

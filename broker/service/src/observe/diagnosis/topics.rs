@@ -7,7 +7,7 @@ use millrace_model::config::subscription::OnFailure;
 use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
 
-use super::attention::{EXAMINED_MAX, Examined, Scope};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
 use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -20,7 +20,7 @@ const REFUSED_MIN: u64 = 5;
 const NAMED_MAX: usize = 5;
 
 impl Observe<'_> {
-    pub(super) fn examine_topics(self, scope: Scope<'_>) -> Examined {
+    pub(super) fn examine_topics(self, scope: Scope<'_>) -> ExaminedFindings {
         let refusing = scope
             .survey
             .topics

@@ -6,11 +6,11 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Object, TopicFigures};
 use millrace_model::{Advice, CliCommand};
 
-use super::attention::{EXAMINED_MAX, Examined, Scope};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
 use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
-use crate::observe::survey::{RECENT, within};
+use crate::observe::survey::{Interval, RECENT, within};
 
 /// Fewer refusals may be a stranger's probe.
 const REFUSED_MIN: u64 = 3;
@@ -20,7 +20,7 @@ const REFUSED_MIN: u64 = 3;
 const PERIODS: [u64; 3] = [3_600, 600, RECENT];
 
 impl Observe<'_> {
-    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> Examined {
+    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> ExaminedFindings {
         let (auth, keys) = (self.auth(), self.auth().sealing_keys());
         let mut found = scope.catalog.topics.values().filter_map(|route| {
             let (topic, name) = (&route.topic, route.topic.name.as_str());
@@ -39,7 +39,10 @@ impl Observe<'_> {
     fn refused_deliveries(self, topic: &Topic, now: u64) -> Option<Finding> {
         let (watch, key) = (&*self.state.watch, StatsKey::Topic(topic.id));
         let (seconds, refused) = PERIODS.into_iter().find_map(|seconds| {
-            let (mut first, last) = within::<TopicFigures>(watch, key, now, seconds)?;
+            let Interval {
+                before: mut first,
+                now: last,
+            } = within::<TopicFigures>(watch, key, now, seconds)?;
             // The history has no baseline for what came before the node's first sample.
             if topic.settings.created_at.0 / 1_000 + seconds >= now {
                 first = TopicFigures::default();

@@ -11,7 +11,8 @@ use super::VisitedTopic;
 /// `then` is the subscription at that time.
 pub(super) fn named<'c>(
     catalog: &'c Catalog,
-    (stop, then): (&VisitedTopic, &Subscription),
+    stop: &VisitedTopic,
+    then: &Subscription,
     made: &Decision,
 ) -> Option<&'c Routing> {
     let route = catalog.topics.get(stop.name.as_ref()?)?;

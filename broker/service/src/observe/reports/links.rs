@@ -11,6 +11,7 @@ use millrace_model::{Account, Catalog, Timestamp, Watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::{last, now};
+use crate::CursorStatus;
 use crate::observe::Observe;
 use crate::observe::links::cursor_error;
 
@@ -19,11 +20,11 @@ const CURSORS_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Links {
     started_at: Timestamp,
-    known: BTreeMap<u64, Known>,
+    known: BTreeMap<u64, LinkTracker>,
 }
 
 #[derive(Default)]
-struct Known {
+struct LinkTracker {
     figures: LinkFigures,
     /// The last report of each node.
     nodes: BTreeMap<u64, Activity>,
@@ -51,9 +52,9 @@ impl Links {
         let mut previous = std::mem::take(&mut self.known);
         for link in catalog.links.values() {
             let id = link.id(Account::DEFAULT);
-            let mut known = previous.remove(&id).unwrap_or_else(|| Known {
+            let mut known = previous.remove(&id).unwrap_or_else(|| LinkTracker {
                 figures: last(watch, StatsKey::Link(id)).unwrap_or_default(),
-                ..Known::default()
+                ..LinkTracker::default()
             });
             let mut running = None;
             for (node, activity) in nodes
@@ -64,7 +65,7 @@ impl Links {
                 running = running.or(activity.running.and(Some(activity)));
             }
             known.set_state(link, running.unwrap_or(&Activity::default()));
-            known.set_outbound_state(link, (&catalog, watch), at);
+            known.set_outbound_state(link, &catalog, watch, at);
             let is_stalled =
                 known.moved.is_some_and(|(_, since)| since < at) && !link.settings.config.paused;
             if is_stalled
@@ -73,7 +74,7 @@ impl Links {
             {
                 let group = catalog.placement.subscription(subscription.id);
                 let read = observe.messaging().cursor_of(group, subscription.id);
-                if let Ok(Ok(Ok((cursor, _)))) = timeout_at(deadline, read).await {
+                if let Ok(Ok(Ok(CursorStatus { cursor, .. }))) = timeout_at(deadline, read).await {
                     known.figures.failing = cursor_error(&cursor).is_some().into();
                 }
             }
@@ -86,7 +87,7 @@ impl Links {
     }
 }
 
-impl Known {
+impl LinkTracker {
     /// Adds a node's increments. What it counted before this node started is in the history.
     fn count(&mut self, node: u64, now: &Activity, started_at: Timestamp) {
         let before = match self.nodes.insert(node, now.clone()) {
@@ -109,12 +110,7 @@ impl Known {
             .map_or(0, |it| it.0 / 1_000);
     }
 
-    fn set_outbound_state(
-        &mut self,
-        link: &Link,
-        (catalog, watch): (&Catalog, &dyn Watch),
-        at: u64,
-    ) {
+    fn set_outbound_state(&mut self, link: &Link, catalog: &Catalog, watch: &dyn Watch, at: u64) {
         let Some((subscription, buffer)) = catalog.link_parts(link) else {
             return;
         };

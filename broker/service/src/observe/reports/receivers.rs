@@ -105,9 +105,10 @@ impl QueueReceivers {
             *turns = [turns[1], now];
         }
         let again = now.redelivered.saturating_sub(turns[0].redelivered);
-        match again < AGAIN_MIN {
-            true => 0,
-            false => share(again, now.received.saturating_sub(turns[0].received)),
+        if again < AGAIN_MIN {
+            0
+        } else {
+            share(again, now.received.saturating_sub(turns[0].received))
         }
     }
 }

@@ -8,9 +8,9 @@ use millrace_model::{QueueId, Timestamp};
 use super::*;
 
 /// Remembers what is on the board.
-struct Remembers(Arc<Board>);
+struct BoardWatch(Arc<Board>);
 
-impl Watch for Remembers {
+impl Watch for BoardWatch {
     fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
         self.0.get(thing)
     }
@@ -54,14 +54,13 @@ fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
     let board = Arc::new(Board::default());
     let (mut aggregator, watch) = (
         Aggregator::new(Arc::clone(&board)),
-        Remembers(Arc::clone(&board)),
+        BoardWatch(Arc::clone(&board)),
     );
     let mut look = |reports: [Option<Report>; 2]| {
         let reports = BTreeMap::from_iter((1..).zip(reports));
         // The revision stays, so that nothing is sought that is gone.
         aggregator.revision = Some(Revision(0));
-        let known = (&Catalog::default(), &watch as &dyn Watch);
-        aggregator.add((0, reports), &[GroupId::DATA], known);
+        aggregator.add(0, reports, &[GroupId::DATA], &Catalog::default(), &watch);
         let read = |thing| board.get(thing);
         let plugin = read(StatsKey::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
         let node = read(StatsKey::Node(2)).and_then(|it| NodeFigures::read(&it));
@@ -111,7 +110,7 @@ fn those_who_receive_at_any_node_receive_from_the_queue() {
     let board = Arc::new(Board::default());
     let (mut aggregator, watch) = (
         Aggregator::new(Arc::clone(&board)),
-        Remembers(Arc::clone(&board)),
+        BoardWatch(Arc::clone(&board)),
     );
     let reported = |receives, waiting| {
         let figures = ReceiverFigures {
@@ -127,8 +126,7 @@ fn those_who_receive_at_any_node_receive_from_the_queue() {
     let mut look = |at, reports: [Option<Report>; 2]| {
         let reports = BTreeMap::from_iter((1..).zip(reports));
         aggregator.revision = Some(Revision(0));
-        let known = (&Catalog::default(), &watch as &dyn Watch);
-        aggregator.add((at, reports), &[], known);
+        aggregator.add(at, reports, &[], &Catalog::default(), &watch);
         let figures = board.get(StatsKey::Queue(QueueId(7))).expect("a queue");
         let receivers = QueueFigures::read(&figures).expect("figures").receivers;
         (receivers.receives, receivers.waiting, receivers.received_at)

@@ -17,13 +17,19 @@ const READS_MAX: usize = 64;
 /// The pending and overdue timers of each subscription that has any.
 #[derive(Default)]
 pub(super) struct TimerCounts {
-    counts: BTreeMap<SubscriptionId, (u64, u64)>,
+    counts: BTreeMap<SubscriptionId, TimerCount>,
     /// The catalog revision of the last update in which every read succeeded.
     complete_at: Option<Revision>,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TimerCount {
+    pub(super) pending: u64,
+    pub(super) overdue: u64,
+}
+
 impl TimerCounts {
-    pub(super) fn of(&self, id: SubscriptionId) -> (u64, u64) {
+    pub(super) fn of(&self, id: SubscriptionId) -> TimerCount {
         self.counts.get(&id).copied().unwrap_or_default()
     }
 
@@ -49,7 +55,7 @@ impl TimerCounts {
         self.counts.retain(|id, _| groups.contains_key(id));
         let mut unread = groups.len();
         let reads = groups.into_iter().map(move |(id, group)| async move {
-            let read = observe.messaging().summarize_timers((group, id));
+            let read = observe.messaging().summarize_timers(group, id);
             Some((id, read.await.ok()?))
         });
         let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
@@ -59,7 +65,13 @@ impl TimerCounts {
                 unread -= 1;
                 match page.size.keys {
                     0 => self.counts.remove(&id),
-                    pending => self.counts.insert(id, (pending, page.overdue)),
+                    pending => self.counts.insert(
+                        id,
+                        TimerCount {
+                            pending,
+                            overdue: page.overdue,
+                        },
+                    ),
                 };
             }
         };

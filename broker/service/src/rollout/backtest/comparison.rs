@@ -1,4 +1,4 @@
-//! How the plans of two plugin versions differ for one event.
+//! Compares the plans of two plugin versions for one event, and adds the differences to a report.
 
 use bytes::Bytes;
 use millrace_model::exact::lossless;
@@ -13,21 +13,21 @@ use serde_json::{Value, json};
 
 use super::paths::{self, EXAMPLES_MAX, Example, GROUPS_MAX, NAMES_BYTES_MAX, Sent};
 
-/// Most bytes of the changes of one event.
+/// The maximum size of the changes that are reported for one event.
 const CHANGES_BYTES_MAX: usize = 4 << 10;
 
-/// What became of an event.
+/// How one version handled an event.
 #[derive(Debug, PartialEq)]
-enum Fate<'p> {
-    /// The plugin failed on it: code and reason.
+enum Handling<'p> {
+    /// The plugin failed, with this code and reason.
     Failed(&'p str, String),
-    /// It went out, by destination.
+    /// The outputs, sorted by destination.
     Sent(Vec<Sent<'p>>),
 }
 
-/// What each version took for an event.
+/// The distributions of fuel and time per event, for both versions.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Spent {
+pub(super) struct CostSamples {
     from: Spreads,
     to: Spreads,
 }
@@ -38,15 +38,14 @@ struct Spreads {
     time_ns: Spread,
 }
 
-impl Spent {
-    /// Counts an event.
+impl CostSamples {
     pub(super) fn add(&mut self, compared: &Compared) {
         let Compared { fuel, time_ns, .. } = compared;
         self.from.add(fuel.from, time_ns.from);
         self.to.add(fuel.to, time_ns.to);
     }
 
-    /// The figures of a report.
+    /// Returns the percentiles for a report.
     pub(super) fn costs(&self) -> Costs {
         let both = |spread: fn(&Spreads) -> &Spread, percent| Both {
             from: spread(&self.from).percentile(percent),
@@ -63,7 +62,7 @@ impl Spent {
 
 impl Spreads {
     fn add(&mut self, fuel: u64, time_ns: u64) {
-        // No plugin ran.
+        // Without fuel, no plugin has run.
         if fuel > 0 {
             self.fuel.count(fuel);
             self.time_ns.count(time_ns);
@@ -71,12 +70,8 @@ impl Spreads {
     }
 }
 
-/// Adds what both versions made of an event to the report.
-pub(super) fn add(
-    report: &mut BacktestReport,
-    (sequence, stored): (u64, &Bytes),
-    compared: &Compared,
-) {
+/// Adds the comparison of one event to the report.
+pub(super) fn add(report: &mut BacktestReport, sequence: u64, stored: &Bytes, compared: &Compared) {
     report.events += 1;
     if !compared.is_taken {
         report.filtered += 1;
@@ -88,75 +83,81 @@ pub(super) fn add(
     report.fuel.to += compared.fuel.to;
     let plans = compared.plans.as_deref();
     let timer = compared.timer_key.as_deref();
-    match plans.is_some_and(|plans| differ(report, (Example { sequence, timer }, stored), plans)) {
+    match plans.is_some_and(|plans| differ(report, Example { sequence, timer }, stored, plans)) {
         true => report.changed += 1,
         false => report.same += 1,
     }
 }
 
-/// Adds how the plans of two versions with different outputs differ; `false` if both fail.
+/// Reports the differences between two plans. Returns false if both versions failed.
 fn differ(
     report: &mut BacktestReport,
-    (event, stored): (Example<'_>, &Bytes),
+    event: Example<'_>,
+    stored: &Bytes,
     [present, candidate]: &[Plan; 2],
 ) -> bool {
-    match (fate(present, stored), fate(candidate, stored)) {
-        (Fate::Failed(..), Fate::Failed(..)) => false,
-        (_, Fate::Failed(code, detail)) => {
-            fails(&mut report.newly_failing, event, code, detail);
+    match (handling(present, stored), handling(candidate, stored)) {
+        (Handling::Failed(..), Handling::Failed(..)) => false,
+        (_, Handling::Failed(code, detail)) => {
+            add_failure(&mut report.newly_failing, event, code, detail);
             true
         }
-        (Fate::Failed(code, detail), _) => {
-            fails(&mut report.newly_passing, event, code, detail);
+        (Handling::Failed(code, detail), _) => {
+            add_failure(&mut report.newly_passing, event, code, detail);
             true
         }
-        (Fate::Sent(from), Fate::Sent(to)) => {
+        (Handling::Sent(from), Handling::Sent(to)) => {
             paths::add(&mut report.edited, event, &from, &to);
-            sent(report, event, &from, &to);
+            add_difference(report, event, &from, &to);
             true
         }
     }
 }
 
-fn fate<'p>(plan: &'p Plan, stored: &'p Bytes) -> Fate<'p> {
+fn handling<'p>(plan: &'p Plan, stored: &'p Bytes) -> Handling<'p> {
     match &plan.rejection {
         Some(Rejection::ByAdmission(why)) => {
-            return Fate::Failed(&why.code, format!("refused: {}", why.detail));
+            return Handling::Failed(&why.code, format!("refused: {}", why.detail));
         }
         Some(Rejection::AdmissionFailed { code, detail }) => {
-            return Fate::Failed(code, detail.clone());
+            return Handling::Failed(code, detail.clone());
         }
-        Some(rejection) => return Fate::Failed(rejection.code(), rejection.to_string()),
+        Some(rejection) => return Handling::Failed(rejection.code(), rejection.to_string()),
         None => {}
     }
     if let Some(park) = plan.parked.first() {
-        return Fate::Failed(&park.code, park.detail.clone());
+        return Handling::Failed(&park.code, park.detail.clone());
     }
     let body = |payload: u32| match payload {
         0 => stored,
         changed => &plan.bodies[changed as usize - 1],
     };
-    let told = plan.explained.iter().take(1);
-    let went = told.flat_map(|told| told.to.iter().zip(&told.forms));
-    let sent = went.map(|(to, (payload, delay_ms))| Sent {
+    let explained = plan.explained.iter().take(1);
+    let outputs = explained.flat_map(|explained| explained.to.iter().zip(&explained.forms));
+    let sent = outputs.map(|(to, (payload, delay_ms))| Sent {
         to,
         event: body(*payload),
         delay_ms: *delay_ms,
     });
     let mut sent: Vec<_> = sent.collect();
-    // In which order a plugin names destinations changes nothing.
+    // The order in which a plugin names destinations is irrelevant.
     sent.sort_by_key(|one| one.to);
-    Fate::Sent(sent)
+    Handling::Sent(sent)
 }
 
 /// Adds an event whose outputs differ.
-fn sent(report: &mut BacktestReport, event: Example<'_>, from: &[Sent<'_>], to: &[Sent<'_>]) {
+fn add_difference(
+    report: &mut BacktestReport,
+    event: Example<'_>,
+    from: &[Sent<'_>],
+    to: &[Sent<'_>],
+) {
     if !from
         .iter()
         .map(|one| one.to)
         .eq(to.iter().map(|one| one.to))
     {
-        return reroutes(&mut report.rerouted, event, &names(from), &names(to));
+        return add_reroute(&mut report.rerouted, event, &names(from), &names(to));
     }
     let edited = &mut report.edited;
     edited.count += 1;
@@ -200,7 +201,7 @@ fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
     fitting.collect()
 }
 
-fn reroutes(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[String]) {
+fn add_reroute(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[String]) {
     all.count += 1;
     let routes = &mut all.routes;
     let known = routes
@@ -223,7 +224,7 @@ fn reroutes(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[Strin
     event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 
-fn fails(all: &mut Failures, event: Example<'_>, code: &str, detail: String) {
+fn add_failure(all: &mut Failures, event: Example<'_>, code: &str, detail: String) {
     all.count += 1;
     let reasons = &mut all.reasons;
     let known = reasons.iter().position(|one| one.code == code);
@@ -272,8 +273,8 @@ mod tests {
 
     const STORED: &str = r#"{"id":"1","data":{"n":1}}"#;
 
-    /// A plan that sends the event to these destinations, each with a body of its own if there is
-    /// one.
+    /// Builds a plan that sends the event to these destinations, each with an optional changed
+    /// body.
     fn plan(to: &[(&str, Option<&str>)]) -> Plan {
         let mut plan = Plan::default();
         let mut forms = Vec::new();
@@ -309,23 +310,23 @@ mod tests {
         }
     }
 
-    /// The report about events that two versions planned so, between one that both agree on and
-    /// one that the filter does not take.
+    /// Builds the report for these pairs of plans. Adds an unchanged event before them, and a
+    /// filtered one after them.
     fn compared(plans: &[(Plan, Plan)]) -> BacktestReport {
         let fuel = Both { from: 100, to: 200 };
-        let taken = |plans| Compared {
+        let matched = |plans| Compared {
             is_taken: true,
             fuel,
             plans,
             ..Compared::default()
         };
         let plans = plans.iter().cloned();
-        let plans = plans.map(|(present, candidate)| taken(Some(Box::new([present, candidate]))));
-        let all = [taken(None)].into_iter().chain(plans);
+        let plans = plans.map(|(current, candidate)| matched(Some(Box::new([current, candidate]))));
+        let all = [matched(None)].into_iter().chain(plans);
         let mut report = BacktestReport::default();
         for (sequence, compared) in (0..).zip(all.chain([Compared::default()])) {
-            let event = (sequence, &Bytes::from_static(STORED.as_bytes()));
-            add(&mut report, event, &compared);
+            let stored = Bytes::from_static(STORED.as_bytes());
+            add(&mut report, sequence, &stored, &compared);
         }
         assert_eq!(report.filtered, 1);
         let kinds = [
@@ -348,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_change_is_told_with_examples() {
+    fn each_kind_of_change_is_reported_with_examples() {
         let edited = r#"{"id":"1","data":{"n":2}}"#;
         let report = compared(&[
             (plan(&[("eu", None)]), plan(&[("us", None)])),
@@ -408,7 +409,7 @@ mod tests {
         let many: Vec<_> = (0..200).map(long).collect();
         let many: Vec<_> = many.iter().map(|name| (&**name, None)).collect();
         let report = compared(&[(plan(&many), plan(&[])), (plan(&[("eu", None)]), plan(&[]))]);
-        let told = (report.rerouted.count, report.rerouted.routes.len());
-        assert_eq!(told, (2, 1), "the names of the first one are too long");
+        let explained = (report.rerouted.count, report.rerouted.routes.len());
+        assert_eq!(explained, (2, 1), "the names of the first one are too long");
     }
 }

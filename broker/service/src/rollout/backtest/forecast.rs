@@ -12,6 +12,7 @@ use millrace_model::rollout::backtest::{QueueForecast, RedoForecast};
 use millrace_model::router::{BacktestRequest, Compared};
 use millrace_model::{Event, GroupId, Query, QueueId, limit};
 
+use crate::base::lookup::ResolvedSubscription;
 use crate::rollout::wrong_messages::{Comparison, Search, WrongMessages};
 use crate::{Rollout, ServiceError};
 
@@ -24,7 +25,7 @@ pub(super) struct Forecast<'f> {
     records: BTreeMap<u64, (KeptEvent, EventOutputs)>,
     /// The events of the page that change.
     changed: BTreeSet<u64>,
-    /// The events that were parked, each with its sequence in the list.
+    /// The parked events: the sequence of each in the topic, and in the parked list.
     parked: Vec<(u64, u64)>,
     wrong: WrongMessages,
     /// Whether a redo would fail with `other_account`.
@@ -32,7 +33,7 @@ pub(super) struct Forecast<'f> {
 }
 
 impl Forecast<'_> {
-    /// Adds an event with the candidate's outputs, which it lacks if the candidate failed.
+    /// Adds an event with the candidate's outputs, which are `None` if the candidate failed.
     fn add(&mut self, sequence: u64, event: &Event, outputs: Option<&[Output]>) {
         let Some((kept, made)) = self.records.remove(&sequence) else {
             return;
@@ -74,7 +75,7 @@ impl Forecast<'_> {
     }
 }
 
-/// The message that an output would be; `None` if it goes to a topic.
+/// Converts an output to a message; `None` if it goes to a topic.
 fn message(output: &Output) -> Option<Message> {
     let Destination::Queue(queue) = output.to else {
         return None;
@@ -94,11 +95,16 @@ impl Rollout<'_> {
     /// Continues a forecast with at most `limit` events, from the sequence `from` on.
     pub(super) async fn begin_forecast<'f>(
         self,
-        (catalog, route): (&'f Arc<Catalog>, &'f Arc<TopicRoute>),
-        candidate: &'f Arc<Subscription>,
+        candidate: ResolvedSubscription<'f>,
         total: RedoForecast,
-        (from, limit): (u64, u32),
+        from: u64,
+        limit: u32,
     ) -> Result<Forecast<'f>, ServiceError> {
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription: candidate,
+        } = candidate;
         let wanted = MadeWanted {
             topic: route.topic.id,
             subscription: candidate.id,
@@ -122,7 +128,7 @@ impl Rollout<'_> {
         })
     }
 
-    /// The group of a topic, which may have moved since the backtest began.
+    /// Returns the current group of a topic, which may have moved since the backtest began.
     fn group_now(self, route: &TopicRoute) -> GroupId {
         let catalog = self.context.log().catalog();
         let now = catalog.topics.get(&route.topic.name);
@@ -133,7 +139,8 @@ impl Rollout<'_> {
     pub(super) async fn forecast_event(
         self,
         forecast: &mut Forecast<'_>,
-        (kept, event): (&KeptEvent, &Event),
+        kept: &KeptEvent,
+        event: &Event,
         compared: &Compared,
     ) -> Result<(), ServiceError> {
         let has_run = compared.is_taken && !compared.is_excluded;
@@ -141,7 +148,8 @@ impl Rollout<'_> {
             forecast.add(kept.sequence, event, compared.outputs.as_deref());
             return Ok(());
         }
-        // The filter has changed since it took the event, and a redo does not ask it again.
+        // The filter has changed since it matched the event. A redo does not apply the filter
+        // again, so run the candidate without it.
         let mut unfiltered = Arc::clone(forecast.candidate);
         let config = &mut Arc::make_mut(&mut unfiltered).settings.config;
         (config.filter, config.unmatched) = (None, false);
@@ -181,8 +189,8 @@ impl Rollout<'_> {
             }
         }
         let mut wrong = std::mem::take(&mut forecast.wrong);
-        let place = (&**forecast.catalog, &subscription.name);
-        self.find_waiting(place, &mut wrong, search).await?;
+        self.find_waiting(forecast.catalog, &subscription.name, &mut wrong, search)
+            .await?;
         for wrong in wrong.all {
             if let Some((queue, _)) = wrong.waits_at {
                 forecast.count(queue, |queue| queue.recalled += 1);

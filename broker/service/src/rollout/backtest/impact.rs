@@ -1,4 +1,4 @@
-//! What a planned change of a subscription or topic would do to recent events.
+//! Estimates how a planned change of a subscription or topic would affect recent events.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const HOUR_MS: u64 = 3_600_000;
 pub struct Impact {
     /// The retained events that the topic accepted in the last hour.
     pub events_last_hour: u64,
-    /// Whether the present or the planned version keeps state.
+    /// Whether the current or the planned version keeps state.
     pub is_stateful: bool,
     /// The permissions that a deployment of the planned version would have to accept.
     pub added_permissions: Vec<String>,
@@ -39,15 +39,16 @@ impl Rollout<'_> {
         planned: Arc<Catalog>,
         last: Option<u64>,
     ) -> Result<Impact, ServiceError> {
-        let present = self.catalog().deployable(principal, target).await?;
-        let proposed = Proposed::of_routing(Deployable::find(&planned, target)?.routing());
-        let stored = (present.stages(), present.destinations());
-        let permissions = self.catalog().compare_permissions(stored, &proposed);
+        let current = self.catalog().deployable(principal, target).await?;
+        let proposed = Proposed::from_routing(Deployable::find(&planned, target)?.routing());
+        let permissions =
+            self.catalog()
+                .compare_permissions(current.stages(), current.destinations(), &proposed);
         let added_permissions = permissions.await?.map(|it| it.added).unwrap_or_default();
-        let versions = [present.in_force(), &proposed.pipeline];
+        let versions = [current.in_force(), &proposed.pipeline];
         let is_stateful = versions.iter().any(|it| is_stateful(&planned, it));
-        let events_last_hour = self.events_last_hour(&present.topic).await?;
-        let backtest = self.backtest_planned(principal, present, (planned, &proposed), last);
+        let events_last_hour = self.events_last_hour(&current.topic).await?;
+        let backtest = self.backtest_planned(principal, current, planned, &proposed, last);
         Ok(Impact {
             events_last_hour,
             is_stateful,
@@ -67,11 +68,12 @@ impl Rollout<'_> {
     async fn backtest_planned(
         self,
         principal: Principal,
-        present: Deployable,
-        (planned, proposed): (Arc<Catalog>, &Proposed),
+        current: Deployable,
+        planned: Arc<Catalog>,
+        proposed: &Proposed,
         last: Option<u64>,
     ) -> Result<(BacktestTask, Option<Timestamp>), ServiceError> {
-        let target = present.target();
+        let target = current.target();
         self.authorize_backtest(principal, target).await?;
         let stages = &proposed.pipeline;
         self.catalog().authorize_stages(principal, stages).await?;
@@ -81,12 +83,12 @@ impl Rollout<'_> {
             ..Backtest::default()
         };
         let route = Arc::clone(lookup::topic(&planned, target.topic)?);
-        let versions = Versions::new(&present, proposed)?;
+        let versions = Versions::new(&current, proposed)?;
         let range = self.range(&route, &wanted).await?;
         let first = EventsWanted::From(range.from_sequence);
         let first = self.messaging().retained_page(&route.topic, first, 1);
         let since = first.await?.events.first().map(|it| it.accepted_at);
-        let run = super::Run::new((planned, route), present, versions, stages, wanted)?;
+        let run = super::BacktestRun::new(planned, route, current, versions, stages, wanted)?;
         let report = run.first_report(stages, range);
         Ok((self.launch(run, report)?, since))
     }

@@ -8,13 +8,14 @@ use millrace_model::exact::lossless;
 use millrace_model::rollout::backtest::{Edits, PathEdit};
 use serde_json::Value;
 
-/// Most examples in a group.
+/// The maximum number of examples in a group.
 pub(super) const EXAMPLES_MAX: usize = 10;
 
-/// Most groups of each kind.
+/// The maximum number of groups of each kind.
 pub(super) const GROUPS_MAX: usize = 100;
 
-/// Most bytes of the names in all groups of one kind: a plugin may name hundreds of destinations.
+/// The maximum size of the names in all groups of one kind. A plugin may name hundreds of
+/// destinations.
 pub(super) const NAMES_BYTES_MAX: usize = 64 << 10;
 
 /// An event at one destination.
@@ -33,7 +34,7 @@ pub(super) struct Example<'e> {
 }
 
 impl Example<'_> {
-    /// Adds it to a group.
+    /// Counts the example in a group, and keeps it if the group has few.
     pub(super) fn count(self, count: &mut u64, examples: &mut Vec<u64>, timers: &mut Vec<String>) {
         *count += 1;
         if examples.len() < EXAMPLES_MAX {
@@ -98,7 +99,8 @@ fn pairs<'s, 'p>(from: &'s [Sent<'p>], to: &'s [Sent<'p>]) -> Vec<(&'s Sent<'p>,
     all
 }
 
-/// The operations that turn one stored event into another, each with its general path.
+/// Returns the JSON Patch operations that turn one stored event into another, each with its
+/// generalized path.
 fn between(one: &[u8], other: &[u8]) -> Vec<(&'static str, String)> {
     let [before, after] = [one, other].map(|it| lossless::value(it).unwrap_or_default());
     let operations = json_patch::diff(&before, &after).0.into_iter();
@@ -113,7 +115,7 @@ fn between(one: &[u8], other: &[u8]) -> Vec<(&'static str, String)> {
     named.collect()
 }
 
-/// A JSON Pointer into `document`, with `*` for each index of an array.
+/// Replaces each array index in a JSON Pointer into `document` with `*`.
 fn general(pointer: &str, document: &Value) -> String {
     let (mut path, mut parent) = (String::new(), Some(document));
     for token in pointer.split('/').skip(1) {

@@ -10,12 +10,13 @@ use millrace_model::rollout::backtest::{
 };
 use millrace_model::{Account, SubscriptionId, Timestamp, limit};
 
-/// Most running backtests, with those of accounts that had none when the node was at its limit.
+/// The hard limit on running backtests, including the one that each account may start beyond the
+/// usual limit.
 const RUNNING_MAX: usize = 4 * limit::BACKTESTS_RUNNING_MAX;
 
-/// The backtests of one node: at most [`limit::BACKTESTS_RUNNING_MAX`] that run, and the last
-/// [`limit::BACKTESTS_KEPT_MAX`] that have ended. An account without a running one may start one
-/// beyond that limit.
+/// The backtests of one node: at most [`limit::BACKTESTS_RUNNING_MAX`] running ones, and the last
+/// [`limit::BACKTESTS_KEPT_MAX`] that have ended. An account without a running backtest may start
+/// one beyond the first limit.
 #[derive(Debug, Default)]
 pub struct Backtests {
     tasks: Mutex<Vec<BacktestTask>>,
@@ -24,25 +25,27 @@ pub struct Backtests {
 }
 
 impl Backtests {
-    /// Starts a backtest over the range of `report`, and returns it. `None` when too many run.
+    /// Registers a backtest over the range of `report`. Returns `None` if too many are running.
     #[must_use]
     pub(crate) fn begin(
         &self,
-        (node, at): (u64, Timestamp),
-        (account, subscription): (Account, SubscriptionId),
+        node: u64,
+        at: Timestamp,
+        account: Account,
+        subscription: SubscriptionId,
         report: BacktestReport,
     ) -> Option<BacktestTask> {
-        /// Nodes that begin one in the same millisecond give it different numbers.
+        /// An id ends with the node's number, so that ids of the same millisecond differ.
         const NODES: u64 = 1_000;
         let mut tasks = self.lock();
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         accounts.retain(|id, _| tasks.iter().any(|task| task.id == *id && task.is_running()));
-        let most = if accounts.values().any(|it| *it == account) {
+        let max = if accounts.values().any(|it| *it == account) {
             limit::BACKTESTS_RUNNING_MAX
         } else {
             RUNNING_MAX
         };
-        if accounts.len() >= most {
+        if accounts.len() >= max {
             return None;
         }
         let next = tasks.last().map_or(0, |last| last.id + NODES);
@@ -84,7 +87,7 @@ impl Backtests {
         }
     }
 
-    /// Ends a backtest, unless it was cancelled. `obstacle` is why it has failed.
+    /// Ends a backtest, unless it was cancelled. With an `obstacle`, it has failed.
     pub(crate) fn end(&self, id: u64, at: Timestamp, obstacle: Option<Obstacle>) {
         let mut tasks = self.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
@@ -128,7 +131,7 @@ impl LocalBacktests for Backtests {
     }
 }
 
-/// Drops the oldest of those that have ended, when there are too many.
+/// Drops the oldest ended backtests beyond the limit.
 fn prune(tasks: &mut Vec<BacktestTask>) {
     let ended = tasks.iter().filter(|task| !task.is_running()).count();
     let mut left = ended.saturating_sub(limit::BACKTESTS_KEPT_MAX);
@@ -160,21 +163,26 @@ mod tests {
     }
 
     #[test]
-    fn some_run_and_the_last_ones_that_ended_are_remembered() {
+    fn running_and_finished_backtests_are_limited() {
         let all = Backtests::default();
         let begin = |subscription| {
-            let owner = (Account::DEFAULT, SubscriptionId(subscription));
-            let begun = all.begin((2, Timestamp(5)), owner, report());
+            let begun = all.begin(
+                2,
+                Timestamp(5),
+                Account::DEFAULT,
+                SubscriptionId(subscription),
+                report(),
+            );
             begun.map(|task| task.id)
         };
-        let first = begin(1).expect("there is room");
+        let first = begin(1).expect("a slot is free");
         assert_eq!((first, begin(1)), (5_002, Some(6_002)));
         for _ in 2..limit::BACKTESTS_RUNNING_MAX {
-            begin(2).expect("there is room");
+            begin(2).expect("a slot is free");
         }
         assert_eq!(begin(2), None);
-        let other = ("111111111111".parse().expect("a number"), SubscriptionId(3));
-        let begin_other = || all.begin((2, Timestamp(5)), other, report());
+        let other = "111111111111".parse().expect("a number");
+        let begin_other = || all.begin(2, Timestamp(5), other, SubscriptionId(3), report());
         let beyond = begin_other().expect("another account is not locked out");
         assert!(begin_other().is_none());
         all.end(beyond.id, Timestamp(6), None);
@@ -187,7 +195,7 @@ mod tests {
         all.end(first, Timestamp(8), None);
         assert_eq!(all.query(&of(1, Some(first), None)), cancelled);
         for _ in 0..limit::BACKTESTS_KEPT_MAX {
-            let id = begin(1).expect("there is room again");
+            let id = begin(1).expect("a slot is free again");
             all.end(id, Timestamp(9), None);
         }
         let left = all.query(&of(1, None, None));
@@ -198,8 +206,10 @@ mod tests {
     #[test]
     fn the_obstacle_of_a_wait_ends_with_progress_or_cancellation() {
         let (backtests, at) = (Backtests::default(), Timestamp(1));
-        let owner = (Account::default(), SubscriptionId(1));
-        let id = backtests.begin((1, at), owner, report()).expect("begun").id;
+        let id = backtests
+            .begin(1, at, Account::default(), SubscriptionId(1), report())
+            .expect("begun")
+            .id;
         let obstacle = Obstacle {
             code: "queue_moving".to_owned(),
             detail: String::new(),

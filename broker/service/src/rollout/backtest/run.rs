@@ -19,33 +19,33 @@ use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::comparison::{self, Spent};
+use super::comparison::{self, CostSamples};
+use super::forecast::Forecast;
 use super::scratch::{ScratchStates, check_size};
-use super::{LOOK_EVERY, Versions};
+use super::{POLL_INTERVAL, Versions};
+use crate::base::lookup::ResolvedSubscription;
 use crate::catalog::deployable::Deployable;
 use crate::rollout::wrong_messages::Search;
 use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
 
-/// Bytes of events that a backtest has in memory at one time: a page, and what is around its
-/// events.
+/// The memory budget of a backtest: one page of events, with their envelopes.
 pub(super) const READ_BYTES: usize = 16 << 20;
 
-/// Events that are read before others have their turn.
+/// The number of events that are parsed before the task yields.
 const READ_AT_ONCE: usize = 128;
 
 /// The smallest page: each has the fixed cost of a read, and of a search for the redo's forecast.
 const PAGE_ITEMS_MIN: u32 = 16;
 
-/// How long a backtest waits before it tries a page again, while the group of the topic has no
-/// leader, or plugins are busy.
+/// The pause before a page is retried, while the topic's group has no leader or plugins are busy.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How often it tries a page.
+/// The maximum number of retries of a page.
 const ATTEMPTS_MAX: usize = 60;
 
-/// What is compared.
-pub(super) struct Run {
+/// The inputs of a backtest.
+pub(super) struct BacktestRun {
     pub(super) catalog: Arc<Catalog>,
     pub(super) route: Arc<TopicRoute>,
     pub(super) present: Deployable,
@@ -57,25 +57,25 @@ pub(super) struct Run {
     pub(super) schemas: Schemas,
 }
 
-/// What is known so far.
+/// The progress and findings of a backtest.
 #[derive(Clone, Default)]
-struct Found {
+struct Progress {
     report: BacktestReport,
-    spent: Spent,
+    spent: CostSamples,
     search: Arc<Mutex<Search>>,
     /// Keeps pages short, since progress shows only after a page and the pause that follows it.
     size: StepSize,
-    /// The next event.
+    /// The sequence of the next event.
     next: u64,
     /// The time up to which timers fire after the last event, once it is known.
     until: Option<Timestamp>,
-    /// Whether they have.
+    /// Whether all timers up to `until` have fired.
     has_fired_all: bool,
-    /// The states at that time, while the timers that were not due fire too.
+    /// The states at `until`, saved while the timers that were not yet due are fired too.
     at_end: Option<BacktestState>,
 }
 
-impl Found {
+impl Progress {
     fn timers(&self) -> BacktestTimers {
         let state = self.report.state.as_ref();
         state.and_then(|state| state.timers).unwrap_or_default()
@@ -86,8 +86,8 @@ impl Found {
         self.next > self.report.to_sequence && !has_timers
     }
 
-    /// Goes on with the timers that are not due, or ends that phase. The report shows the states
-    /// from before it.
+    /// Starts or ends the phase that fires the timers which are not yet due. The report keeps the
+    /// states from before that phase.
     fn fire_pending(&mut self) {
         let now = self.timers();
         if let Some(mut state) = self.at_end.take() {
@@ -121,7 +121,7 @@ impl Found {
             timers.compared += 1;
             timers.fired.from += fired.from;
             timers.fired.to += fired.to;
-            comparison::add(&mut self.report, (next - 1, &Bytes::new()), compared);
+            comparison::add(&mut self.report, next - 1, &Bytes::new(), compared);
             self.spent.add(compared);
             false
         });
@@ -132,25 +132,25 @@ impl Found {
 
 impl Rollout<'_> {
     /// Compares all events of a backtest, until it is cancelled or the node stops.
-    pub(super) async fn run_backtest(self, task: BacktestTask, run: Run) {
+    pub(super) async fn run_backtest(self, task: BacktestTask, run: BacktestRun) {
         let compared = tokio::select! {
-            // Its place among those that run is free again, whatever happens.
+            // Catch panics, so that the backtest always releases its slot in the registry.
             compared = ServiceError::caught(self.compare_all(&task, &run)) => compared,
-            // A page may take long, and others wait for their turn.
+            // Do not wait for the end of a slow page, since other backtests are waiting for a turn.
             ended = self.cancelled(&task, &run) => ended,
             () = self.context.stopped() => return,
         };
-        let obstacle = compared.err().map(|denied| Obstacle {
-            code: denied.code().to_owned(),
-            detail: denied.to_string(),
+        let obstacle = compared.err().map(|error| Obstacle {
+            code: error.code().to_owned(),
+            detail: error.to_string(),
             plugin: Some(task.report.to.clone()).filter(|label| label != NO_PLUGIN),
         });
         let tasks = &*self.state.backtests;
         tasks.end(task.id, self.context.clock().now(), obstacle);
     }
 
-    /// Ready soon after a backtest is cancelled. It fails if what it tests is deleted.
-    async fn cancelled(self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
+    /// Resolves soon after a backtest is cancelled. Fails if its subscription or topic is deleted.
+    async fn cancelled(self, task: &BacktestTask, run: &BacktestRun) -> Result<(), ServiceError> {
         let own = BacktestsWanted {
             subscription: task.subscription,
             id: Some(task.id),
@@ -158,53 +158,53 @@ impl Rollout<'_> {
         };
         let tasks = &*self.state.backtests;
         while tasks.query(&own).iter().any(BacktestTask::is_running) {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             self.check_backtested(run)?;
         }
         Ok(())
     }
 
-    async fn compare_all(self, task: &BacktestTask, run: &Run) -> Result<(), ServiceError> {
-        let mut found = Found {
+    async fn compare_all(self, task: &BacktestTask, run: &BacktestRun) -> Result<(), ServiceError> {
+        let mut progress = Progress {
             report: task.report.clone(),
             next: task.report.from_sequence,
-            ..Found::default()
+            ..Progress::default()
         };
         let (tenant, mut attempt) = (Tenant::of(&run.route.topic.name, task.id), 0);
-        while !found.is_done() {
-            let page = Box::pin(self.compare_next(run, found.clone()));
+        while !progress.is_done() {
+            let page = Box::pin(self.compare_next(run, progress.clone()));
             let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
             match compared {
-                Ok(more) => (found, attempt) = (more, 0),
+                Ok(more) => (progress, attempt) = (more, 0),
                 Err(
-                    denied @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
+                    error @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
                 ) => {
                     drop(pause);
                     let obstacle = Obstacle {
-                        code: denied.code().to_owned(),
-                        detail: denied.to_string(),
+                        code: error.code().to_owned(),
+                        detail: error.to_string(),
                         plugin: None,
                     };
                     self.state.backtests.note_wait(task.id, obstacle);
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
-                Err(denied) if attempt < ATTEMPTS_MAX && may_pass(&denied) => {
+                Err(error) if attempt < ATTEMPTS_MAX && is_transient(&error) => {
                     drop(pause);
                     attempt += 1;
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
-                Err(denied) => return Err(denied),
+                Err(error) => return Err(error),
             }
-            let processed = found.next - task.report.from_sequence;
+            let processed = progress.next - task.report.from_sequence;
             let tasks = &*self.state.backtests;
-            if !tasks.note(task.id, processed, &found.report) {
+            if !tasks.note(task.id, processed, &progress.report) {
                 return Ok(());
             }
-            if !found.is_done() {
-                if let Some(state) = &found.report.state {
-                    check_size(state, found.next - 1)?;
+            if !progress.is_done() {
+                if let Some(state) = &progress.report.state {
+                    check_size(state, progress.next - 1)?;
                 }
                 pause.wait().await;
             }
@@ -212,99 +212,125 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Compares the next events, as many as a page has.
-    async fn compare_next(self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
+    /// Compares the next page of events.
+    async fn compare_next(
+        self,
+        run: &BacktestRun,
+        mut progress: Progress,
+    ) -> Result<Progress, ServiceError> {
         self.check_backtested(run)?;
-        let (next, last) = (found.next, found.report.to_sequence);
+        let (next, last) = (progress.next, progress.report.to_sequence);
         if let Some(states) = run.scratch.as_ref().filter(|_| next > last) {
-            return self.compare_last_timers(run, states, found).await;
+            return self.compare_last_timers(run, states, progress).await;
         }
         let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
-        let most = left.min(found.size.items(limit::PAGE_ITEMS_MAX).max(PAGE_ITEMS_MIN));
+        let page_items = progress.size.items(limit::PAGE_ITEMS_MAX);
+        let max = left.min(page_items.max(PAGE_ITEMS_MIN));
         let wanted = EventsWanted::From(next);
         let mut page = self
             .messaging()
-            .read_retained(&run.route.topic, wanted, most)
+            .read_retained(&run.route.topic, wanted, max)
             .await?;
         page.items.retain(|(event, _)| event.sequence <= last);
         let passed = page.items.last().map(|(event, _)| event.sequence);
-        found.next = passed.unwrap_or(last) + 1;
-        found.report.gone += found.next - next - page.items.len() as u64;
+        progress.next = passed.unwrap_or(last) + 1;
+        progress.report.gone += progress.next - next - page.items.len() as u64;
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
         let mut forecast = None;
         if let (Some(total), Versions::Subscription([_, candidate])) =
-            (found.report.redo.take(), &run.versions)
+            (progress.report.redo.take(), &run.versions)
         {
-            let place = (&run.catalog, &run.route);
-            let begun = self.begin_forecast(place, candidate, total, (next, most));
+            let candidate = ResolvedSubscription {
+                catalog: &run.catalog,
+                route: &run.route,
+                subscription: candidate,
+            };
+            let begun = self.begin_forecast(candidate, total, next, max);
             forecast = Some(begun.await?);
         }
-        let (mut parts, mut busy) = (vec![page.items], Duration::ZERO);
+        let busy = self
+            .compare_events(run, page.items, &mut progress, &mut forecast)
+            .await?;
+        progress.size.record((progress.next - next) as usize, busy);
+        // The search reads messages within the same budget.
+        drop(page.charge);
+        if let Some(forecast) = forecast {
+            let mut search = progress.search.lock().await;
+            progress.report.redo = self.finish_forecast(forecast, &mut search).await?;
+        }
+        progress.report.costs = progress.spent.costs();
+        Ok(progress)
+    }
+
+    /// Compares events, and splits them if their plans are too large. Returns the time in plugins.
+    async fn compare_events(
+        self,
+        run: &BacktestRun,
+        stored: Vec<(KeptEvent, Bytes)>,
+        progress: &mut Progress,
+        forecast: &mut Option<Forecast<'_>>,
+    ) -> Result<Duration, ServiceError> {
+        let (mut parts, mut busy) = (vec![stored], Duration::ZERO);
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
                 continue;
             }
             let events = events(&part).await?;
             let began = Instant::now();
-            let mut compared = self.rehearse(run, &part, Arc::clone(&events), None).await?;
+            let mut compared = self
+                .run_both_versions(run, &part, Arc::clone(&events), None)
+                .await?;
             busy += began.elapsed();
             if let Some(states) = &run.scratch {
-                compared = found.add_timers(states, part[0].0.sequence, compared);
+                compared = progress.add_timers(states, part[0].0.sequence, compared);
                 // The states have the writes of these events, so none of them may run again.
                 let next = part.get(compared.len());
-                found.next = next.map_or(found.next, |(event, _)| event.sequence);
-            } else if part.len() > 1 && compared.iter().any(is_past_room) {
+                progress.next = next.map_or(progress.next, |(event, _)| event.sequence);
+            } else if part.len() > 1 && compared.iter().any(exceeds_plan_memory) {
                 let rest = part.split_off(part.len() / 2);
                 parts.extend([rest, part]);
                 continue;
             }
             for (((kept, stored), compared), event) in part.iter().zip(&compared).zip(&*events) {
-                comparison::add(&mut found.report, (kept.sequence, stored), compared);
-                found.spent.add(compared);
-                if let Some(forecast) = &mut forecast {
-                    self.forecast_event(forecast, (kept, event), compared)
-                        .await?;
+                comparison::add(&mut progress.report, kept.sequence, stored, compared);
+                progress.spent.add(compared);
+                if let Some(forecast) = forecast {
+                    self.forecast_event(forecast, kept, event, compared).await?;
                 }
             }
         }
-        found.size.record((found.next - next) as usize, busy);
-        // The search reads messages within the same budget.
-        drop(page.charge);
-        if let Some(forecast) = forecast {
-            let mut search = found.search.lock().await;
-            found.report.redo = self.finish_forecast(forecast, &mut search).await?;
-        }
-        found.report.costs = found.spent.costs();
-        Ok(found)
+        Ok(busy)
     }
 
     /// Fires some of the timers that are due before the event after the range, or by now.
     async fn compare_last_timers(
         self,
-        run: &Run,
+        run: &BacktestRun,
         states: &ScratchStates,
-        mut found: Found,
-    ) -> Result<Found, ServiceError> {
-        if found.until.is_none() {
+        mut progress: Progress,
+    ) -> Result<Progress, ServiceError> {
+        if progress.until.is_none() {
             let now = self.messaging().group_time(run.route.topic.group).await?;
-            let wanted = EventsWanted::From(found.next);
+            let wanted = EventsWanted::From(progress.next);
             let page = self.messaging().read_retained(&run.route.topic, wanted, 1);
             let next = page.await?.items.pop();
-            found.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
+            progress.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
         }
-        let compared = self.rehearse(run, &[], Arc::new([]), found.until).await?;
-        found.has_fired_all = compared.is_empty();
-        found.add_timers(states, found.next, compared);
-        if run.wanted.fire_pending && found.is_done() {
-            found.fire_pending();
+        let compared = self
+            .run_both_versions(run, &[], Arc::new([]), progress.until)
+            .await?;
+        progress.has_fired_all = compared.is_empty();
+        progress.add_timers(states, progress.next, compared);
+        if run.wanted.fire_pending && progress.is_done() {
+            progress.fire_pending();
         }
-        found.report.costs = found.spent.costs();
-        Ok(found)
+        progress.report.costs = progress.spent.costs();
+        Ok(progress)
     }
 
-    /// A backtest ends with its subscription or topic.
-    fn check_backtested(self, run: &Run) -> Result<(), ServiceError> {
+    /// Fails if the backtest's subscription or topic has been deleted.
+    fn check_backtested(self, run: &BacktestRun) -> Result<(), ServiceError> {
         let catalog = self.context.log().catalog();
         let topic = &run.route.topic;
         let route = catalog.topics.get(&topic.name);
@@ -322,9 +348,9 @@ impl Rollout<'_> {
 
     /// Runs both versions on stored events, and returns a result for each. Stateful versions also
     /// have results for timers, up to `until` after the last event, and may stop after any result.
-    async fn rehearse(
+    async fn run_both_versions(
         self,
-        run: &Run,
+        run: &BacktestRun,
         stored: &[(KeptEvent, Bytes)],
         events: Arc<[Event]>,
         until: Option<Timestamp>,
@@ -369,7 +395,7 @@ impl Rollout<'_> {
     }
 }
 
-/// Stored events, as plugins get them.
+/// Parses stored events, and yields to other tasks between chunks.
 async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceError> {
     let mut events = Vec::with_capacity(stored.len());
     for some in stored.chunks(READ_AT_ONCE) {
@@ -382,16 +408,16 @@ async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceEr
     Ok(events.into())
 }
 
-/// Whether the plans of all events together take too much memory. A smaller part may fit.
-fn is_past_room(compared: &Compared) -> bool {
+/// Returns whether the plans of a batch exceeded their memory limit. A smaller batch may fit.
+fn exceeds_plan_memory(compared: &Compared) -> bool {
     let mut plans = compared.plans.as_deref().into_iter().flatten();
     plans.any(|plan| matches!(plan.rejection, Some(Rejection::PlansTooLarge)))
 }
 
-/// Whether the same may succeed in a moment.
-fn may_pass(denied: &ServiceError) -> bool {
+/// Returns whether a retry may succeed soon.
+fn is_transient(error: &ServiceError) -> bool {
     matches!(
-        denied,
+        error,
         ServiceError::Unavailable(_) | ServiceError::Planning(_) | ServiceError::Overloaded(_)
     )
 }

@@ -9,13 +9,13 @@ use millrace_model::rollout::score::Both;
 use crate::ServiceError;
 use crate::messaging::plugin_state::StepMemory;
 
-/// Most memory for the state of one version, checked after each call of the host.
+/// The memory limit for the state of one version, checked after each call of the host.
 const STATE_BYTES_MAX: u64 = 32 << 20;
 
-/// About the memory that a key takes besides its text and value.
+/// The estimated memory of an entry besides its key and value.
 const KEY_OVERHEAD_BYTES: u64 = 128;
 
-/// Most timers that fire in one backtest. The range of events does not bound them.
+/// The maximum number of timers that fire in one backtest. The range of events does not bound them.
 const TIMERS_MAX: u64 = 1_000_000;
 
 /// A state for the current version and one for the candidate. Both start empty.
@@ -26,7 +26,7 @@ impl ScratchStates {
         Self([(); 2].map(|()| Arc::new(StepMemory::empty())))
     }
 
-    /// The states, for the host.
+    /// Returns the handles through which the plugin host uses the states.
     pub(super) fn lend(&self) -> [Arc<dyn Memory>; 2] {
         self.0.each_ref().map(StepMemory::lend)
     }
@@ -34,13 +34,16 @@ impl ScratchStates {
     /// Frees expired and deleted values, and returns the size of the rest. `timers` are those that
     /// have fired so far.
     pub(super) fn compact(&self, mut timers: BacktestTimers) -> BacktestState {
-        let [(from, from_timers), (to, to_timers)] = self.0.each_ref().map(|it| it.compact());
+        let [from, to] = self.0.each_ref().map(|it| it.compact());
         let both = |from, to| Both { from, to };
-        timers.pending = both(from_timers.keys, to_timers.keys);
+        timers.pending = both(from.timers.keys, to.timers.keys);
         BacktestState {
             start: InitialState::Empty,
-            keys: both(from.keys, to.keys),
-            bytes: both(from.bytes + from_timers.bytes, to.bytes + to_timers.bytes),
+            keys: both(from.values.keys, to.values.keys),
+            bytes: both(
+                from.values.bytes + from.timers.bytes,
+                to.values.bytes + to.timers.bytes,
+            ),
             timers: Some(timers).filter(|it| *it != BacktestTimers::default()),
         }
     }

@@ -18,10 +18,10 @@ use crate::messaging::plugin_state::has_timers;
 use crate::rollout::RolloutState;
 use crate::{Leadership, PluginTarget, Principal, Rollout, ServiceError, Supervisor, Task};
 
-/// How often scores are judged.
-const JUDGE_EVERY: Duration = Duration::from_secs(1);
+/// How often the guards are evaluated.
+const GUARD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is to become of a deployment, and why.
+/// The decision of a guard, with the reason for the history.
 #[derive(Debug, PartialEq)]
 pub(crate) enum GuardDecision {
     /// The version takes its next step, or takes over.
@@ -36,7 +36,7 @@ impl Rollout<'_> {
         supervisor.spawn_while("deployments", Leadership::leads_catalog, self.owned(), run);
     }
 
-    async fn judge(self, open: &Deployable) {
+    async fn enforce_guard(self, open: &Deployable) {
         let Some(score) = self.catalog().score(open.on_trial()).await else {
             return;
         };
@@ -46,14 +46,14 @@ impl Rollout<'_> {
             .canary()
             .is_some_and(|it| has_timers(&catalog, it.stages()));
         drop(catalog);
-        let Some(sentence) = open
+        let Some(decision) = open
             .history()
             .last()
-            .and_then(|it| sentence((it, has_timers), &score, now))
+            .and_then(|it| decide(it, has_timers, &score, now))
         else {
             return;
         };
-        let ended = self.end_deployment(open, sentence, Some(score.figures()));
+        let ended = self.end_deployment(open, decision, Some(score.figures()));
         if let Err(error) = ended.await {
             // Another change came first, or there is no majority and the next round retries.
             let (topic, subscription) = log_names(open.target());
@@ -68,10 +68,10 @@ impl Rollout<'_> {
     pub(crate) async fn end_deployment(
         self,
         open: &Deployable,
-        sentence: GuardDecision,
+        decision: GuardDecision,
         score: Option<Figures>,
     ) -> Result<(), ServiceError> {
-        let (promoted, reason) = match &sentence {
+        let (promoted, reason) = match &decision {
             GuardDecision::Promote(reason) => (open.canary(), reason),
             GuardDecision::RollBack(reason) => (None, reason),
         };
@@ -113,25 +113,25 @@ impl Rollout<'_> {
     }
 }
 
-/// The topic and subscription, as the logs and metrics of plugins name them.
+/// Returns the topic and subscription as the logs and metrics of plugins name them.
 fn log_names(target: PluginTarget<'_>) -> (&str, &str) {
     (target.topic, target.subscription.unwrap_or("(admission)"))
 }
 
 async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
     let (rollout, mut open, mut seen) = (rollout.part(), Vec::new(), None);
-    while task.pause(JUDGE_EVERY).await {
+    while task.pause(GUARD_INTERVAL).await {
         let leadership = rollout.context.leadership();
         if leadership.has_changed(&mut seen) {
             open = all_open(&leadership.catalog);
         }
         for one in &open {
-            rollout.judge(one).await;
+            rollout.enforce_guard(one).await;
         }
     }
 }
 
-/// The subscriptions and admissions that have a version on trial.
+/// Returns the subscriptions and admissions that have a version on trial.
 fn all_open(catalog: &Catalog) -> Vec<Deployable> {
     let mut open = Vec::new();
     for route in catalog.topics.values() {
@@ -145,9 +145,11 @@ fn all_open(catalog: &Catalog) -> Vec<Deployable> {
     open
 }
 
-/// What the guard says now. `has_timers` is about the new version.
-fn sentence(
-    (deployment, has_timers): (&Deployment, bool),
+/// Evaluates a deployment's guard; `None` means to keep waiting. `has_timers` refers to the new
+/// version.
+fn decide(
+    deployment: &Deployment,
+    has_timers: bool,
     score: &Score,
     now: Timestamp,
 ) -> Option<GuardDecision> {
@@ -156,13 +158,13 @@ fn sentence(
         return Some(GuardDecision::RollBack(reason));
     }
     let seconds = now.0.saturating_sub(deployment.at.0) / 1_000;
-    if let Some(most) = guard.seconds
-        && seconds >= most.into()
+    if let Some(max) = guard.seconds
+        && seconds >= max.into()
         && guard.is_proven_by(score)
         && (!has_timers || guard.is_proven_by_timers(score.timers))
     {
         let events = score.events;
-        let reason = format!("the guard held for {most} seconds and {events} events");
+        let reason = format!("the guard held for {max} seconds and {events} events");
         return Some(GuardDecision::Promote(reason));
     }
     (seconds >= SECONDS_MAX.into())
@@ -191,7 +193,7 @@ mod tests {
         };
         (score.to.failed, score.newly_failed) = (failed, failed);
         let now = Timestamp(seconds * 1_000);
-        sentence((&deployment(guard), false), &score, now).map(|sentence| match sentence {
+        decide(&deployment(guard), false, &score, now).map(|decision| match decision {
             GuardDecision::Promote(_) => 'p',
             GuardDecision::RollBack(_) => 'r',
         })
@@ -205,9 +207,9 @@ mod tests {
         };
         (score.from.failed, score.to.failed) = (81, 81);
         let open = deployment(&json!({"seconds": 1}));
-        assert_eq!(sentence((&open, false), &score, Timestamp(9_000)), None);
+        assert_eq!(decide(&open, false, &score, Timestamp(9_000)), None);
         score.events += 1;
-        assert!(sentence((&open, false), &score, Timestamp(9_000)).is_some());
+        assert!(decide(&open, false, &score, Timestamp(9_000)).is_some());
     }
 
     #[test]
@@ -235,7 +237,7 @@ mod tests {
                 timers,
                 ..Score::default()
             };
-            let decision = sentence((&open, true), &score, Timestamp(9_000));
+            let decision = decide(&open, true, &score, Timestamp(9_000));
             let decision = decision.map(|it| matches!(it, GuardDecision::Promote(_)));
             assert_eq!(decision, promotes, "{timers:?}");
         }

@@ -17,45 +17,45 @@ use crate::catalog::deployable::Deployable;
 use crate::messaging::retained::Side;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
-/// How often the score of a deployment is looked at for whoever follows it.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often a deployment is polled for a client that follows it.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often whoever follows a deployment hears of it, even if nothing happens.
-const TOLD_EVERY: Duration = Duration::from_secs(15);
+/// How often a following client gets an update, even if nothing has changed.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A deployment with what became of it.
+/// A deployment with its outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeploymentStatus {
-    /// The deployment.
+    /// The entry of the history.
     pub deployment: Deployment,
-    /// The version from before; empty if it had no plugin, or is not known.
+    /// The previous version; empty if it had no plugin, or is unknown.
     pub before: Pipeline,
-    /// What became of it.
+    /// The outcome so far.
     pub state: State,
     /// How it ended, if it did.
     pub ended: Option<DeploymentEnd>,
-    /// The first event that it held for; `None` when the topic does not keep that event any more,
-    /// or the subscription runs from events.
+    /// The first event that the deployment applied to; `None` if the topic no longer retains that
+    /// event, or the subscription runs from events.
     pub from_sequence: Option<u64>,
-    /// The last one.
+    /// The last event that it applied to, once it has ended.
     pub to_sequence: Option<u64>,
-    /// How the new version did beside the present one; `None` when they were never compared.
+    /// The comparison of the new version with the previous one; `None` if there was no trial.
     pub score: Option<Figures>,
 }
 
 /// The end of a deployment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeploymentEnd {
-    /// When.
+    /// When the deployment ended.
     pub at: Timestamp,
     /// Who ended it; `None` for the broker.
     pub by: Option<Actor>,
-    /// Why.
+    /// The reason that was recorded in the history.
     pub reason: Option<String>,
 }
 
 impl Rollout<'_> {
-    /// The deployments that are remembered, newest first.
+    /// Lists the deployments in the history, newest first.
     ///
     /// # Errors
     /// As [`crate::CatalogApi::subscription`].
@@ -66,11 +66,11 @@ impl Rollout<'_> {
     ) -> Result<Vec<DeploymentStatus>, ServiceError> {
         let found = self.catalog().deployable(principal, target).await?;
         let places = (0..found.history().len()).rev();
-        let all = places.map(|place| self.tell_deployment(&found, place));
+        let all = places.map(|index| self.deployment_status(&found, index));
         Ok(join_all(all).await)
     }
 
-    /// One deployment.
+    /// Returns one deployment.
     ///
     /// # Errors
     /// As [`crate::CatalogApi::subscription`], and `deployment_not_found`.
@@ -81,12 +81,12 @@ impl Rollout<'_> {
         which: DeploymentRef,
     ) -> Result<DeploymentStatus, ServiceError> {
         let found = self.catalog().deployable(principal, target).await?;
-        let place = place(&found.history(), which)?;
-        Ok(self.tell_deployment(&found, place).await)
+        let index = place(&found.history(), which)?;
+        Ok(self.deployment_status(&found, index).await)
     }
 
-    /// Waits until a deployment is another than `known`, or 15 seconds are over. `None` when the
-    /// node stops.
+    /// Waits up to 15 seconds until a deployment differs from `known`. Returns `None` if the node
+    /// stops.
     ///
     /// # Errors
     /// As [`Self::deployment`].
@@ -96,10 +96,10 @@ impl Rollout<'_> {
         target: PluginTarget<'_>,
         known: &DeploymentStatus,
     ) -> Result<Option<DeploymentStatus>, ServiceError> {
-        let until = Instant::now() + TOLD_EVERY;
+        let until = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.context.stopped() => return Ok(None),
             }
             let which = DeploymentRef::Number(known.deployment.number);
@@ -110,11 +110,11 @@ impl Rollout<'_> {
         }
     }
 
-    async fn tell_deployment(self, found: &Deployable, place: usize) -> DeploymentStatus {
+    async fn deployment_status(self, found: &Deployable, index: usize) -> DeploymentStatus {
         let (topic, history) = (&*found.topic, found.history());
         let all = &history[..];
-        let deployment = all[place].clone();
-        let (state, end) = Deployment::fate(all, place);
+        let deployment = all[index].clone();
+        let (state, end) = Deployment::fate(all, index);
         let score = match state {
             State::Running => {
                 let score = self.catalog().score(found.on_trial()).await;
@@ -122,20 +122,21 @@ impl Rollout<'_> {
             }
             _ => deployment.score,
         };
-        // A subscription that runs from events changes its plugin at its own position, and can go
-        // back.
+        // A subscription that runs from events changes its plugin at its cursor, which can move
+        // back. So its deployments have no range of sequences.
         let subscription = found.subscription.as_ref();
-        let is_told = subscription.is_none_or(|it| !it.is_follower());
-        let end_sequence = match end.filter(|_| is_told) {
+        let has_sequences = subscription.is_none_or(|it| !it.is_follower());
+        let end_sequence = match end.filter(|_| has_sequences) {
             Some(end) => self.first_event(topic, end.revision).await,
             None => None,
         };
-        let from_sequence = match is_told {
-            true => self.first_event(topic, deployment.revision).await,
-            false => None,
+        let from_sequence = if has_sequences {
+            self.first_event(topic, deployment.revision).await
+        } else {
+            None
         };
         DeploymentStatus {
-            before: Deployment::previous(all, place).unwrap_or_default().into(),
+            before: Deployment::previous(all, index).unwrap_or_default().into(),
             state,
             ended: end.map(|end| DeploymentEnd {
                 at: end.at,
@@ -149,17 +150,17 @@ impl Rollout<'_> {
         }
     }
 
-    /// The first event that was accepted when the topic's group had adopted this revision, or the
-    /// next one; `None` when that is not known any more, or the group does not answer.
+    /// Returns the first sequence after the topic's group adopted this revision; `None` if that is
+    /// no longer known, or the group does not respond.
     async fn first_event(self, topic: &Topic, revision: Revision) -> Option<u64> {
-        let wanted = EventsWanted::Following(revision);
+        let request = EventsWanted::Following(revision);
         // During a move, only the old group may have the event before it.
         for side in [Side::New, Side::Old] {
-            let page = self.messaging().page_so_far(topic, wanted, 1, side);
+            let page = self.messaging().page_from_side(topic, request, 1, side);
             let (_, page) = page.await.ok()?;
             let first = page.events.first().map(|event| event.sequence);
             let sequence = first.unwrap_or(page.last + 1);
-            // The event before it tells that this one is the first.
+            // This is certainly the first event only if its predecessor is retained too.
             if page.first == 1 || sequence > page.first {
                 return Some(sequence);
             }
@@ -169,7 +170,7 @@ impl Rollout<'_> {
     }
 }
 
-/// The place of a deployment in the history.
+/// Returns the index of a deployment in the history.
 pub(super) fn place(all: &[Deployment], which: DeploymentRef) -> Result<usize, ServiceError> {
     let (found, detail) = match which {
         DeploymentRef::Latest => (

@@ -11,8 +11,8 @@ use crate::catalog::deployable::Deployable;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 impl Rollout<'_> {
-    /// Restores the version with this `number`, or else the one from before a deployment. A canary
-    /// ends.
+    /// Restores the version with this `number`, or else the one from before a deployment. Ends any
+    /// open trial.
     ///
     /// # Errors
     /// As [`Self::deploy`], and `deployment_not_found`.
@@ -20,15 +20,16 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        (mut ending, number): (Ending, Option<u64>),
+        mut ending: Ending,
+        number: Option<u64>,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
-        let present = self.changeable(principal, target).await?;
-        let (all, which) = (present.history(), ending.deployment);
+        let current = self.changeable(principal, target).await?;
+        let (all, which) = (current.history(), ending.deployment);
         let next = match (number, which) {
-            (None, _) => self.undo(principal, &present, which).await?,
-            (Some(number), DeploymentRef::Latest) => present.with(
-                present.version(&self.context.log().catalog(), number)?,
+            (None, _) => self.undo(principal, &current, which).await?,
+            (Some(number), DeploymentRef::Latest) => current.with(
+                current.version(&self.context.log().catalog(), number)?,
                 None,
             ),
             (Some(_), DeploymentRef::Number(_)) => {
@@ -39,42 +40,42 @@ impl Rollout<'_> {
         };
         ending.reason.get_or_insert_with(|| "rollback".to_owned());
         let cause = Cause {
-            deploys_routing: present.has_other_ends(&next.routing()),
+            deploys_routing: current.has_other_filter_or_destinations(&next.routing()),
             ..ending.cause()
         };
         let mut done = self
             .change_plugins(principal, &next, cause, precondition)
             .await?;
         // After a trial was rolled back, the latest deployment has nothing to undo. After an update
-        // of destinations, a repeat must not pass for the first request.
+        // of the destinations, a repeated request must be reported as unchanged too.
         let is_updated = all
             .last()
-            .is_some_and(|it| it.to.is_some() && it.to.as_ref() != present.destinations());
-        done.is_unchanged |= done.version == present.revision()
+            .is_some_and(|it| it.to.is_some() && it.to.as_ref() != current.destinations());
+        done.is_unchanged |= done.version == current.revision()
             && (matches!(which, DeploymentRef::Latest) || is_updated);
         Ok(done)
     }
 
-    /// The target without a deployment and those after it. Later updates stay.
+    /// Returns the target with a deployment and all later ones undone. Plain updates are kept.
     async fn undo(
         self,
         principal: Principal,
-        present: &Deployable,
+        current: &Deployable,
         which: DeploymentRef,
     ) -> Result<Deployable, ServiceError> {
-        let all = present.history();
+        let all = current.history();
         let (stages, to) = before(&all, which)?;
         let since = &all[history::place(&all, which)?..];
         let (now, filter) = (
-            undeployed(since).or(present.destinations()),
-            filter(present, since),
+            undeployed(since).or(current.destinations()),
+            filter(current, since),
         );
         let with = |to: Option<Destinations>| {
             let (filter, stages) = (filter.clone(), stages.clone());
-            present.with(Routing { filter, stages, to }, None)
+            current.with(Routing { filter, stages, to }, None)
         };
         let mut next = with(to.cloned());
-        // What an update removed stays removed, unless the restored version needs it.
+        // A destination that an update removed stays removed, unless the restored version needs it.
         for keeps_removed in [false, true] {
             let Some(to) = updated(to, now, keeps_removed) else {
                 continue;
@@ -89,9 +90,9 @@ impl Rollout<'_> {
     }
 }
 
-/// The filter from before these deployments, unless an update has set another one after them.
-fn filter(present: &Deployable, since: &[Deployment]) -> Option<FilterConfig> {
-    let own = present.subscription.as_ref()?;
+/// Returns the filter from before these deployments, unless an update has set another one since.
+fn filter(current: &Deployable, since: &[Deployment]) -> Option<FilterConfig> {
+    let own = current.subscription.as_ref()?;
     let of = |number: Option<u64>| Some(&own.versions.get(number?)?.routing.filter);
     let switches = since.iter().filter(|it| it.canary.is_none());
     let changes = switches.filter_map(|it| of(it.previous_version).zip(of(it.version)));
@@ -103,8 +104,8 @@ fn filter(present: &Deployable, since: &[Deployment]) -> Option<FilterConfig> {
     }
 }
 
-/// The destinations from before those of these deployments that changed them. Changes and their
-/// rollback cancel out; `None` if all do, so that only updates remain.
+/// Returns the destinations from before these deployments changed them. A change and its rollback
+/// cancel out; `None` if no change remains.
 fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
     let mut in_force: Vec<&Deployment> = Vec::new();
     for next in since.iter().filter(|it| it.to.is_some()) {
@@ -116,7 +117,7 @@ fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
     in_force.first()?.previous_to.as_ref()
 }
 
-/// The destinations with the `previous` names, and the queues that these names have `now`.
+/// Returns destinations with the `previous` names, each leading to its queue or topic of `now`.
 fn updated(
     previous: Option<&Destinations>,
     now: Option<&Destinations>,
@@ -152,8 +153,8 @@ fn updated(
     Some(Destinations::Destinations(kept.collect()))
 }
 
-/// The version from before a deployment. A subscription that was created with a plugin never ran
-/// without one, so its first deployment has none: removing the plugin could leak what it redacts.
+/// Returns the version from before a deployment. Fails for the first deployment of a subscription
+/// that was created with a plugin, since running without it could leak the data that it redacts.
 fn before(
     all: &[Deployment],
     which: DeploymentRef,

@@ -9,7 +9,7 @@ use millrace_model::rollout::deployment::{Deploy, Mode, OldState};
 use crate::ServiceError;
 use crate::catalog::phase::Phase;
 
-/// How long a guarded switch or a step lasts if the guard does not say it, in seconds.
+/// The default duration of a guarded switch or a step, in seconds.
 const GUARDED_SECONDS: u32 = 600;
 
 /// The terms of a trial. Without a share, the version takes over at once.
@@ -21,16 +21,16 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// The terms that a request names.
-    pub(super) fn of(wanted: &Deploy) -> Result<Self, ServiceError> {
-        let share = wanted.share();
+    /// Returns the terms that a request names.
+    pub(super) fn of(request: &Deploy) -> Result<Self, ServiceError> {
+        let share = request.share();
         let share = share.map_err(|problem| ServiceError::Problems(vec![problem]))?;
-        let mut guard = wanted.guard.clone().unwrap_or_default();
+        let mut guard = request.guard.clone().unwrap_or_default();
         ServiceError::check(problem::below("/guard", guard.problems()))?;
-        if wanted.mode == Mode::Switch && wanted.state != OldState::Migrate {
+        if request.mode == Mode::Switch && request.state != OldState::Migrate {
             guard.seconds.get_or_insert(GUARDED_SECONDS);
         }
-        let fallback = wanted.fallback == Some(true);
+        let fallback = request.fallback == Some(true);
         if fallback && share.unwrap_or(0) == 0 {
             let detail = "only a canary or a guarded switch has a version to fall back to";
             return Err(ServiceError::problem(
@@ -43,46 +43,46 @@ impl Terms {
             share,
             guard,
             fallback,
-            steps: wanted.steps.clone().unwrap_or_default(),
+            steps: request.steps.clone().unwrap_or_default(),
         })
     }
 
     /// Adds the terms of the open trial where the request names none.
-    pub(super) fn continued(mut self, wanted: &Deploy, phase: Phase<'_>) -> Self {
+    pub(super) fn continued(mut self, request: &Deploy, phase: Phase<'_>) -> Self {
         let Some(open) = phase.trial().filter(|_| self.share.is_some()) else {
             return self;
         };
-        let keeps_share = match wanted.first_step() {
+        let keeps_share = match request.first_step() {
             // A repeated request does not start over.
             Some(_) => self.steps == open.steps,
             None => {
-                let is_canary = matches!(phase, Phase::Canary(_)) && wanted.mode == Mode::Canary;
-                is_canary && wanted.share_percent.is_none()
+                let is_canary = matches!(phase, Phase::Canary(_)) && request.mode == Mode::Canary;
+                is_canary && request.share_percent.is_none()
             }
         };
         if keeps_share {
             self.share = Some(open.share_percent);
         }
-        if wanted.guard.is_none() {
+        if request.guard.is_none() {
             self.guard = open.guard.clone();
             if matches!(phase, Phase::GuardedSwitch(_)) {
-                // The default time of a switch must not promote a version that was taken back a
-                // step.
+                // The default duration of a switch must not promote a version that has been moved
+                // back to a smaller share.
                 self.guard.seconds.take_if(|it| *it == GUARDED_SECONDS);
             }
         }
         if self.share != Some(0) {
-            self.fallback = wanted.fallback.unwrap_or(open.fallback);
-            self.steps = wanted.steps.clone().unwrap_or_else(|| open.steps.clone());
+            self.fallback = request.fallback.unwrap_or(open.fallback);
+            self.steps = request.steps.clone().unwrap_or_else(|| open.steps.clone());
         }
-        if self.steps.is_empty() && !open.steps.is_empty() && wanted.guard.is_none() {
-            // Nor must the time of a step, once there are no steps.
+        if self.steps.is_empty() && !open.steps.is_empty() && request.guard.is_none() {
+            // The duration of a step must not promote the version once there are no steps.
             self.guard.seconds = None;
         }
         self
     }
 
-    /// The canary of a version; `None` if it takes over at once.
+    /// Builds the canary of a version; `None` if the version takes over at once.
     pub(super) fn canary(mut self, routing: &Routing, migrates: bool) -> Option<Canary> {
         let share = self.share.or(migrates.then_some(0))?;
         if !self.steps.is_empty() {

@@ -15,10 +15,12 @@ use crate::rollout::wrong_messages::Comparison;
 /// `suffix` makes the id of a missing message unique, where that is needed. It is `None` at format
 /// 1, where plans are compared as they are.
 pub(super) fn compare<'c>(
-    (kept, made): &'c (KeptEvent, EventOutputs),
+    kept: &'c KeptEvent,
+    made: &'c EventOutputs,
     event: &'c Event,
     plan: &mut Plan,
-    (suffix, mode): (Option<&str>, RedoMode),
+    suffix: Option<&str>,
+    mode: RedoMode,
 ) -> Option<Comparison<'c>> {
     let decision = plan.decisions.first()?;
     let is_planned = plan.parked.is_empty() && plan.rejection.is_none();
@@ -56,9 +58,11 @@ fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
     outputs.collect()
 }
 
-/// The id of an output depends on its place among the outputs. So a missing message can have the id
-/// of one that stays in the same queue or that an earlier redo found consumed, and a consumer would
-/// drop it as a duplicate. With new ids, every missing message is renamed.
+/// Gives a new id to each missing message that a consumer could drop as a duplicate, or to all of
+/// them if the redo has new ids.
+///
+/// The id of an output depends on its position among the outputs. So a missing message can have the
+/// id of one that stays in the same queue, or that an earlier redo found consumed.
 fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: RedoMode) {
     for at in &compared.difference.missing {
         let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);

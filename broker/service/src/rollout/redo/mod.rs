@@ -4,8 +4,6 @@ mod compare;
 mod remote;
 mod run;
 
-use std::sync::Arc;
-
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
@@ -20,43 +18,45 @@ use millrace_model::{Catalog, Feature, Name, Proposal, Query, Refusal, Subscript
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
+use crate::base::lookup::ResolvedSubscription;
 use crate::catalog::deployable::Deployable;
 use crate::catalog::phase::{Phase, routing_of};
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
+use crate::messaging::retained::SequenceRange;
 use crate::rollout::backtest::{check_exist, with_routing};
-use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
+use crate::{IdempotencyKey, Principal, Rollout, ServiceError, SubscriptionName};
 
-pub use run::consumed::ConsumedEvent;
+pub use run::consumed::{ConsumedEvent, ConsumedPage};
 
-/// What is asked of a redo.
+/// The parameters of a redo.
 #[derive(Clone, Debug)]
-pub struct RedoOrder {
+pub struct RedoRequest {
     /// The first event.
     pub from: Start,
-    /// The last event; that of the topic when `None`.
+    /// The last event. Defaults to the last one of the topic.
     pub to: Option<u64>,
-    /// Instead of `to`, the time at which the last event was accepted at the latest.
+    /// Instead of `to`, the latest time of acceptance.
     pub to_time: Option<Timestamp>,
     /// Instead of `with`, the number of a kept version.
     pub version: Option<u64>,
     /// Whether an event stays unchanged if a consumer has had one of its wrong messages.
     pub is_waiting_only: bool,
-    /// The plugin that is to decide; that of the subscription when `None`.
+    /// The plugin to run. Defaults to that of the subscription.
     pub with: Option<Candidate>,
     /// Instead of `with`, a pipeline; empty for no plugin.
     pub plugins: Option<Vec<Candidate>>,
-    /// Whether it only counts what it would change.
+    /// Whether the redo only counts the changes that it would make.
     pub is_dry: bool,
-    /// Whether the messages that it sends get new ids.
+    /// Whether the messages that the redo sends get new ids.
     pub has_new_ids: bool,
     /// The permissions that the plugin may have beyond those of the deployed version.
     pub accept: Vec<String>,
 }
 
-impl RedoOrder {
-    /// The version that is to decide, unless it is that of the subscription.
+impl RedoRequest {
+    /// Returns the requested version; `None` for the subscription's own.
     fn wanted(&self) -> Option<Wanted<'_>> {
         let wanted = Wanted {
             number: self.version,
@@ -65,11 +65,11 @@ impl RedoOrder {
         (wanted.names_stages() || wanted.number.is_some()).then_some(wanted)
     }
 
-    /// The mode of a redo that runs `routing`, as the format of the cluster can store it.
+    /// Returns the mode of a redo that runs `routing`, as the format of the cluster can store it.
     fn mode(
         &self,
         catalog: &Catalog,
-        found: &Subscription,
+        subscription: &Subscription,
         routing: &Routing,
     ) -> Result<RedoMode, ServiceError> {
         if self.has_new_ids {
@@ -81,7 +81,7 @@ impl RedoOrder {
         if !catalog.has(Feature::SelectiveRedos) {
             return Ok(RedoMode::new(self.is_dry, self.has_new_ids));
         }
-        let matching = catalog.versions_of(found).number_of(routing);
+        let matching = catalog.versions_of(subscription).number_of(routing);
         let version = self.version.map(RedoVersion::Named);
         Ok(RedoMode::Selective(RedoOptions {
             is_dry: self.is_dry,
@@ -94,21 +94,21 @@ impl RedoOrder {
     }
 }
 
-/// A redo, with the names that people know.
+/// A redo, with the names that its account uses.
 #[derive(Clone, Debug)]
 pub struct RedoStatus {
-    /// The redo.
+    /// The stored progress and counts.
     pub task: RedoTask,
-    /// Messages by queue. One that was deleted, or is of another account, has no name.
+    /// The counts of each queue. A queue that was deleted, or is in another account, has no name.
     pub queues: Vec<(Option<Name>, Corrected)>,
 }
 
 impl RedoStatus {
-    /// Whether a queue gets messages that can have the ids of wrong ones that were consumed.
+    /// Returns whether a corrected message may have the id of a wrong one that was consumed.
     #[must_use]
     pub fn may_reuse_ids(&self) -> bool {
         let (mut queues, found) = (self.queues.iter(), &self.task.found);
-        // What it leaves out gets no correction.
+        // With `waiting_only`, events with consumed messages get no correction.
         if self.task.mode.options().is_waiting_only && found.consumed.events > 0 {
             return false;
         }
@@ -117,20 +117,21 @@ impl RedoStatus {
 }
 
 impl Rollout<'_> {
-    /// Begins to put right what a subscription made of events that its topic keeps.
+    /// Starts correcting a subscription's deliveries of retained events.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `plugin_not_found`, `plugin_refused_config`,
-    /// `impure_plugin`, `wrong_world`, `missing_field` when nobody says which plugin decides,
-    /// `event_not_kept` when the topic does not keep the first event, `out_of_range`,
+    /// `impure_plugin`, `wrong_world`, `missing_field` if neither the request nor the subscription
+    /// has a plugin, `event_not_kept` if the topic does not retain the first event, `out_of_range`,
     /// `consent_needed`, `redo_running`, `account_full`, or an availability error.
     pub async fn start_redo(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
-        order: RedoOrder,
+        names: SubscriptionName<'_>,
+        request: RedoRequest,
         key: Option<IdempotencyKey>,
     ) -> Result<RedoStatus, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Redrive, resource)
@@ -138,33 +139,41 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let with = order.wanted();
+        let with = request.wanted();
         if let Some(with) = &with {
-            // What it says is delivered, as after a deployment.
+            // The version's outputs are delivered, so this needs the permissions of a deployment.
             self.auth()
                 .authorize(principal, Action::Put, resource)
                 .await?;
-            self.catalog().authorize_wanted(principal, with).await?;
+            self.catalog().authorize_version(principal, with).await?;
         }
-        ServiceError::check(order.from.problem("/from").into_iter().collect())?;
+        ServiceError::check(request.from.problem("/from").into_iter().collect())?;
         self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         if with.is_some() {
             self.auth()
-                .authorize_destinations(principal, topic, &found.settings.config)
+                .authorize_destinations(principal, topic, &subscription.settings.config)
                 .await?;
         }
-        if !order.is_dry {
+        if !request.is_dry {
             self.catalog()
-                .check_redo_effects(principal, &catalog, found)?;
+                .check_redo_effects(principal, &catalog, subscription)?;
             self.messaging().check_storage()?;
         }
-        let routing = self.redo_version(principal, &catalog, (route, found), &order);
+        let resolved = ResolvedSubscription {
+            catalog: &catalog,
+            route,
+            subscription,
+        };
+        let routing = self.redo_version(principal, resolved, &request);
         let routing = routing.await.map_err(|error| error.at_plugin("/with"))?;
-        let (mode, mut pipeline) = (order.mode(&catalog, found, &routing)?, routing.stages);
-        let (from, to) = self.redo_range(route, &order).await?;
-        self.check_no_timers(&catalog, (route, found), from).await?;
+        let (mode, mut pipeline) = (
+            request.mode(&catalog, subscription, &routing)?,
+            routing.stages,
+        );
+        let range = self.redo_range(route, &request).await?;
+        self.check_no_timers(resolved, range.first).await?;
         self.auth().store_shipped(principal, &pipeline).await?;
         for stage in pipeline.iter_mut() {
             stage.name = stage.name.full(self.context.account());
@@ -173,24 +182,24 @@ impl Rollout<'_> {
             .audit(principal, Action::Redrive, resource)
             .await?;
         let start = StartRedo {
-            subscription: found.id,
+            subscription: subscription.id,
             topic: route.topic.id,
             pipeline,
             mode,
-            from,
-            to,
+            from: range.first,
+            to: range.last,
         };
         let target = self.context.topic_target(&route.topic, key);
         let started = self
             .context
             .commit_keyed(target, &[], Proposal::bare(start));
         match started.await?? {
-            Execution::First(task) => Ok(self.redone(&catalog, *task)),
-            Execution::Repeat(_) => self.last_redo(Principal::BROKER, (topic, name)).await,
+            Execution::First(task) => Ok(self.to_status(&catalog, *task)),
+            Execution::Repeat(_) => self.last_redo(Principal::BROKER, names).await,
         }
     }
 
-    /// The last redo of a subscription.
+    /// Returns the last redo of a subscription.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `redo_not_found`, or an
@@ -198,32 +207,34 @@ impl Rollout<'_> {
     pub async fn last_redo(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        names: SubscriptionName<'_>,
     ) -> Result<RedoStatus, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        let question = Query::Redos(Some(found.id));
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        let query = Query::Redos(Some(subscription.id));
         let redos = self
             .context
-            .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, question);
+            .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, query);
         let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
         self.auth()
-            .conceal(principal, (topic, name), &mut last.found.failure);
-        Ok(self.redone(&catalog, last))
+            .conceal(principal, names, &mut last.found.failure);
+        Ok(self.to_status(&catalog, last))
     }
 
-    /// Cancels the redo of a subscription. What it has put right stays so.
+    /// Cancels the redo of a subscription. The corrections made so far remain.
     ///
     /// # Errors
     /// As [`Self::last_redo`].
     pub async fn stop_redo(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        names: SubscriptionName<'_>,
     ) -> Result<RedoStatus, ServiceError> {
+        let SubscriptionName { topic, name } = names;
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Redrive, resource)
@@ -232,41 +243,46 @@ impl Rollout<'_> {
             .audit(principal, Action::Redrive, resource)
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, found) = lookup::subscription(&catalog, topic, name)?;
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         let stop = StopRedo {
-            subscription: found.id,
+            subscription: subscription.id,
             id: None,
             failure: None,
         };
         let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
         let mut last = stopped.await??;
         self.auth()
-            .conceal(principal, (topic, name), &mut last.found.failure);
-        Ok(self.redone(&catalog, *last))
+            .conceal(principal, names, &mut last.found.failure);
+        Ok(self.to_status(&catalog, *last))
     }
 
     /// Refuses a range that a plugin with timers may have handled. The outputs of timers belong to
     /// no event, so a redo would leave them in their queues and deliver the data again.
     async fn check_no_timers(
         self,
-        catalog: &Catalog,
-        (route, found): (&TopicRoute, &Subscription),
+        resolved: ResolvedSubscription<'_>,
         from: u64,
     ) -> Result<(), ServiceError> {
-        let history = &found.deployments;
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
+        let history = &subscription.deployments;
         let last = history.iter().rposition(|it| {
             let mut tried = it.canary.iter().filter(|it| it.share_percent > 0);
             has_timers(catalog, &it.pipeline) || tried.any(|it| has_timers(catalog, it.stages()))
         });
         // The history may have been trimmed since a version set timers.
-        let (place, any) = (
-            (route.topic.group, found.id),
-            TimerSelection::Summary(Timestamp(0)),
-        );
+        let any = TimerSelection::Summary(Timestamp(0));
+        let timers = || {
+            self.messaging()
+                .timers_of(route.topic.group, subscription.id, any)
+        };
         let is_trimmed = history.first().is_some_and(|it| it.number > 1);
         let next = match last {
             Some(last) => last + 1,
-            None if is_trimmed && self.messaging().timers_of(place, any).await?.size.space > 0 => 0,
+            None if is_trimmed && timers().await?.size.space > 0 => 0,
             None => return Ok(()),
         };
         let ended = history.get(next).map_or(Timestamp::MAX, |it| it.at);
@@ -286,59 +302,67 @@ impl Rollout<'_> {
         Err(ServiceError::problem("/from", "wrong_world", detail))
     }
 
-    /// The version with the plugins of a request, or else with those of the subscription.
-    fn redo_plugins(found: &Subscription, order: &RedoOrder) -> Result<Proposed, ServiceError> {
-        let config = &found.settings.config;
+    /// Returns the version with the request's plugins, or else with the subscription's.
+    fn redo_plugins(
+        subscription: &Subscription,
+        request: &RedoRequest,
+    ) -> Result<Proposed, ServiceError> {
+        let config = &subscription.settings.config;
         let phase = Phase::of(config.canary.as_ref());
         phase.check_distinct(config.stages())?;
-        let mut version = match order.wanted().map(|it| it.stages) {
+        let mut version = match request.wanted().map(|it| it.stages) {
             Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
-            None if found.deployments.is_empty() => {
+            None if subscription.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
                 return Err(ServiceError::problem("/plugin", "missing_field", detail));
             }
-            None => Proposed::of_stages(phase.sole(config.stages())?),
+            None => Proposed::from_stages(phase.sole(config.stages())?),
         };
         let routing = routing_of(config, &version.pipeline);
         (version.filter, version.to) = (routing.filter, routing.to);
         Ok(version)
     }
 
-    /// A kept version, whose plugins and destinations the caller may use.
+    /// Looks up a kept version, and authorizes the use of its plugins and destinations.
     async fn redo_numbered(
         self,
         principal: Principal,
-        catalog: &Catalog,
-        (route, found): (&TopicRoute, &Arc<Subscription>),
+        resolved: ResolvedSubscription<'_>,
         number: u64,
     ) -> Result<Proposed, ServiceError> {
-        let routing = Deployable::new(&route.topic, Some(found)).version(catalog, number)?;
-        let config = &with_routing(found, routing.clone()).settings.config;
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
+        let routing = Deployable::new(&route.topic, Some(subscription)).version(catalog, number)?;
+        let config = &with_routing(subscription, routing.clone()).settings.config;
         let api = self.catalog();
         api.authorize_stages(principal, &routing.stages).await?;
         self.auth()
             .authorize_destinations(principal, route.topic.name.as_str(), config)
             .await?;
         check_exist(catalog, &config.to)?;
-        Ok(Proposed::of_routing(routing))
+        Ok(Proposed::from_routing(routing))
     }
 
-    /// The version that decides in a redo, checked.
+    /// Resolves and checks the version that a redo runs.
     async fn redo_version(
         self,
         principal: Principal,
-        catalog: &Catalog,
-        (route, found): (&TopicRoute, &Arc<Subscription>),
-        order: &RedoOrder,
+        resolved: ResolvedSubscription<'_>,
+        request: &RedoRequest,
     ) -> Result<Routing, ServiceError> {
-        let config = &found.settings.config;
+        let ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        } = resolved;
+        let config = &subscription.settings.config;
         let phase = Phase::of(config.canary.as_ref());
-        let version = match order.version {
-            Some(number) => {
-                self.redo_numbered(principal, catalog, (route, found), number)
-                    .await?
-            }
-            None => Self::redo_plugins(found, order)?,
+        let version = match request.version {
+            Some(number) => self.redo_numbered(principal, resolved, number).await?,
+            None => Self::redo_plugins(subscription, request)?,
         };
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
@@ -349,13 +373,13 @@ impl Rollout<'_> {
                           the subscription instead";
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
-        if !order.is_dry {
-            // The version on trial has had its consent at its deployment.
+        if !request.is_dry {
+            // The permissions of the version on trial were accepted at its deployment.
             let tried = phase.trial().map(Canary::stages);
             let accepted = tried.filter(|it| **it == *version.pipeline);
             let accepted = accepted.unwrap_or(config.stages());
             self.catalog()
-                .check_consent((accepted, Some(&config.to)), &version, &order.accept)
+                .check_consent(accepted, Some(&config.to), &version, &request.accept)
                 .await?;
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
@@ -367,18 +391,22 @@ impl Rollout<'_> {
         Ok(version.routing())
     }
 
-    /// The first and the last event of a redo. All of them must be there when it begins.
+    /// Resolves the events of a redo. The topic must retain all of them when it begins.
     async fn redo_range(
         self,
         route: &TopicRoute,
-        order: &RedoOrder,
-    ) -> Result<(u64, u64), ServiceError> {
-        let (first, last) = self.messaging().retained_range(&route.topic).await?;
-        let (from, _) = self.messaging().beginning(route, order.from).await?;
+        request: &RedoRequest,
+    ) -> Result<SequenceRange, ServiceError> {
+        let SequenceRange { first, last } = self.messaging().retained_range(&route.topic).await?;
+        let from = self
+            .messaging()
+            .resolve_start(route, request.from)
+            .await?
+            .first;
         if !(first..=last).contains(&from) {
             let name = &route.topic.name;
             let detail = match first <= last {
-                true if order.from.time.is_some() => {
+                true if request.from.time.is_some() => {
                     format!("topic {name} has accepted no event since that time")
                 }
                 true => format!("topic {name} retains events {first} to {last}"),
@@ -387,7 +415,7 @@ impl Rollout<'_> {
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
         let wrong = |code, detail| Err(ServiceError::problem("/to_time", code, detail));
-        let to = match (order.to, order.to_time) {
+        let to = match (request.to, request.to_time) {
             (to, None) => to.unwrap_or(last),
             (Some(_), Some(_)) => {
                 return wrong("invalid_value", "specify either `to` or `to_time`");
@@ -397,7 +425,7 @@ impl Rollout<'_> {
                     sequence: None,
                     time: Some(time.plus_ms(1)),
                 };
-                match self.messaging().beginning(route, after).await?.0 {
+                match self.messaging().resolve_start(route, after).await?.first {
                     next if next > from => (next - 1).min(last),
                     _ => {
                         return wrong(
@@ -409,11 +437,14 @@ impl Rollout<'_> {
             }
         };
         ServiceError::check_range("/to", to, from, last)?;
-        Ok((from, to))
+        Ok(SequenceRange {
+            first: from,
+            last: to,
+        })
     }
 
-    /// A redo as the account knows it.
-    fn redone(self, catalog: &Catalog, mut task: RedoTask) -> RedoStatus {
+    /// Converts a task for its account: shortens plugin names, and sums the counts of partitions.
+    fn to_status(self, catalog: &Catalog, mut task: RedoTask) -> RedoStatus {
         for stage in task.pipeline.iter_mut() {
             stage.name = stage.name.short(self.context.account());
         }

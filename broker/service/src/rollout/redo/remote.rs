@@ -12,26 +12,27 @@ use tokio::sync::Mutex;
 use crate::rollout::wrong_messages::Search;
 use crate::{Rollout, ServiceError};
 
-/// What a redo has taken back in other groups. It is kept until the topic's group has recorded it.
-/// That group may refuse a step, and a second search could then remove another message with the
-/// same content.
+/// The messages that a redo has retracted in other groups, until the topic's group has recorded
+/// them. That group may refuse a step, and a second search could then remove another message with
+/// the same content.
 #[derive(Debug, Default)]
-pub(super) struct Recalled {
-    /// The wrong messages of each event, by its sequence: queue and number, as the topic has them.
+pub(super) struct Retractions {
+    /// For each event's sequence, the queue and sequence of its wrong messages as the topic records
+    /// them.
     events: BTreeMap<u64, Vec<(QueueId, u64)>>,
-    /// Results of messages that the redo does not count yet.
+    /// The counts that the topic's group has not recorded yet.
     counts: Vec<(QueueId, Corrected)>,
-    /// Where the search for its wrong messages stands.
+    /// The progress of the search for wrong messages.
     pub(super) search: Mutex<Search>,
 }
 
-impl Recalled {
-    /// Whether these wrong messages of an event were taken back.
+impl Retractions {
+    /// Returns whether these wrong messages of an event were retracted.
     pub(super) fn has(&self, event: u64, wrong: &[(QueueId, u64)]) -> bool {
         self.events.get(&event).is_some_and(|own| own == wrong)
     }
 
-    /// The results that are not counted yet, followed by `more`.
+    /// Returns the unrecorded counts, followed by `more`.
     pub(super) fn with(&self, more: Vec<(QueueId, Corrected)>) -> Vec<(QueueId, Corrected)> {
         self.counts.iter().copied().chain(more).collect()
     }
@@ -47,21 +48,21 @@ impl Recalled {
         self.counts = if is_refused { counts } else { Vec::new() };
     }
 
-    /// Whether it has results that the redo does not count yet.
+    /// Returns whether any counts are unrecorded.
     pub(super) fn is_pending(&self) -> bool {
         !self.counts.is_empty()
     }
 
-    /// Forgets the events in front of this one: they are done.
+    /// Drops the events before `next`, which are done.
     pub(super) fn forget(&mut self, next: u64) {
         self.events = self.events.split_off(&next);
     }
 }
 
 impl Rollout<'_> {
-    /// Retracts messages, or only counts them. Each has its queue, and its sequence if it was found
-    /// waiting. All others were consumed, or are still on their way.
-    pub(super) async fn recall_away(
+    /// Retracts messages, or only counts them in a dry run. Each has its queue, and its sequence if
+    /// it was found waiting. The others count as consumed, although they may still be in transit.
+    pub(super) async fn retract_remote(
         self,
         catalog: &Catalog,
         wrong: &[(QueueId, Option<u64>)],
@@ -70,7 +71,7 @@ impl Rollout<'_> {
         let recalled = wrong.iter().map(|(id, sequence)| async move {
             match catalog.queue(*id).zip(*sequence) {
                 Some((queue, sequence)) if !is_dry => {
-                    self.recall(queue.name.as_str(), sequence).await
+                    self.retract_message(queue.name.as_str(), sequence).await
                 }
                 found => Ok(u64::from(found.is_some())),
             }
@@ -85,7 +86,7 @@ impl Rollout<'_> {
     }
 
     /// Deletes a message if it still waits. Returns 1 if so, else 0.
-    async fn recall(self, queue: &str, sequence: u64) -> Result<u64, ServiceError> {
+    async fn retract_message(self, queue: &str, sequence: u64) -> Result<u64, ServiceError> {
         let purged = self.context.locate(queue, move |_, queue| async move {
             let queue = queue.partition_with(sequence);
             let purge = Purge {
@@ -108,13 +109,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_taken_back_is_known_until_its_event_is_done_and_counts_once() {
+    fn a_retraction_is_kept_until_its_event_is_done_and_counts_once() {
         let one = Corrected {
             recalled: 1,
             ..Corrected::default()
         };
         let (two, three) = ((QueueId(2), 0), (QueueId(3), 0));
-        let mut recalled = Recalled::default();
+        let mut recalled = Retractions::default();
         let settled = vec![(4, vec![two]), (7, vec![two, three])];
         recalled.note(settled, vec![(QueueId(2), one)], true);
         assert!(recalled.has(4, &[two]) && !recalled.has(4, &[three]));

@@ -26,49 +26,51 @@ use millrace_model::{
 };
 use tokio::time::Instant;
 
-use self::withdrawn::{missing_plugin, overtaken, redoing};
+use self::withdrawn::{check_overtaken, missing_plugin, redo_subscription};
 use super::compare::compare;
-use super::remote::Recalled;
-use crate::limits::memory::{answer_bytes, cut};
+use super::remote::Retractions;
+use crate::limits::memory::{cut, response_bytes};
 use crate::messaging::cross_group;
-use crate::messaging::replan::{Slice, delay_until, readable, replanned, stays};
+use crate::messaging::replan::{
+    ParsedEvents, Slice, delay_until, parked_plan, parse_events, to_replanned,
+};
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Holder, Rollout, ServiceError};
 
-/// Events that are read at once, and wrong ones after which a step ends: batches wait while they
-/// are put right.
+/// The maximum number of events in one read, and of wrong events in one step. Other commands of the
+/// group wait while a step is applied.
 const EVENTS_MAX: u32 = 256;
 
-/// An event that a subscription took, with its text.
-type Taken = ((KeptEvent, EventOutputs), Bytes);
+/// An event that the subscription's filter matched, with its recorded outputs and its text.
+type MatchedEvent = ((KeptEvent, EventOutputs), Bytes);
 
-/// A redo at its next event.
+/// A redo at its next event, with the inputs of its next step.
 #[derive(Clone, Copy)]
-struct Here<'h> {
+struct StepInputs<'h> {
     catalog: &'h Arc<Catalog>,
     route: &'h Arc<TopicRoute>,
     /// The subscription as it would be with the plugin of the redo.
     subscription: &'h Arc<Subscription>,
     task: &'h RedoTask,
-    recalled: &'h Recalled,
+    retractions: &'h Retractions,
 }
 
-/// A step in the making.
+/// A step while its plans are collected.
 struct Step {
     /// The first event that is not planned yet.
     next: u64,
     /// The events whose deliveries may be wrong.
     events: Vec<Replanned>,
     payloads: Vec<Bytes>,
-    /// About how many bytes the command has.
+    /// The estimated size of the command.
     bytes: usize,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that changed the configuration on which the plans depend.
     since: Revision,
     /// The wrong messages to search for.
     wrong: WrongMessages,
     /// The messages to retract from other groups, with their sequences where those are known.
     retracted: Vec<(QueueId, Option<u64>)>,
-    /// The events that those belong to, each with these messages as its topic has them.
+    /// The events of `retracted`, each with those messages as its topic records them.
     settled: Vec<(u64, Vec<(QueueId, u64)>)>,
     obstacle: Option<Obstacle>,
 }
@@ -78,10 +80,12 @@ impl Rollout<'_> {
     async fn step_redo(
         self,
         group: GroupId,
-        (id, task): (SubscriptionId, &RedoTask),
-        (recalled, size): (&mut Recalled, &mut StepSize),
+        id: SubscriptionId,
+        task: &RedoTask,
+        retractions: &mut Retractions,
+        size: &mut StepSize,
     ) -> Result<bool, ServiceError> {
-        recalled.forget(task.next);
+        retractions.forget(task.next);
         // Another node may have stored the plugin just before it started the redo.
         let has_plugins = |it: &Catalog| missing_plugin(it, task).is_none();
         let catalog = self.context.catalog_with(has_plugins).await?;
@@ -91,34 +95,35 @@ impl Rollout<'_> {
             let mut all = route.subscriptions.values();
             Some((route, all.find(|one| one.id == id)?))
         });
-        let Some((route, present)) = found else {
-            // It was deleted, and its group will hear of that.
+        let Some((route, current)) = found else {
+            // The subscription was deleted, and its group will end the redo.
             return Ok(false);
         };
-        let failure = missing_plugin(&catalog, task).or_else(|| overtaken(present, task));
-        let redoing = || redoing(&catalog, (route, present), task).map_err(|it| obstacle(&it));
-        let subscription = match failure.map_or_else(redoing, Err) {
+        let failure = missing_plugin(&catalog, task).or_else(|| check_overtaken(current, task));
+        let redo_subscription =
+            || redo_subscription(&catalog, route, current, task).map_err(|it| obstacle(&it));
+        let subscription = match failure.map_or_else(redo_subscription, Err) {
             Ok(subscription) => subscription,
             Err(failure) => {
-                self.fail_redo(group, (id, task), failure).await?;
+                self.fail_redo(group, id, task, failure).await?;
                 return Ok(false);
             }
         };
-        let here = Here {
+        let inputs = StepInputs {
             catalog: &catalog,
             route,
             subscription: &subscription,
             task,
-            recalled,
+            retractions,
         };
-        let mut step = self.plan_redo(here, size).await?;
+        let mut step = self.plan_redo(inputs, size).await?;
         if step.next == task.next && step.obstacle == task.obstacle {
             return Ok(false);
         }
-        let away = match self.retract(here, &mut step).await {
-            Err(denied @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
-                step = Step::new(here);
-                step.obstacle = Some(obstacle(&denied));
+        let away = match self.retract(inputs, &mut step).await {
+            Err(error @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
+                step = Step::new(inputs);
+                step.obstacle = Some(obstacle(&error));
                 if step.obstacle == task.obstacle {
                     return Ok(false);
                 }
@@ -127,17 +132,17 @@ impl Rollout<'_> {
             away => away?,
         };
         let has_located = step.wrong.all.iter().any(|it| it.waits_at.is_some());
-        let (settled, away) = (step.settled.clone(), recalled.with(away));
-        let redo = step.finish(here, away.clone());
+        let (settled, away) = (step.settled.clone(), retractions.with(away));
+        let redo = step.finish(inputs, away.clone());
         let committed = self.context.commit(group, redo).await;
         if !task.mode.is_dry() {
             let is_refused = matches!(committed, Ok(Err(_)));
-            recalled.note(settled, away, is_refused);
+            retractions.note(settled, away, is_refused);
         }
         match committed? {
             Ok(now) if has_located && now.obstacle.is_none() => Ok(true),
             Ok(now) => Ok(now.next > task.next || now.found != task.found),
-            // The catalog has changed, or the redo has: both are looked at again.
+            // The catalog or the redo has changed. The next attempt reads both again.
             Err(Refusal::StalePlan(_)) => Ok(false),
             Err(refusal) => Err(refusal.into()),
         }
@@ -146,27 +151,32 @@ impl Rollout<'_> {
     /// Searches for the wrong messages of a step, and retracts those that this group cannot.
     async fn retract(
         self,
-        here: Here<'_>,
+        inputs: StepInputs<'_>,
         step: &mut Step,
     ) -> Result<Vec<(QueueId, Corrected)>, ServiceError> {
-        let place = (&**here.catalog, &here.subscription.name);
-        let mut search = here.recalled.search.lock().await;
-        self.find_waiting(place, &mut step.wrong, &mut search)
-            .await?;
-        if !here.catalog.has(Feature::DeliveryRecord) {
+        let mut search = inputs.retractions.search.lock().await;
+        self.find_waiting(
+            inputs.catalog,
+            &inputs.subscription.name,
+            &mut step.wrong,
+            &mut search,
+        )
+        .await?;
+        if !inputs.catalog.has(Feature::DeliveryRecord) {
             let found = step.wrong.all.drain(..);
             let found = found.map(|it| (it.message.queue, it.waits_at.map(|(_, at)| at)));
             step.retracted.extend(found);
         }
-        self.recall_away(here.catalog, &step.retracted, here.task.mode.is_dry())
+        self.retract_remote(inputs.catalog, &step.retracted, inputs.task.mode.is_dry())
             .await
     }
 
-    /// Ends a redo that cannot go on.
+    /// Ends a redo with a failure.
     async fn fail_redo(
         self,
         group: GroupId,
-        (subscription, task): (SubscriptionId, &RedoTask),
+        subscription: SubscriptionId,
+        task: &RedoTask,
         failure: Obstacle,
     ) -> Result<(), ServiceError> {
         let stop = StopRedo {
@@ -179,27 +189,31 @@ impl Rollout<'_> {
     }
 
     /// Plans the next events of a redo, as many as one step may have.
-    async fn plan_redo(self, here: Here<'_>, size: &mut StepSize) -> Result<Step, ServiceError> {
-        let task = here.task;
-        let mut step = Step::new(here);
+    async fn plan_redo(
+        self,
+        inputs: StepInputs<'_>,
+        size: &mut StepSize,
+    ) -> Result<Step, ServiceError> {
+        let task = inputs.task;
+        let mut step = Step::new(inputs);
         let is_full = self
             .messaging()
-            .storage_obstacle(&here.route.topic.name, true);
+            .storage_obstacle(&inputs.route.topic.name, true);
         if let Some(obstacle) = is_full.filter(|_| !task.mode.is_dry()) {
             step.obstacle = Some(obstacle);
             return Ok(step);
         }
         let until = Instant::now() + StepSize::TIME_MAX;
-        while step.goes_on(task) && Instant::now() < until {
+        while step.can_continue(task) && Instant::now() < until {
             let (first, began) = (step.next, Instant::now());
             let planned = self
-                .plan_page(here, size.items(EVENTS_MAX), &mut step)
+                .plan_page(inputs, size.items(EVENTS_MAX), &mut step)
                 .await;
             let done = usize::try_from(step.next - first).unwrap_or(usize::MAX);
             size.record(done.min(EVENTS_MAX as usize), began.elapsed());
             match planned {
-                Err(denied @ ServiceError::Planning(_)) => {
-                    step.obstacle = Some(obstacle(&denied));
+                Err(error @ ServiceError::Planning(_)) => {
+                    step.obstacle = Some(obstacle(&error));
                     break;
                 }
                 planned => planned?,
@@ -208,20 +222,20 @@ impl Rollout<'_> {
         Ok(step)
     }
 
-    /// Plans up to `most` of the next events. After an error, the step has those that are finished.
+    /// Plans up to `max` of the next events. After an error, the step keeps the finished ones.
     async fn plan_page(
         self,
-        here: Here<'_>,
-        most: u32,
+        inputs: StepInputs<'_>,
+        max: u32,
         step: &mut Step,
     ) -> Result<(), ServiceError> {
-        let Here { route, task, .. } = here;
+        let StepInputs { route, task, .. } = inputs;
         let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
         let wanted = MadeWanted {
             topic: task.topic,
-            subscription: here.subscription.id,
+            subscription: inputs.subscription.id,
             from: step.next,
-            limit: left.min(most),
+            limit: left.min(max),
         };
         let group = route.topic.group;
         let made = self.context.read(group, Query::Made(wanted));
@@ -233,15 +247,15 @@ impl Rollout<'_> {
             next = events.last().map_or(next, |(event, _)| event.sequence + 1);
         }
         let places: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
-        let bytes = answer_bytes(places.iter().copied());
+        let bytes = response_bytes(places.iter().copied());
         let holder = Holder::account(route.topic.name.account().unwrap_or_default());
         let _charge = self.context.responses().take(holder, bytes).await?;
         let texts = self.context.log().payloads(group, places).await?;
-        let taken: Vec<Taken> = events.into_iter().zip(texts).collect();
-        let at = |((event, _), _): &Taken| event.accepted_at;
+        let taken: Vec<MatchedEvent> = events.into_iter().zip(texts).collect();
+        let at = |((event, _), _): &MatchedEvent| event.accepted_at;
         for together in taken.chunk_by(|one, other| at(one) == at(other)) {
             step.next = together[0].0.0.sequence;
-            if let Some(full_at) = self.plan_at_once(here, together, step).await? {
+            if let Some(full_at) = self.plan_at_once(inputs, together, step).await? {
                 step.next = full_at;
                 return Ok(());
             }
@@ -253,73 +267,75 @@ impl Rollout<'_> {
     /// Plans events that were accepted at one time. Returns the first event that did not fit.
     async fn plan_at_once(
         self,
-        here: Here<'_>,
-        taken: &[Taken],
+        inputs: StepInputs<'_>,
+        taken: &[MatchedEvent],
         step: &mut Step,
     ) -> Result<Option<u64>, ServiceError> {
-        let id = here.subscription.id;
+        let id = inputs.subscription.id;
         let texts = taken.iter();
         let texts = texts.map(|((event, _), text)| (event.sequence, text.clone()));
         // An event that cannot be read stays as it is.
-        let (sequences, events, _) = readable(texts, id);
+        let ParsedEvents {
+            sequences, events, ..
+        } = parse_events(texts, id);
         let accepted_at = taken.first().map(|((event, _), _)| event.accepted_at);
         let events: Arc<[Event]> = events.into();
-        let scope = Scope::Redrive(Arc::clone(here.subscription));
-        let accepted = Slice::of_events(&events, accepted_at);
-        let place = (here.catalog, here.route);
+        let scope = Scope::Redrive(Arc::clone(inputs.subscription));
+        let accepted = Slice::from_events(&events, accepted_at);
         let plans = self
             .messaging()
-            .replan(place, scope, accepted, None)
+            .replan(inputs.catalog, inputs.route, scope, accepted, None)
             .await?;
         let now = self.context.clock().now();
-        let (topic, name) = (&here.route.topic.name, &here.subscription.name);
-        let suffix = here.catalog.has(Feature::DeliveryRecord);
-        let suffix = suffix.then(|| format!("#{topic}/{name}/redo{}", here.task.id));
+        let (topic, name) = (&inputs.route.topic.name, &inputs.subscription.name);
+        let suffix = inputs.catalog.has(Feature::DeliveryRecord);
+        let suffix = suffix.then(|| format!("#{topic}/{name}/redo{}", inputs.task.id));
         let planned = sequences.into_iter().zip(plans).zip(&*events);
         for (at, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);
-            delay_until((&**here.catalog, id), &mut plan, event.deliver_at(), now);
+            delay_until(inputs.catalog, id, &mut plan, event.deliver_at(), now);
             let mut records = taken.iter().map(|(record, _)| record);
             let record = records.find(|(kept, _)| kept.sequence == sequence);
-            let record = record.expect("only events that were taken are planned");
+            let (kept, made) = record.expect("only events that were taken are planned");
             let compared = compare(
-                record,
+                kept,
+                made,
                 event,
                 &mut plan,
-                (suffix.as_deref(), here.task.mode),
+                suffix.as_deref(),
+                inputs.task.mode,
             );
-            let (event, bodies) = match replanned(sequence, plan, id) {
+            let (event, bodies) = match to_replanned(sequence, plan, id) {
                 Some(planned) => planned,
                 None if at > 0 => return Ok(Some(sequence)),
                 None => {
                     let too_large = Rejection::PlansTooLarge;
                     let (code, detail) = (too_large.code(), too_large.to_string());
-                    (stays(sequence, id, code, detail), Vec::new())
+                    (parked_plan(sequence, id, code, detail), Vec::new())
                 }
             };
             if let Some(compared) = &compared {
                 let difference = &compared.difference;
-                if !difference.is_change && difference.wrong.is_empty() && record.1.parked.is_none()
-                {
+                if !difference.is_change && difference.wrong.is_empty() && made.parked.is_none() {
                     continue;
                 }
-                check_account(here, compared)?;
-                step.note_wrong(here, compared);
+                check_account(inputs, compared)?;
+                step.note_wrong(inputs, compared);
             }
-            step.add(event, bodies, here.task.mode.is_dry());
+            step.add(event, bodies, inputs.task.mode.is_dry());
         }
         Ok(None)
     }
 }
 
 impl Step {
-    fn new(here: Here<'_>) -> Self {
+    fn new(inputs: StepInputs<'_>) -> Self {
         Self {
-            next: here.task.next,
+            next: inputs.task.next,
             events: Vec::new(),
             payloads: Vec::new(),
             bytes: 0,
-            since: here.route.since,
+            since: inputs.route.since,
             wrong: WrongMessages::default(),
             retracted: Vec::new(),
             settled: Vec::new(),
@@ -327,9 +343,9 @@ impl Step {
         }
     }
 
-    /// Whether there is more to plan, and room for it.
-    fn goes_on(&self, task: &RedoTask) -> bool {
-        // An event that found no room, or no plugin to take it, is tried with few others.
+    /// Returns whether events remain, and the step can take more.
+    fn can_continue(&self, task: &RedoTask) -> bool {
+        // After an obstacle, a step takes only one page, so that the retry stays cheap.
         let is_tried = task.obstacle.is_some() && self.next > task.next;
         self.next <= task.to
             && !is_tried
@@ -337,15 +353,16 @@ impl Step {
             && self.bytes < limit::REQUEST_BYTES_MAX
     }
 
-    /// Notes the wrong messages of an event. Those in other groups are retracted only when the
-    /// topic knows that they are wrong: whatever happens meanwhile, nobody takes them for right.
-    fn note_wrong(&mut self, here: Here<'_>, compared: &Comparison<'_>) {
-        if !here.catalog.has(Feature::DeliveryRecord) {
-            return self.note_wrong_at_format_1(here, compared);
+    /// Records the wrong messages of an event. Those in other groups are retracted only after the
+    /// topic has marked them as wrong, so that an interrupted redo cannot leave them recorded as
+    /// correct.
+    fn note_wrong(&mut self, inputs: StepInputs<'_>, compared: &Comparison<'_>) {
+        if !inputs.catalog.has(Feature::DeliveryRecord) {
+            return self.note_wrong_at_format_1(inputs, compared);
         }
         let is_marked =
-            |it: &Message| it.detail.status == Status::Retracting && !here.task.mode.is_dry();
-        let name = &here.subscription.name;
+            |it: &Message| it.detail.status == Status::Retracting && !inputs.task.mode.is_dry();
+        let name = &inputs.subscription.name;
         self.wrong.add(name, compared, |it| !is_marked(it));
         let marked = compared.wrong().filter(|it| is_marked(it));
         let marked: Vec<_> = marked.map(|it| (it.queue, it.sequence)).collect();
@@ -353,25 +370,26 @@ impl Step {
             return;
         }
         let event = compared.kept.sequence;
-        if !here.recalled.has(event, &marked) {
+        if !inputs.retractions.has(event, &marked) {
             let places = marked.iter().map(|(queue, at)| (*queue, Some(*at)));
             self.retracted.extend(places);
         }
         self.settled.push((event, marked));
     }
 
-    fn note_wrong_at_format_1(&mut self, here: Here<'_>, compared: &Comparison<'_>) {
-        let plugin = here.task.pipeline.to_string();
+    fn note_wrong_at_format_1(&mut self, inputs: StepInputs<'_>, compared: &Comparison<'_>) {
+        let plugin = inputs.task.pipeline.to_string();
         let is_known =
             compared.difference.missing.is_empty() && compared.made.redone_by == Some(plugin);
-        let is_away = |it: &Message| is_away(here, (it.queue, it.sequence));
-        if !(is_known || here.task.mode.is_dry()) || !compared.wrong().any(is_away) {
+        let is_remote = |it: &Message| is_remote(inputs, it.queue, it.sequence);
+        if !(is_known || inputs.task.mode.is_dry()) || !compared.wrong().any(is_remote) {
             return;
         }
         let event = compared.kept.sequence;
         let wrong: Vec<_> = compared.wrong().map(|it| (it.queue, it.sequence)).collect();
-        if !here.recalled.has(event, &wrong) {
-            self.wrong.add(&here.subscription.name, compared, is_away);
+        if !inputs.retractions.has(event, &wrong) {
+            self.wrong
+                .add(&inputs.subscription.name, compared, is_remote);
         }
         self.settled.push((event, wrong));
     }
@@ -389,23 +407,23 @@ impl Step {
         self.events.push(event);
     }
 
-    fn finish(self, here: Here<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
+    fn finish(self, inputs: StepInputs<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
         let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
-        let details = here
+        let details = inputs
             .catalog
             .has(Feature::DeliveryRecord)
             .then(|| RedoDetails {
-                config_digest: digest::of(here.task.pipeline.iter()),
+                config_digest: digest::of(inputs.task.pipeline.iter()),
                 located: self.wrong.located(),
             });
         let command = Redo {
-            subscription: here.subscription.id,
-            id: here.task.id,
-            next: here.task.next,
+            subscription: inputs.subscription.id,
+            id: inputs.task.id,
+            next: inputs.task.next,
             upto: self.next - 1,
-            revision: here.catalog.revision,
+            revision: inputs.catalog.revision,
             since: self.since,
-            elsewhere: cross_group::elsewhere(here.catalog, here.route.topic.group, plans),
+            elsewhere: cross_group::elsewhere(inputs.catalog, inputs.route.topic.group, plans),
             events: self.events,
             settled: self.settled.into_iter().map(|(event, _)| event).collect(),
             away,
@@ -418,8 +436,8 @@ impl Step {
 }
 
 /// Refuses an event with a wrong message in a queue of another account.
-fn check_account(here: Here<'_>, compared: &Comparison<'_>) -> Result<(), ServiceError> {
-    if !compared.reaches_other_account(here.catalog, &here.route.topic.name) {
+fn check_account(inputs: StepInputs<'_>, compared: &Comparison<'_>) -> Result<(), ServiceError> {
+    if !compared.reaches_other_account(inputs.catalog, &inputs.route.topic.name) {
         return Ok(());
     }
     let detail = format!(
@@ -429,21 +447,21 @@ fn check_account(here: Here<'_>, compared: &Comparison<'_>) -> Result<(), Servic
     Err(Refusal::OtherAccount(detail).into())
 }
 
-/// Whether a message is in another group than its topic, or was when it came: then nobody here
-/// knows its number.
-fn is_away(here: Here<'_>, (id, sequence): (QueueId, u64)) -> bool {
+/// Returns whether a message is in another group than its topic, or was when it was delivered. In
+/// that case the topic has no sequence for it.
+fn is_remote(inputs: StepInputs<'_>, id: QueueId, sequence: u64) -> bool {
     let is_elsewhere = || {
-        let queue = here.catalog.queue(id);
-        queue.is_some_and(|queue| queue.delivered_to() != here.route.topic.group)
+        let queue = inputs.catalog.queue(id);
+        queue.is_some_and(|queue| queue.delivered_to() != inputs.route.topic.group)
     };
     sequence == 0 || is_elsewhere()
 }
 
-/// Why a redo does not go on.
-fn obstacle(denied: &ServiceError) -> Obstacle {
+/// Converts an error to the obstacle of a redo.
+fn obstacle(error: &ServiceError) -> Obstacle {
     Obstacle {
-        code: denied.code().to_owned(),
-        detail: denied.to_string(),
+        code: error.code().to_owned(),
+        detail: error.to_string(),
         plugin: None,
     }
 }

@@ -9,14 +9,14 @@ use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::query::{EntryState, States};
 use millrace_model::{QueueId, limit};
 
-use super::InQueue;
+use super::QueueSearch;
 use crate::{Rollout, ServiceError};
 
 /// The indexes of one redo, by the queue that messages were sent to and the one that has them now.
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
     all: BTreeMap<(QueueId, QueueId), Index>,
-    /// How many messages were examined, and how many bytes were read.
+    /// The number of messages examined so far. It is limited, and so are the `bytes` read.
     messages: usize,
     bytes: u64,
 }
@@ -41,18 +41,18 @@ impl Rollout<'_> {
     pub(super) async fn find_requeued(
         self,
         catalog: &Catalog,
-        own: &mut InQueue<'_>,
+        search: &mut QueueSearch<'_>,
         indexes: &mut Indexes,
     ) -> Result<(), ServiceError> {
-        let queue = own.queue;
+        let queue = search.queue;
         let config = &queue.settings.config;
         let dead = config.dead_letter.as_ref();
         let dead = dead.and_then(|rule| catalog.queues.get(&rule.queue));
         if let Some(dead) = dead.filter(|_| queue.partitioning.index == 0) {
-            self.find_in(dead, own, indexes).await?;
+            self.find_in(dead, search, indexes).await?;
         }
         if dead.is_some() || config.rewind_seconds > 0 {
-            self.find_in(queue, own, indexes).await?;
+            self.find_in(queue, search, indexes).await?;
         }
         Ok(())
     }
@@ -60,23 +60,23 @@ impl Rollout<'_> {
     async fn find_in(
         self,
         queue: &Queue,
-        own: &mut InQueue<'_>,
+        search: &mut QueueSearch<'_>,
         indexes: &mut Indexes,
     ) -> Result<(), ServiceError> {
-        if !own.wrong.iter().any(|wrong| wrong.is_lost()) {
+        if !search.wrong.iter().any(|wrong| wrong.is_lost()) {
             return Ok(());
         }
-        self.extend_index(queue, own, indexes).await?;
-        let index = &indexes.all[&(own.queue.id, queue.id)];
-        let lost = own.wrong.iter().filter(|wrong| wrong.is_lost());
+        self.extend_index(queue, search, indexes).await?;
+        let index = &indexes.all[&(search.queue.id, queue.id)];
+        let lost = search.wrong.iter().filter(|wrong| wrong.is_lost());
         let keys: BTreeSet<u64> = lost.filter_map(|wrong| wrong.key).collect();
         let candidates = keys.iter().flat_map(|key| index.sequences(*key)).collect();
         let states = self.entry_states(queue, candidates).await?;
         let waits = |at: &u64| states.get(at).is_some_and(|it| *it != EntryState::Leased);
-        for wrong in own.wrong.iter_mut().filter(|wrong| wrong.is_lost()) {
+        for wrong in search.wrong.iter_mut().filter(|wrong| wrong.is_lost()) {
             let sequences = wrong.key.into_iter().flat_map(|key| index.sequences(key));
             let mut places = sequences.filter(waits).map(|at| (queue.id, at));
-            wrong.waits_at = places.find(|place| own.claimed.insert(*place));
+            wrong.waits_at = places.find(|place| search.claimed.insert(*place));
         }
         Ok(())
     }
@@ -85,12 +85,12 @@ impl Rollout<'_> {
     async fn extend_index(
         self,
         queue: &Queue,
-        own: &InQueue<'_>,
+        search: &QueueSearch<'_>,
         indexes: &mut Indexes,
     ) -> Result<(), ServiceError> {
-        let index = indexes.all.entry((own.queue.id, queue.id)).or_default();
+        let index = indexes.all.entry((search.queue.id, queue.id)).or_default();
         // A dead-letter queue may serve several queues that got the same event.
-        let source = Some(own.queue.id).filter(|id| *id != queue.id);
+        let source = Some(search.queue.id).filter(|id| *id != queue.id);
         let mut is_at_end = false;
         while !is_at_end && indexes.messages < limit::REDO_SEARCH_MESSAGES_MAX {
             let page = self.entries(queue, States::ALL, index.last, limit::PAGE_ITEMS_MAX);
@@ -103,7 +103,7 @@ impl Rollout<'_> {
                 break;
             }
             while !entries.is_empty() {
-                let read = self.read_keys((group, own.subscription), &mut entries);
+                let read = self.read_keys(group, search.subscription, &mut entries);
                 for (sequence, keys) in read.await? {
                     index.keys.extend(keys.map(|key| (key, sequence)));
                 }

@@ -29,10 +29,16 @@ const UNVERIFIABLE: [&str; 7] = [
     "sns:protocol",
 ];
 
-/// The facts of a key in lower case: for users, and for topics.
-fn facts(key: &str) -> Option<(Fact, Fact)> {
+/// The value of a condition key for each kind of caller.
+struct KeyFacts {
+    users: Fact,
+    topics: Fact,
+}
+
+/// Looks up a condition key in lower case.
+fn facts(key: &str) -> Option<KeyFacts> {
     let account = Fact::Identity(Identifier::Account);
-    Some(match key {
+    let (users, topics) = match key {
         "aws:principalarn" => (Fact::Identity(Identifier::UserArn), Fact::Absent),
         "aws:principalaccount" => (account, Fact::Absent),
         "aws:principalorgid" | "aws:principalorgpaths" => (Fact::Organization, Fact::Absent),
@@ -47,7 +53,8 @@ fn facts(key: &str) -> Option<(Fact, Fact)> {
             (Fact::Absent, Fact::Absent)
         }
         _ => return None,
-    })
+    };
+    Some(KeyFacts { users, topics })
 }
 
 /// Who sends the requests, from where, and how.
@@ -86,7 +93,10 @@ impl<'a> Scope<'a> {
             }
             _ => {}
         }
-        let (of_users, of_topics) = facts(&key).ok_or_else(|| condition.unsupported())?;
+        let KeyFacts {
+            users: of_users,
+            topics: of_topics,
+        } = facts(&key).ok_or_else(|| condition.unsupported())?;
         let audience = &mut self.audience;
         narrow_group(&mut audience.users, of_users, condition, effect, account)?;
         narrow_group(&mut audience.topics, of_topics, condition, effect, account)?;

@@ -118,7 +118,7 @@ impl Facts<'_> {
     fn outage_without_attempts(&self) -> Option<Finding> {
         let entries = self.counters.entries();
         let accepts_others = !self.pushes.successes.is_empty()
-            || self.flow.lately().is_some_and(|(it, _)| it.left > 0);
+            || self.flow.recent().is_some_and(|(it, _)| it.left > 0);
         let all_rest =
             self.receives > 0 && !accepts_others && entries > 0 && entries == self.counters.delayed;
         let text = format!(

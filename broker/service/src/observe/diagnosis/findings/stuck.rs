@@ -9,7 +9,7 @@ use super::{Facts, WAITED_MIN, are, counted, finding, time};
 impl Facts<'_> {
     /// A short retention or time to live keeps the queue small and its messages young.
     pub(super) fn expiring(&self) -> Option<Finding> {
-        let (lately, seconds) = self.flow.lately().filter(|(it, _)| it.expired > it.acked)?;
+        let (lately, seconds) = self.flow.recent().filter(|(it, _)| it.expired > it.acked)?;
         let (expired, acked) = (lately.expired, lately.acked);
         let text = format!(
             "Messages expire before they are consumed: {expired} expired within {}, and {acked} \

@@ -11,17 +11,21 @@ use tokio::task::JoinSet;
 use super::obstacle;
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
-use crate::rollout::redo::remote::Recalled;
+use crate::rollout::redo::remote::Retractions;
 use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
 
-/// How often the node looks for new redos, and retries one that is blocked.
+/// How often the node polls for new redos, and retries a blocked one.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Bytes of events that a redo reads at one time.
+/// The memory budget for the events that a redo reads.
 const READ_BYTES: usize = 16 << 20;
 
-/// A redo: its group, its subscription and its number.
-type Key = (GroupId, SubscriptionId, u64);
+#[derive(Clone, Copy)]
+struct RedoId {
+    group: GroupId,
+    subscription: SubscriptionId,
+    number: u64,
+}
 
 impl Rollout<'_> {
     /// Runs the redos of the topics whose group this node leads.
@@ -31,7 +35,7 @@ impl Rollout<'_> {
         supervisor.spawn_while("redos", Leadership::leads_data, rollout, run_all);
     }
 
-    /// The running redos of a group; only that of `subscription`, if one is given.
+    /// Returns the running redos of a group; only that of `subscription`, if one is given.
     async fn running_redos(
         self,
         group: GroupId,
@@ -56,20 +60,30 @@ impl Rollout<'_> {
     /// or another node leads its group.
     async fn advance_redo(
         self,
-        (group, subscription, id): Key,
-        state: (&mut Recalled, &mut StepSize),
+        id: RedoId,
+        retractions: &mut Retractions,
+        size: &mut StepSize,
         task: &Task,
     ) -> Option<bool> {
+        let RedoId {
+            group,
+            subscription,
+            number,
+        } = id;
         if !self.context.leadership().groups.contains(&group) {
             return None;
         }
         let running = self.running_redos(group, Some(subscription)).await;
-        let (_, redo) = running.iter().find(|(_, redo)| redo.id == id)?;
-        let redo = (subscription, redo);
-        let stepped = match task.catch_panic(self.step_redo(group, redo, state)).await {
+        let (_, redo) = running.iter().find(|(_, redo)| redo.id == number)?;
+        let stepped = match task
+            .catch_panic(self.step_redo(group, subscription, redo, retractions, size))
+            .await
+        {
             // These would recur at each attempt.
             Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
-                let failed = self.fail_redo(group, redo, obstacle(&end)).await;
+                let failed = self
+                    .fail_redo(group, subscription, redo, obstacle(&end))
+                    .await;
                 failed.map(|()| false)
             }
             stepped => stepped,
@@ -89,26 +103,36 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
     let mut pending = BTreeMap::new();
     loop {
         while let Some(ended) = tasks.try_join_next() {
-            let ((_, subscription, id), recalled): (Key, Recalled) =
+            let (id, retractions): (RedoId, Retractions) =
                 ended.expect("the task of a redo catches its panics");
-            started.remove(&(subscription, id));
-            if recalled.is_pending() {
-                pending.insert(subscription, (id, recalled));
+            started.remove(&(id.subscription, id.number));
+            if retractions.is_pending() {
+                pending.insert(id.subscription, (id.number, retractions));
             }
         }
         let groups: Vec<_> = rollout.context.leadership().data_groups().collect();
         for group in groups {
             for (subscription, redo) in rollout.running_redos(group, None).await {
-                let key = (group, subscription, redo.id);
+                let key = RedoId {
+                    group,
+                    subscription,
+                    number: redo.id,
+                };
                 if !started.contains(&(subscription, redo.id))
                     && let Some(tenant) = rollout.redo_tenant(subscription, &redo)
                 {
                     started.insert((subscription, redo.id));
                     let before = pending.remove(&subscription);
                     let before = before.filter(|(id, _)| *id == redo.id);
-                    let state = (key, before.unwrap_or_default().1);
-                    let turns = (background.clone(), tenant);
-                    tasks.spawn(run_one(owned.clone(), state, turns, task.clone()));
+                    let (_, retractions) = before.unwrap_or_default();
+                    tasks.spawn(run_one(
+                        owned.clone(),
+                        key,
+                        retractions,
+                        background.clone(),
+                        tenant,
+                        task.clone(),
+                    ));
                 }
             }
         }
@@ -121,25 +145,27 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
 
 async fn run_one(
     owned: OwnedPart<RolloutState>,
-    (key, mut recalled): (Key, Recalled),
-    (background, tenant): (Background, Tenant),
+    key: RedoId,
+    mut retractions: Retractions,
+    background: Background,
+    tenant: Tenant,
     task: Task,
-) -> (Key, Recalled) {
+) -> (RedoId, Retractions) {
     let context = owned.part().context.isolated(READ_BYTES);
     let rollout = owned.part().with(&context);
     let mut size = StepSize::default();
     loop {
-        let step = Box::pin(rollout.advance_redo(key, (&mut recalled, &mut size), &task));
+        let step = Box::pin(rollout.advance_redo(key, &mut retractions, &mut size, &task));
         let (Some(has_moved), pause) = background.run(tenant, step).await else {
-            return (key, recalled);
+            return (key, retractions);
         };
         tokio::select! {
             biased;
-            () = task.stopped() => return (key, recalled),
+            () = task.stopped() => return (key, retractions),
             () = pause.wait() => {}
         }
         if !has_moved && !task.pause(POLL_INTERVAL).await {
-            return (key, recalled);
+            return (key, retractions);
         }
     }
 }

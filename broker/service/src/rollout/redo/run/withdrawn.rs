@@ -14,33 +14,36 @@ use crate::catalog::deployable::Deployable;
 use crate::catalog::phase::routing_of;
 use crate::rollout::backtest::{check_exist, with_routing};
 
-/// The subscription with the version of a redo. What its filter took is settled, so it has none.
+/// Returns the subscription with the version of a redo. It has no filter, because the record
+/// already says which events matched.
 ///
 /// # Errors
 /// A numbered version, or one of its destinations, no longer exists.
-pub(super) fn redoing(
+pub(super) fn redo_subscription(
     catalog: &Catalog,
-    (route, present): (&TopicRoute, &Arc<Subscription>),
+    route: &TopicRoute,
+    current: &Arc<Subscription>,
     task: &RedoTask,
 ) -> Result<Arc<Subscription>, ServiceError> {
-    let mut routing = routing_of(&present.settings.config, &task.pipeline);
+    let mut routing = routing_of(&current.settings.config, &task.pipeline);
     if let RedoVersion::Named(number) = task.mode.options().version {
-        routing = Deployable::new(&route.topic, Some(present)).version(catalog, number)?;
+        routing = Deployable::new(&route.topic, Some(current)).version(catalog, number)?;
         routing
             .to
             .iter()
             .try_for_each(|to| check_exist(catalog, to))?;
     }
-    let mut one = with_routing(present, routing);
+    let mut one = with_routing(current, routing);
     let changed = Arc::make_mut(&mut one);
-    // No version of the catalog: what nodes have made ready for that runs the present plugin.
+    // Use a revision that no stored version has, so that nodes do not reuse the plugins that they
+    // have prepared for the stored subscription.
     changed.settings.version = Revision(0);
     let config = &mut changed.settings.config;
     (config.filter, config.unmatched, config.fuel_per_second) = (None, false, None);
     Ok(one)
 }
 
-/// Why a redo cannot go on whose plugin was deleted.
+/// Returns the failure of a redo whose plugin was deleted.
 pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
     let mut stages = task.pipeline.iter();
     let missing = stages.find(|it| catalog.plugin(&it.name, &it.version).is_none())?;
@@ -48,9 +51,10 @@ pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obsta
     Some(obstacle(&missing.into()))
 }
 
-/// The failure of a redo that a deployment has overtaken. It would otherwise go on replacing good
-/// messages with the output of a withdrawn version, or send to another version's queues.
-pub(super) fn overtaken(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
+/// Returns the failure of a redo that a later deployment has made obsolete. It would otherwise keep
+/// replacing good messages with the output of a withdrawn version, or send to another version's
+/// queues.
+pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
     if task.mode.is_dry() {
         return None;
     }
@@ -72,19 +76,19 @@ pub(super) fn overtaken(subscription: &Subscription, task: &RedoTask) -> Option<
 
 /// If the redo's version was rolled back after the redo began, returns its deployment number.
 fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
-    let is_withdrawn = |place: &usize| {
-        let (state, end) = Deployment::fate(all, *place);
+    let is_withdrawn = |index: &usize| {
+        let (state, end) = Deployment::fate(all, *index);
         state == State::RolledBack && end.is_some_and(|it| it.at > task.started_at)
     };
     // A trial of other destinations alone leaves these plugins in force when it ends.
     let is_own = |it: &Deployment| {
         *it.deployed() == *task.pipeline && (it.canary.is_none() || it.pipeline != task.pipeline)
     };
-    let mut own = (0..all.len()).filter(|place| is_own(&all[*place]));
-    // A rollback can also pass several deployments at once.
-    let is_passed = |place: &usize| {
+    let mut own = (0..all.len()).filter(|index| is_own(&all[*index]));
+    // A rollback can also undo several deployments at once.
+    let is_passed = |index: &usize| {
         let last = &all[all.len() - 1];
-        let mut earlier = (0..=*place).filter_map(|it| Deployment::previous(all, it));
+        let mut earlier = (0..=*index).filter_map(|it| Deployment::previous(all, it));
         last.at > task.started_at
             && last.canary.is_none()
             && last.pipeline != task.pipeline
@@ -94,7 +98,8 @@ fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
     Some(all[own.rfind(is_withdrawn).or(newest)?].number)
 }
 
-/// The last deployment, if those since the redo began gave its version other destinations.
+/// Returns the number of the last deployment, if those since the redo began have changed the
+/// destinations of its version.
 pub(super) fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
     let (all, now) = (&subscription.deployments, &subscription.settings.config);
     let (earlier, later) = all.split_at(all.partition_point(|it| it.at <= task.started_at));

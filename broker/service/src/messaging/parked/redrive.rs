@@ -1,0 +1,195 @@
+//! Plans parked events again, and delivers those that now succeed.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::log::command::RedriveParked;
+use millrace_model::router::Scope;
+use millrace_model::{Event, Proposal, Refusal, limit};
+
+use super::{ParkedList, ParkedSelection, decode_next, encode_next};
+use crate::auth::access::Action;
+use crate::base::backoff::wait;
+use crate::base::lookup::ResolvedSubscription;
+use crate::context::idempotency::{Execution, numbers};
+use crate::messaging::cross_group;
+use crate::messaging::plugin_state::{StepMemory, check_not_migrating};
+use crate::messaging::replan::{ParsedEvents, delay_until, has_failed, parse_events, to_replanned};
+use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
+
+/// The result of a redrive of parked events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ParkedRedrive {
+    /// The number of events that left the parked list.
+    pub redriven: u64,
+    /// The number of events that stay parked, with a new reason. An event whose plan is too large
+    /// even for a request of its own keeps the old reason.
+    pub parked: u64,
+    /// The last sequence that was examined, if more events may match.
+    pub next: Option<u64>,
+}
+
+impl ParkedRedrive {
+    fn from_record(record: &[u64]) -> Result<Self, ServiceError> {
+        let [passed_over, next, redriven, parked] = numbers(record)?;
+        Ok(Self {
+            redriven,
+            parked: parked + passed_over,
+            next: decode_next(next),
+        })
+    }
+}
+
+/// A redrive that is ready to be committed.
+struct PlannedRedrive {
+    /// `None` if nothing would change.
+    proposal: Option<Proposal<RedriveParked>>,
+    /// 1 if the first event was skipped because its plan is too large, otherwise 0.
+    passed_over: u64,
+    next: Option<u64>,
+}
+
+impl Messaging<'_> {
+    /// Plans up to `max` matching parked events again and delivers them, oldest first.
+    ///
+    /// # Errors
+    /// As [`Self::parked`]; `out_of_range`, or a planning error.
+    pub async fn redrive_parked(
+        self,
+        principal: Principal,
+        list: ParkedList<'_>,
+        selection: &ParkedSelection,
+        max: u32,
+        key: Option<IdempotencyKey>,
+    ) -> Result<ParkedRedrive, ServiceError> {
+        self.auth()
+            .authorize_resending(principal, list.resource())
+            .await?;
+        self.check_storage()?;
+        self.auth()
+            .audit(principal, Action::Redrive, list.resource())
+            .await?;
+        ServiceError::check_range("/max", max.into(), 1, limit::REDRIVE_MESSAGES_MAX.into())?;
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let catalog = self.context.fresh_for_topic(list.topic).await?;
+            let (route, subscription) = list.find(&catalog)?;
+            let target = self.context.topic_target(&route.topic, key);
+            if let Some(record) = self.context.find_earlier_record(target).await? {
+                return ParkedRedrive::from_record(&record);
+            }
+            let planned = self.plan_parked(&catalog, route, subscription, selection, max);
+            let PlannedRedrive {
+                proposal,
+                passed_over,
+                next,
+            } = planned.await?;
+            let Some(proposal) = proposal else {
+                return Ok(ParkedRedrive {
+                    redriven: 0,
+                    parked: passed_over,
+                    next,
+                });
+            };
+            let context = [passed_over, encode_next(next)];
+            match self
+                .context
+                .commit_keyed(target, &context, proposal)
+                .await?
+            {
+                Ok(Execution::Repeat(record)) => return ParkedRedrive::from_record(&record),
+                Ok(Execution::First(done)) => {
+                    return Ok(ParkedRedrive {
+                        redriven: done.redriven,
+                        parked: done.parked + passed_over,
+                        next,
+                    });
+                }
+                Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
+                    wait(attempt).await;
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+    }
+
+    /// Makes new plans for parked events, and builds the command that applies them.
+    async fn plan_parked(
+        self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        subscription: &Arc<Subscription>,
+        selection: &ParkedSelection,
+        max: u32,
+    ) -> Result<PlannedRedrive, ServiceError> {
+        let group = route.topic.group;
+        let found = self
+            .read_parked(group, subscription.id, selection, max)
+            .await?;
+        let resolved = ResolvedSubscription {
+            catalog,
+            route,
+            subscription,
+        };
+        let memory = self.memory(resolved, None).await?;
+        if memory.is_some() {
+            check_not_migrating(&subscription.settings.config)?;
+        }
+        let texts = found.items.into_iter();
+        let texts = texts.map(|(parked, text)| (parked.sequence, text));
+        let ParsedEvents {
+            sequences,
+            events,
+            unreadable: mut redriven,
+        } = parse_events(texts, subscription.id);
+        let now = self.context.clock().now();
+        let due: Vec<_> = events.iter().map(Event::deliver_at).collect();
+        let scope = Scope::Redrive(Arc::clone(subscription));
+        let lent = memory.as_ref().map(StepMemory::lend);
+        let plans = self.replan_first(catalog, route, scope, events, now, lent);
+        let plans = plans.await?;
+        let since = plans.iter().map(|plan| plan.since).max();
+        let (mut payloads, mut full_at) = (Vec::new(), sequences.get(plans.len()).copied());
+        let (next, mut is_last) = (found.next, false);
+        for ((sequence, mut plan), due) in sequences.into_iter().zip(plans).zip(due) {
+            if is_last {
+                // The plugin is stateful: its plans for events after a failure are discarded.
+                full_at = Some(sequence);
+                break;
+            }
+            delay_until(catalog, subscription.id, &mut plan, due, now);
+            is_last = memory.is_some() && has_failed(&plan);
+            let Some((event, bodies)) = to_replanned(sequence, plan, subscription.id) else {
+                full_at = Some(sequence);
+                break;
+            };
+            redriven.push(event);
+            payloads.extend(bodies);
+        }
+        // The next request begins with the event that did not fit, unless that event was the first
+        // of this request: then it is skipped.
+        redriven.retain(|event| full_at.is_none_or(|at| event.sequence < at));
+        let (passed_over, next) = match full_at {
+            None => (0, next),
+            Some(at) if redriven.is_empty() => (1, Some(at)),
+            Some(at) => (0, Some(at - 1)),
+        };
+        let plans = redriven.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = RedriveParked {
+            subscription: subscription.id,
+            revision: catalog.revision,
+            since: since.unwrap_or_default(),
+            elsewhere: cross_group::elsewhere(catalog, group, plans),
+            events: redriven,
+            step: memory.map(|memory| memory.step()),
+        };
+        let is_empty = command.events.is_empty();
+        let proposal = Proposal { command, payloads };
+        Ok(PlannedRedrive {
+            proposal: (!is_empty).then_some(proposal),
+            passed_over,
+            next,
+        })
+    }
+}
