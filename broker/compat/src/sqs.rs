@@ -1,4 +1,8 @@
 //! SQS: queues and their messages (`broker/docs/migrate/sqs.md`).
+//!
+//! An SQS queue is a native queue of the same name. Attributes without a native equivalent are
+//! stored in labels, so that clients read back what they set. Error codes and messages follow those
+//! of SQS.
 
 mod attributes;
 mod batch;
@@ -13,17 +17,10 @@ mod settle;
 mod strict;
 mod tags;
 
+use crate::action::table;
 use crate::aws::action::Action;
 
-/// Shorthand for the table.
-macro_rules! actions {
-    ($($name:literal => $run:path,)*) => {
-        &[$(Action { name: concat!("sqs:", $name), run: |call| Box::pin($run(call)) }),*]
-    };
-}
-
-/// The actions of SQS.
-pub(crate) const ACTIONS: &[Action] = actions! {
+pub(crate) const ACTIONS: &[Action] = table! { "sqs":
     "AddPermission" => permissions::add,
     "CancelMessageMoveTask" => redrives::cancel,
     "ChangeMessageVisibility" => settle::extend,

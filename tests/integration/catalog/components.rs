@@ -3,9 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::scene::{
-    drain, moody_text, publish, queue, shipped, subscribe, topic, upload, upload_version,
-};
+use crate::scene::{drain, moody_text, publish, queue, shipped, topic, upload, upload_version};
 
 /// The broker refuses the component as invalid, and goes on. Returns the reason.
 #[track_caller]
@@ -110,40 +108,15 @@ fn a_version_never_changes() {
     upload(&client, "p", &shipped("field-redactor")).refused(409, "already_exists");
     upload_version(&client, "p", "2.0.0", &shipped("field-redactor")).expect(201);
     let path = "/v1/plugins/p/versions/1.0.0";
-    assert_eq!(
-        client.get(path).with(200).json()["digest"],
-        created["digest"]
-    );
+    assert_eq!(client.read(path)["digest"], created["digest"]);
     let bytes = client.get(&format!("{path}?format=wasm")).with(200);
     assert_eq!(bytes.header("content-type"), Some("application/wasm"));
     assert!(bytes.body == router, "the bytes as they were uploaded");
     client.get("/v1/plugins/p").expect(200);
     assert_eq!(
-        client.get("/v1/plugins").with(200).json()["items"]
-            .as_array()
-            .map(Vec::len),
+        client.read("/v1/plugins")["items"].as_array().map(Vec::len),
         Some(1)
     );
-}
-
-#[test]
-fn a_version_in_use_stays_until_nobody_uses_it() {
-    let broker = Broker::start();
-    let client = broker.client();
-    topic(&client, "t");
-    queue(&client, "q");
-    upload(&client, "p", &shipped("content-router")).expect(201);
-    let plugin = json!({"name": "p", "version": "1.0.0", "config": {"rules": [{"to": ["q"]}]}});
-    let to = json!({"destinations": {"q": {"queue": "q"}}});
-    subscribe(&client, "t", "s", &json!({"plugin": plugin, "to": to}));
-    client
-        .delete("/v1/plugins/p/versions/1.0.0")
-        .refused(409, "in_use");
-    client.delete("/v1/topics/t/subscriptions/s").expect(204);
-    client.delete("/v1/plugins/p/versions/1.0.0").expect(204);
-    client
-        .get("/v1/plugins/p/versions/1.0.0")
-        .refused(404, "plugin_not_found");
 }
 
 #[test]
@@ -229,7 +202,7 @@ fn a_broker_can_take_signed_plugins_alone() {
     std::fs::write(file("wasm"), &component).expect("written");
     let push = broker.cli("plugin push p@1.0.0").arg(file("wasm"));
     push.arg("--sign").arg(file("PRIVATE")).ok();
-    let stored = client.get("/v1/plugins/p/versions/1.0.0").with(200).json();
+    let stored = client.read("/v1/plugins/p/versions/1.0.0");
     assert_eq!(stored["world"], "router", "{stored}");
     let headers = [
         ("content-type", "application/wasm"),

@@ -11,9 +11,8 @@ fn publish_event(client: &Client, topic: &str, attributes: &Value) -> u64 {
     for (name, value) in attributes.as_object().expect("an object") {
         event[name] = value.clone();
     }
-    let headers = [("content-type", "application/cloudevents+json")];
     let path = format!("/v1/topics/{topic}/messages");
-    let answer = client.send("POST", &path, &headers, event.to_string().as_bytes());
+    let answer = client.post_event(&path, &event);
     let answer = answer.with(200).json();
     answer["messages"][0]["deliveries"]
         .as_u64()
@@ -105,33 +104,6 @@ fn topics_chain_to_eight_hops_and_no_further_and_never_in_a_circle() {
 }
 
 #[test]
-fn a_topic_refuses_data_that_breaks_its_schema_and_says_where() {
-    let broker = Broker::start();
-    let client = broker.client();
-    let schema = json!({
-        "type": "object", "required": ["total"],
-        "properties": {"total": {"type": "number", "minimum": 0}},
-    });
-    client
-        .put("/v1/topics/strict", &json!({"schema": schema}))
-        .expect(201);
-    client
-        .put(
-            "/v1/topics/warn",
-            &json!({"schema": schema, "schema_mode": "warn"}),
-        )
-        .expect(201);
-    publish(&client, "strict", &json!({"total": 1}));
-    let answer = client.post("/v1/topics/strict/messages", &json!({"total": -1}));
-    let problem = answer.refused(422, "schema_violation");
-    let pointer = problem["errors"][0]["pointer"].as_str().expect("a pointer");
-    assert!(pointer.ends_with("/total"), "{problem}");
-    publish(&client, "warn", &json!({"total": -1}));
-    let broken = client.put("/v1/topics/broken", &json!({"schema": {"type": "strnig"}}));
-    assert!((400..500).contains(&broken.status), "{}", broken.text());
-}
-
-#[test]
 fn a_topic_with_subscriptions_is_deleted_only_with_cascade() {
     let broker = Broker::start();
     let client = broker.client();
@@ -144,18 +116,6 @@ fn a_topic_with_subscriptions_is_deleted_only_with_cascade() {
     client
         .post("/v1/topics/t/messages", &json!(1))
         .refused(404, "topic_not_found");
-}
-
-#[test]
-fn a_queue_that_a_subscription_uses_stays() {
-    let broker = Broker::start();
-    let client = broker.client();
-    topic(&client, "t");
-    queue(&client, "q");
-    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
-    client.delete("/v1/queues/q").refused(409, "in_use");
-    client.delete("/v1/topics/t/subscriptions/s").expect(204);
-    client.delete("/v1/queues/q").expect(204);
 }
 
 #[test]

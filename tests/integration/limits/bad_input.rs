@@ -1,85 +1,11 @@
-//! Bad requests other than bad events: names, fields, values, media types, and HTTP itself.
+//! Bad requests that need a running broker: documents that every node must read again, and broken
+//! HTTP. `broker/admin` tests the validation of names, fields and values in process.
 
 use millrace_tests::{Answer, raw};
 use serde_json::json;
 
 use crate::limits::probe::{JSON, Probe, SEND};
 use crate::scene::{receive, send};
-
-#[test]
-fn wrong_names_paths_and_queries() {
-    let probe = Probe::open();
-    let client = &probe.client;
-    let long = "a".repeat(257);
-    for name in [
-        ".a",
-        "a%20b",
-        "a%2Fb",
-        "%C3%A4",
-        long.as_str(),
-        "a%00",
-        "a:b",
-        "%FF",
-    ] {
-        for path in [format!("/v1/queues/{name}"), format!("/v1/topics/{name}")] {
-            client.put(&path, &json!({})).refused(400, "invalid_name");
-        }
-    }
-    for query in ["limit=0", "limit=1001", "limit=x", "limit=-1"] {
-        let answer = client.get(&format!("/v1/queues?{query}"));
-        assert_eq!(answer.status, 400, "{query}: {}", answer.text());
-    }
-    let answer = client.get("/v1/queues/q/messages?state=lost");
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    client
-        .post("/v1/topics/none/messages", &json!(1))
-        .refused(404, "topic_not_found");
-    client
-        .get("/v1/queues?x=1")
-        .refused(400, "unknown_parameter");
-    client
-        .post("/v1/queues/none/receive", &json!({}))
-        .refused(404, "queue_not_found");
-}
-
-#[test]
-fn unknown_fields_and_values_out_of_range_are_named() {
-    let probe = Probe::open();
-    let dead_letter = json!({"queue": "q", "max_receives": 1, "x": 1});
-    let cases = [
-        ("/v1/queues/new", json!({"colour": 1}), "/colour"),
-        (
-            "/v1/queues/new",
-            json!({"dead_letter": dead_letter}),
-            "/dead_letter/x",
-        ),
-        ("/v1/topics/new", json!({"max_bytes": 1}), "/max_bytes"),
-        (
-            "/v1/topics/t/subscriptions/new",
-            json!({"to": {"queue": "q"}, "filtr": {}}),
-            "/filtr",
-        ),
-    ];
-    for (path, body, pointer) in cases {
-        let problem = probe.client.put(path, &body).refused(400, "unknown_field");
-        assert_eq!(problem["pointer"], pointer, "{problem}");
-    }
-    let cases = [
-        ("visibility_seconds", json!(43_201)),
-        ("retention_seconds", json!(59)),
-        ("wait_seconds", json!(31)),
-        ("max_message_bytes", json!(1024 * 1024 + 1)),
-    ];
-    for (field, value) in cases {
-        let answer = probe.client.put("/v1/queues/new", &json!({ field: value }));
-        let problem = answer.refused(422, "out_of_range");
-        assert_eq!(problem["pointer"], format!("/{field}"), "{problem}");
-    }
-    probe
-        .client
-        .get("/v1/queues/new")
-        .refused(404, "queue_not_found");
-}
 
 /// `inner` inside so many arrays.
 fn nested(levels: usize, inner: &str) -> String {
@@ -109,9 +35,8 @@ fn documents_that_are_nested_too_deeply_are_refused() {
     assert_eq!(problem["pointer"], "/plugin/config");
     // The deepest schema can be read from the disk again.
     put_text(&probe, "/v1/topics/t", &schema(99)).expect(200);
-    probe.broker.kill();
-    probe.broker.restart();
-    let topic = probe.broker.client().get("/v1/topics/t").with(200).json();
+    probe.broker.kill_and_restart();
+    let topic = probe.broker.client().read("/v1/topics/t");
     assert_eq!(topic["schema"]["default"].to_string(), nested(99, ""));
 }
 
@@ -127,123 +52,7 @@ fn the_member_that_the_json_parser_reserves_is_refused() {
         let body = format!(r#"{{"schema":{schema}}}"#);
         put_text(&probe, "/v1/topics/t", &body).refused(400, "invalid_value");
     }
-    probe.client.put("/v1/topics/new", &json!({})).expect(201);
-}
-
-#[test]
-fn read_only_members_are_ignored_at_any_depth() {
-    let probe = Probe::open();
-    for (name, levels) in [("flat", 1), ("deep", 100_000)] {
-        let body = format!(r#"{{"version":{}}}"#, nested(levels, "1e999"));
-        put_text(&probe, &format!("/v1/queues/{name}"), &body).expect(201);
-    }
-}
-
-#[test]
-fn names_whose_paths_belong_to_other_routes_are_refused() {
-    let probe = Probe::open();
-    for path in [
-        "/v1/plugins/check/versions/1",
-        "/v1/alarms/%63heck",
-        "/v1/policies/%63onvert",
-    ] {
-        let answer = probe.client.put(path, &json!({}));
-        answer.refused(400, "invalid_name");
-    }
-}
-
-#[test]
-fn values_of_the_wrong_kind_are_refused() {
-    let probe = Probe::open();
-    for body in [
-        json!({"visibility_seconds": -1}),
-        json!({"visibility_seconds": "30"}),
-        json!({"visibility_seconds": 1.5}),
-        json!([]),
-        json!(null),
-        json!("{}"),
-    ] {
-        probe
-            .client
-            .put("/v1/queues/new", &body)
-            .refused(400, "invalid_value");
-    }
-    let cases = [
-        ("receive", json!({"max": 0}), 422, "out_of_range"),
-        ("receive", json!({"max": 1001}), 422, "out_of_range"),
-        ("receive", json!({"wait_seconds": 31}), 422, "out_of_range"),
-        ("receive", json!({"many": 1}), 400, "unknown_field"),
-        ("ack", json!({}), 400, "missing_field"),
-        ("ack", json!({"receipts": [1]}), 400, "invalid_value"),
-        (
-            "ack",
-            json!({"receipts": vec!["x"; 1001]}),
-            413,
-            "batch_too_large",
-        ),
-        ("extend", json!({"receipts": ["x"]}), 400, "missing_field"),
-        (
-            "nack",
-            json!({"receipts": ["x"], "delay_seconds": -1}),
-            400,
-            "invalid_value",
-        ),
-    ];
-    for (verb, body, status, code) in cases {
-        let path = format!("/v1/queues/q/{verb}");
-        probe.client.post(&path, &body).refused(status, code);
-    }
-}
-
-#[test]
-fn wrong_filters_are_refused_with_a_pointer() {
-    let probe = Probe::open();
-    for filter in [
-        json!({}),
-        json!({"tags": ["a"], "keys": ["b"]}),
-        json!({"tags": []}),
-        json!({"keys": []}),
-        json!({"tags": ["a,b"]}),
-        json!({"match": {"a": [{"numeric": ["=>", 1]}]}}),
-        json!({"match": {"a": [{"cidr": "300.0.0.0/8"}]}}),
-        json!({"match": {"a": {"b": 1}}}),
-        json!({"match": []}),
-    ] {
-        let body = json!({"filter": filter, "to": {"queue": "q"}});
-        let answer = probe.client.put("/v1/topics/t/subscriptions/s", &body);
-        assert!(
-            [400, 422].contains(&answer.status),
-            "{filter}: {}",
-            answer.text()
-        );
-        let problem = answer.json();
-        let pointer = problem["pointer"].as_str().unwrap_or_default();
-        assert!(pointer.starts_with("/filter"), "{filter}: {problem}");
-    }
-}
-
-#[test]
-fn wrong_media_types_and_methods() {
-    let probe = Probe::open();
-    let path = "/v1/plugins/p/versions/1.0.0";
-    probe
-        .client
-        .send("PUT", path, &[("content-type", "text/plain")], b"x")
-        .refused(415, "unsupported_media_type");
-    let brotli = [("content-type", JSON), ("content-encoding", "br")];
-    probe
-        .client
-        .send("POST", SEND, &brotli, b"x")
-        .refused(415, "unsupported_encoding");
-    let gzip = [("content-type", JSON), ("content-encoding", "gzip")];
-    probe
-        .client
-        .send("POST", SEND, &gzip, b"x")
-        .refused(400, "malformed_encoding");
-    probe
-        .client
-        .send("PUT", SEND, &[("content-type", JSON)], b"1")
-        .refused(405, "method_not_allowed");
+    probe.client.create("/v1/topics/new", &json!({}));
 }
 
 #[test]
@@ -280,22 +89,8 @@ fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
 }
 
 #[test]
-fn ten_thousand_headers_and_other_broken_http() {
+fn broken_http_is_refused_and_half_a_body_is_no_event() {
     let probe = Probe::open();
-    let many: Vec<(String, String)> = (0..10_000)
-        .map(|number| (format!("x-{number}"), "y".to_owned()))
-        .collect();
-    let many: Vec<(&str, &str)> = many
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
-    let answer = probe.raw(&raw::request("POST", SEND, &many, b""));
-    assert_eq!(answer.status, 431, "10,000 headers");
-    assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
-    let long = "y".repeat(2 * 1024 * 1024);
-    let answer = probe.raw(&raw::request("POST", SEND, &[("x", &long)], b""));
-    assert_eq!(answer.status, 431, "a header of 2 MiB");
-    assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
     let path = format!("/{}", "y".repeat(70_000));
     let answer = probe.raw(&raw::request("GET", &path, &[], b""));
     assert_eq!(

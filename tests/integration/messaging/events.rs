@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{queue, receive, send, subscribe, topic};
+use crate::scene::{queue, receive, send};
 
 const MESSAGES: &str = "/v1/queues/q/messages";
 
@@ -40,9 +40,7 @@ fn text_and_bytes_come_out_as_they_went_in() {
     let client = broker.client();
     queue(&client, "q");
     let post = |kind: &str, body: &[u8]| {
-        client
-            .send("POST", MESSAGES, &[("content-type", kind)], body)
-            .expect(200);
+        client.post_as(MESSAGES, kind, body).expect(200);
         one_event(&client)
     };
     let event = post(
@@ -65,42 +63,10 @@ fn numbers_and_order_of_json_data_are_kept_to_the_letter() {
     queue(&client, "q");
     let data = r#"{"z":1.0,"a":12345678901234567890123,"e":1e400,"u":"\u00fc","d":{"b":1,"a":2}}"#;
     client
-        .send(
-            "POST",
-            MESSAGES,
-            &[("content-type", "application/json")],
-            data.as_bytes(),
-        )
+        .post_as(MESSAGES, "application/json", data.as_bytes())
         .expect(200);
     let answer = client.post("/v1/queues/q/receive", &json!({})).with(200);
     assert!(answer.text().contains(data), "{}", answer.text());
-}
-
-#[test]
-fn an_accepted_event_reaches_its_filter_whatever_else_is_in_its_data() {
-    let broker = Broker::start();
-    let client = broker.client();
-    queue(&client, "q");
-    topic(&client, "t");
-    let filter = json!({"match": {"region": ["eu"]}, "scope": "data"});
-    let config = json!({"filter": filter, "to": {"queue": "q"}});
-    subscribe(&client, "t", "s", &config);
-    let deep = format!("{}{}", "[".repeat(119), "]".repeat(119));
-    for other in ["1e400", r#""\ud800""#, &deep] {
-        let data = format!(r#"{{"n":{other},"region":"eu"}}"#);
-        let event =
-            format!(r#"{{"specversion":"1.0","id":"1","source":"/s","type":"t","data":{data}}}"#);
-        for (kind, body) in [
-            ("application/json", &data),
-            ("application/cloudevents+json", &event),
-        ] {
-            let headers = [("content-type", kind)];
-            let path = "/v1/topics/t/messages";
-            let answer = client.send("POST", path, &headers, body.as_bytes());
-            let answer = answer.with(200).json();
-            assert_eq!(answer["messages"][0]["deliveries"], 1, "{kind}: {data}");
-        }
-    }
 }
 
 #[test]
@@ -142,12 +108,12 @@ fn structured_mode_keeps_what_it_does_not_know() {
         "specversion": "1.0", "id": "1", "source": "/s", "type": "t", "time": "2026-01-02T03:04:05.123456789+02:00",
         "dataschema": "https://example.com/s", "mine": "x", "flag": true, "number": -7, "data": null,
     });
-    let headers = [(
-        "content-type",
-        "application/cloudevents+json; charset=UTF-8",
-    )];
     client
-        .send("POST", MESSAGES, &headers, sent.to_string().as_bytes())
+        .post_as(
+            MESSAGES,
+            "application/cloudevents+json; charset=UTF-8",
+            sent.to_string().as_bytes(),
+        )
         .expect(200);
     let event = one_event(&client);
     for (name, value) in sent.as_object().expect("an object") {

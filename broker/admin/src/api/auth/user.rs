@@ -79,17 +79,15 @@ pub(crate) struct KeyView<'a> {
     id: u64,
     /// The access key id for signing requests. Other keys have a token instead.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     access_key_id: Option<String>,
     #[schema(format = DateTime)]
     created_at: String,
     /// When the key expires; never when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     expires_at: Option<String>,
     /// The maximum permissions of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     restriction: Option<&'a PolicyConfig>,
 }
 
@@ -100,10 +98,8 @@ pub(crate) struct NewKeyView<'a> {
     #[serde(flatten)]
     key: KeyView<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     secret_access_key: Option<String>,
 }
 
@@ -177,12 +173,12 @@ pub(crate) async fn access(call: Call) -> Reply {
             || ServiceError::problem(name, "invalid_parameter", format!("{name} is required"));
         query.get(name).ok_or_else(missing)
     };
-    let access = (wanted("action")?, wanted("resource")?);
+    let (action, resource) = (wanted("action")?, wanted("resource")?);
     let from = query.get("from").map(str::parse).transpose().map_err(|_| {
         ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
     })?;
     let auth = call.service().auth();
-    let allowed = auth.may_user(call.principal, call.param("user"), access, from);
+    let allowed = auth.may_user(call.principal, call.param("user"), action, resource, from);
     let allowed = allowed.await?;
     Ok(ok(&AccessAnswer { allowed }))
 }
@@ -211,7 +207,7 @@ pub(crate) async fn add_key(mut call: Call) -> Reply {
         token,
         secret_access_key,
     };
-    Ok(json::answer(StatusCode::CREATED, &view))
+    Ok(json::response(StatusCode::CREATED, &view))
 }
 
 /// Deletes a key.

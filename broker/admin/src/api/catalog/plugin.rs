@@ -61,7 +61,6 @@ pub(crate) struct StoredView<'a> {
     /// that uses one for admission. Absent if the client may see none, or if this version cannot
     /// replace the one in use.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     present: Option<PresentView<'a>>,
 }
 
@@ -73,7 +72,6 @@ pub(crate) struct PresentView<'a> {
     topic: &'a Name,
     /// Name of the subscription; absent if the plugin admits events to the topic.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     subscription: Option<&'a Name>,
     /// The version in use.
     version: &'a str,
@@ -133,7 +131,6 @@ pub(crate) struct ListView<'a> {
     items: Vec<Box<RawValue>>,
     /// The value of `after` for the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     next: Option<String>,
     /// The versions that need no upload, except those that the account has replaced. Only the first
     /// page has them.
@@ -287,9 +284,9 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
     let catalog = call.service().catalog();
     let put = catalog.put_plugin(call.principal, name, call.param("version"), component);
     let put = put.await?;
-    let sheet = catalog.sheet(call.principal, &put.thing).await;
+    let sheet = catalog.permission_report(call.principal, &put.thing).await;
     let status = json::put_status(put.is_new);
-    Ok(json::answer(status, &StoredView::new(&put.thing, &sheet)))
+    Ok(json::response(status, &StoredView::new(&put.thing, &sheet)))
 }
 
 /// If `plugin_keys` is configured, refuses a component that none of these keys has signed.

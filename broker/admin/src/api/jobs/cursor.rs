@@ -3,9 +3,9 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::response::Response;
-use millrace_model::jobs::cursor::{Cursor, Obstacle, Start};
+use millrace_model::jobs::cursor::{Obstacle, Start};
 use millrace_model::messaging::timer::TimerPage;
-use millrace_service::ReplayOrder;
+use millrace_service::{CursorStatus, ReplayRequest};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -24,19 +24,15 @@ pub(crate) struct CursorView<'a> {
     missed: u64,
     /// The replay in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     replay: Option<ReplayView>,
     /// Number of keys that the next plugin version has written, during a state migration.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     migrated_keys: Option<u64>,
     /// The timers of its plugin; absent if none is pending, and in the response to a replay.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     timers: Option<TimersView>,
     /// Why the next event or timer could not be processed; it will be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
 }
 
@@ -83,7 +79,6 @@ pub(crate) struct ObstacleView<'a> {
     detail: &'a str,
     /// The plugin version that failed, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     plugin: Option<&'a str>,
 }
 
@@ -136,7 +131,7 @@ pub(crate) async fn show(call: Call) -> Reply {
 /// Has a subscription go through a part of the past again, or pass over events.
 pub(crate) async fn replay(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ReplayBody>(&mut call).await?;
-    let order = ReplayOrder {
+    let order = ReplayRequest {
         from: body.from,
         to: body.to,
         has_new_ids: matches!(body.ids, Ids::New),
@@ -147,7 +142,8 @@ pub(crate) async fn replay(mut call: Call) -> Reply {
     Ok(answer(&found.await?, None))
 }
 
-fn answer((cursor, last): &(Cursor, u64), timers: Option<TimersView>) -> Response {
+fn answer(status: &CursorStatus, timers: Option<TimersView>) -> Response {
+    let CursorStatus { cursor, last } = status;
     let replay = cursor.replay.as_ref().map(|replay| ReplayView {
         to: replay.to,
         then: replay.then,

@@ -5,7 +5,7 @@ use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Name;
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::RedriveTask;
-use millrace_service::RedriveOrder;
+use millrace_service::BackgroundRedrive;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,20 +42,17 @@ pub(crate) struct RedriveView {
     total: u64,
     /// The target queue, if not the source queues of the dead letters.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     to: Option<Name>,
     /// Maximum number of messages per second.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     per_second: Option<u32>,
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     ended_at: Option<String>,
     /// Why it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     reason: Option<&'static str>,
 }
 
@@ -83,7 +80,7 @@ impl From<RedriveTask> for RedriveView {
 /// Begins a redrive.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<StartRedriveBody>(&mut call).await?;
-    let order = RedriveOrder {
+    let order = BackgroundRedrive {
         to: body.to,
         per_second: body.per_second,
         max: body.max,

@@ -69,15 +69,12 @@ pub(crate) struct LineView<'a> {
     node: u64,
     /// The topic of the subscription for which the plugin ran.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic: Option<&'a str>,
     /// The subscription.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     subscription: Option<&'a str>,
     /// The `id` of the event, if the plugin was called with one event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     event: Option<&'a str>,
     /// Number of events in the call; 0 during initialization.
     events: u32,
@@ -112,9 +109,15 @@ pub(crate) async fn read(mut call: Call) -> Reply {
         follows: query.flag("follow"),
         limit: query.limit(),
     };
-    let plugin = (&call.name("plugin")?, call.param("version"));
+    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
     let observe = call.service().observe();
-    let found = observe.plugin_log(call.principal, plugin, request, call.exchange.left());
+    let found = observe.plugin_log(
+        call.principal,
+        plugin,
+        version,
+        request,
+        call.exchange.closed(),
+    );
     let found = found.await?;
     let answer = LogAnswer {
         items: found.lines.iter().map(LineView::from).collect(),

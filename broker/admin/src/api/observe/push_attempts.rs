@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
 use millrace_model::observe::push_status::PushAttempt;
+use millrace_service::MergedPushHistory;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -17,7 +18,6 @@ pub(crate) struct PushAttempts {
     items: Vec<AttemptView>,
     /// Since when all attempts have failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     failing_since: Option<String>,
     /// The nodes whose attempts are missing, because they did not respond.
     missing_nodes: Vec<u64>,
@@ -34,23 +34,18 @@ pub(crate) struct AttemptView {
     duration_ms: u64,
     /// The sequence of its first message; absent for a handshake or missing keys.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     sequence: Option<u64>,
     /// Which attempt it was for that message.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     attempt: Option<u32>,
     /// The HTTP status of the response.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     status: Option<u16>,
     /// Why there is no status.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     error: Option<String>,
     /// The first 256 bytes of an error response, unless the queue has custom headers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     response: Option<String>,
 }
 
@@ -77,7 +72,10 @@ impl From<PushAttempt> for AttemptView {
 }
 
 pub(crate) async fn list(call: Call) -> Reply {
-    let (history, missing_nodes) = call
+    let MergedPushHistory {
+        history,
+        missing: missing_nodes,
+    } = call
         .service()
         .observe()
         .push_attempts(call.principal, call.param("queue"))

@@ -10,7 +10,7 @@ use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::deployment::Candidate;
 use millrace_model::rollout::redo::{Consumed, Corrected};
 use millrace_model::{Name, Timestamp};
-use millrace_service::{RedoOrder, RedoStatus};
+use millrace_service::{ConsumedPage, RedoRequest, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -93,7 +93,6 @@ pub(crate) struct RedoView<'a> {
     plugin: String,
     /// Its number, if it is a kept version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     version: Option<u64>,
     /// Set if it leaves the `consumed` events unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -101,7 +100,6 @@ pub(crate) struct RedoView<'a> {
     waiting_only: bool,
     /// The events whose wrong messages a consumer had received. Absent before format 5.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     consumed: Option<Consumed>,
     /// The sequence of the first event.
     from: u64,
@@ -123,7 +121,6 @@ pub(crate) struct RedoView<'a> {
     failed: u64,
     /// Why it failed on the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     failure: Option<ObstacleView<'a>>,
     /// Number of events left unchanged because they are routed to a topic or have more than 1,000
     /// deliveries.
@@ -132,12 +129,11 @@ pub(crate) struct RedoView<'a> {
     gone: u64,
     /// Why the next event could not be processed, or why the redo failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
     #[schema(format = DateTime)]
     started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[schema(format = DateTime)]
     ended_at: Option<String>,
 }
 
@@ -147,7 +143,6 @@ pub(crate) struct RedoView<'a> {
 pub(crate) struct RedoQueueView<'a> {
     /// The queue; absent when it was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     queue: Option<&'a str>,
     /// Incorrect messages that were still waiting and were retracted.
     recalled: u64,
@@ -209,7 +204,7 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
 /// Begins a redo.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let (body, key) = json::keyed_exact_body::<RedoBody>(&mut call).await?;
-    let order = RedoOrder {
+    let order = RedoRequest {
         from: body.from,
         to: body.to,
         to_time: body.to_time,
@@ -255,7 +250,10 @@ pub(crate) async fn consumed(call: Call) -> Reply {
     let (after, most) = (query.number("after").unwrap_or(0), query.limit() as usize);
     let rollout = call.service().rollout();
     let found = rollout.redo_consumed(call.principal, call.subscription(), after);
-    let (mut events, mut next) = found.await?;
+    let ConsumedPage {
+        mut events,
+        mut next,
+    } = found.await?;
     if events.len() > most {
         events.truncate(most);
         next = events.last().map(|it| it.sequence);

@@ -28,7 +28,6 @@ pub(crate) struct TrialAnswer<'a> {
 pub(crate) struct TrialResultView<'a> {
     /// The name of the case.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     name: Option<&'a str>,
     /// The `id` of the event.
     event: &'a str,
@@ -36,13 +35,11 @@ pub(crate) struct TrialResultView<'a> {
     answer: &'a PluginAnswer,
     /// The result when the event was passed alone, if it differs. Such a plugin cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     alone: Option<&'a PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     fuel: u64,
     /// Whether the result is as expected; absent if the case has no expectation.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     is_expected: Option<bool>,
 }
 
@@ -63,10 +60,12 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
 pub(crate) async fn run(mut call: Call) -> Reply {
     let body = json::read_document_up_to(&mut call, limit::TRIAL_BYTES_MAX).await?;
     let trial: Trial = json::parse(&body)?;
-    let plugin = (&call.name("plugin")?, call.param("version"));
+    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
     let service = call.service();
     let rollout = service.rollout();
-    let results = rollout.try_plugin(call.principal, plugin, trial).await?;
+    let results = rollout
+        .try_plugin(call.principal, plugin, version, trial)
+        .await?;
     let count = |expected| {
         let results = results.iter();
         results

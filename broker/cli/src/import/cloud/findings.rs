@@ -1,4 +1,4 @@
-//! What the file lacks, and what the user has to do next.
+//! Collects what an import has left out, and the user's next steps.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -6,7 +6,7 @@ use std::fmt::Display;
 use anyhow::{Result, ensure};
 
 use super::response::Fault;
-use crate::output::{count, one_line, tell};
+use crate::output::{count, eprint_line, one_line};
 
 #[derive(Default)]
 pub(super) struct Findings {
@@ -30,17 +30,16 @@ impl Findings {
         self.advice.insert(advice.into());
     }
 
-    /// Notes a queue that was not selected. Its consumers may be staying, so it gets no link.
+    /// Records a queue that was not selected. It gets no link, because its consumers may stay at
+    /// the source.
     pub(super) fn add_referenced(&mut self, queue: &str) {
         let why = "no link: it is in the file only because a selected resource refers to it";
         self.omit(&format!("queue {queue}"), why);
     }
 
-    /// The result of reading a resource from the source; `None` if it is missing or forbidden.
-    ///
-    /// # Errors
-    /// Those that concern all resources, such as expired credentials.
-    pub(super) fn read<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
+    /// Records a missing or forbidden resource of the source, and returns `None` for it. Passes on
+    /// errors that affect all resources, such as expired credentials.
+    pub(super) fn check_read<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
         match fault(&result) {
             Some(fault) if fault.is_missing() => self.omit(resource, "it no longer exists"),
             Some(fault) if fault.is_denied() => self.fail(resource, fault),
@@ -49,11 +48,13 @@ impl Findings {
         Ok(None)
     }
 
-    /// The result of a change in the scratch broker; `None` if the change was rejected.
-    ///
-    /// # Errors
-    /// When that broker fails.
-    pub(super) fn created<T>(&mut self, resource: &str, result: Result<T>) -> Result<Option<T>> {
+    /// Records a change that the scratch broker has rejected, and returns `None` for it. Passes on
+    /// failures of the scratch broker itself.
+    pub(super) fn check_write<T>(
+        &mut self,
+        resource: &str,
+        result: Result<T>,
+    ) -> Result<Option<T>> {
         match fault(&result) {
             Some(fault) if !fault.is_transient() => self.omit(resource, &fault.message),
             _ => return result.map(Some),
@@ -69,10 +70,10 @@ impl Findings {
             ("next:", &self.advice),
         ] {
             if !lines.is_empty() {
-                tell(title);
+                eprint_line(title);
             }
             for line in lines {
-                tell(&format!("  {}", one_line(line)));
+                eprint_line(&format!("  {}", one_line(line)));
             }
         }
         ensure!(

@@ -4,12 +4,13 @@ use millrace_model::catalog::Topic;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Object, TopicFigures};
+use millrace_model::{Advice, CliCommand};
 
-use super::attention::{EXAMINED_MAX, Examined, Scope};
-use super::findings::{Fix, counted, finding};
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
-use crate::observe::survey::{RECENT, within};
+use crate::observe::survey::{Interval, RECENT, within};
 
 /// Fewer refusals may be a stranger's probe.
 const REFUSED_MIN: u64 = 3;
@@ -19,7 +20,7 @@ const REFUSED_MIN: u64 = 3;
 const PERIODS: [u64; 3] = [3_600, 600, RECENT];
 
 impl Observe<'_> {
-    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> Examined {
+    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> ExaminedFindings {
         let (auth, keys) = (self.auth(), self.auth().sealing_keys());
         let mut found = scope.catalog.topics.values().filter_map(|route| {
             let (topic, name) = (&route.topic, route.topic.name.as_str());
@@ -38,7 +39,10 @@ impl Observe<'_> {
     fn refused_deliveries(self, topic: &Topic, now: u64) -> Option<Finding> {
         let (watch, key) = (&*self.state.watch, StatsKey::Topic(topic.id));
         let (seconds, refused) = PERIODS.into_iter().find_map(|seconds| {
-            let (mut first, last) = within::<TopicFigures>(watch, key, now, seconds)?;
+            let Interval {
+                before: mut first,
+                now: last,
+            } = within::<TopicFigures>(watch, key, now, seconds)?;
             // The history has no baseline for what came before the node's first sample.
             if topic.settings.created_at.0 / 1_000 + seconds >= now {
                 first = TopicFigures::default();
@@ -59,13 +63,16 @@ impl Observe<'_> {
         let fix = "The nodes' logs and `millrace_webhooks_refused_total` have the error code. For \
                    `invalid_signature`, compare the secret and the scheme with the sender's.";
         let found = finding(Cause::WebhookRefused, Severity::Warn, text, evidence);
-        Some(found.with(fix.to_owned()))
+        Some(found.with(fix))
     }
 }
 
 fn closed(name: &str) -> Finding {
     let text = format!("topic {name} refuses all webhooks: it has no usable secret");
-    let fix = format!("Run `millrace topic update {name} --webhook-secret-file FILE`.");
+    let update = CliCommand::new("topic update")
+        .operands(&[name])
+        .options("--webhook-secret-file FILE");
+    let fix = Advice::new("Run {}.", [update]);
     let evidence = Evidence::default();
     finding(Cause::WebhookClosed, Severity::Bad, text, evidence).with(fix)
 }

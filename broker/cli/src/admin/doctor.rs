@@ -1,0 +1,144 @@
+//! `millrace doctor`: diagnoses a cluster, and suggests fixes.
+//!
+//! The broker diagnoses its own resources. The command adds the checks that need a view from
+//! outside, such as clock offsets, or that older releases lack.
+
+mod broker;
+mod bundle;
+mod cluster;
+mod finding;
+mod node;
+mod older;
+mod placement;
+mod plugins;
+mod redact;
+mod snapshot;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use crate::client::{Client, ClientArgs};
+use crate::failure::{self, Verdict};
+use crate::output::Output;
+use finding::{Finding, Severity};
+
+#[derive(Debug, Args)]
+pub struct DoctorArgs {
+    #[command(flatten)]
+    client: ClientArgs,
+    /// Additional node to check; repeatable
+    #[arg(long, global = true, value_name = "URL")]
+    node: Vec<String>,
+    #[command(subcommand)]
+    verb: Option<DoctorVerb>,
+}
+
+#[derive(Debug, Subcommand)]
+enum DoctorVerb {
+    /// Write a diagnostic bundle to a file
+    ///
+    /// The bundle contains the configuration, cluster state, metrics and the logs given with --log.
+    /// It contains no events. Secrets and plugin configuration are masked, but review it before you
+    /// share it.
+    Bundle(bundle::BundleArgs),
+}
+
+pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
+    let (mut client, out) = args.client.open()?;
+    client.keep_node().await?;
+    let nodes = args.node.iter().map(|url| args.client.open_node(url));
+    let nodes = nodes.collect::<Result<_>>()?;
+    match args.verb {
+        Some(DoctorVerb::Bundle(bundle)) => bundle.write(client, nodes, out).await,
+        None => examine(client, nodes, out).await,
+    }
+}
+
+/// The codes of the broker's findings that concern the whole cluster.
+const CLUSTER_CODES: [&str; 6] = [
+    "group_halted",
+    "disk_stalled",
+    "certificate_ends",
+    "no_leader",
+    "disk_full",
+    "node_away",
+];
+
+/// Merges the broker's findings with those of the command's own checks, and prints them.
+async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Result<()> {
+    let own = cluster::check(&mut client).await;
+    // Without a quorum, a node cannot confirm that a permission is missing.
+    let is_forbidden = own
+        .as_ref()
+        .is_err_and(|it| ["forbidden", "no_quorum"].contains(&failure::code(it)));
+    let mut own = if is_forbidden { Vec::new() } else { own? };
+    let mut findings = broker::check(&mut client).await;
+    if is_forbidden {
+        let text = "the nodes were not checked: that needs `cluster:get`";
+        findings.push(Finding::new(Severity::Info, "partial", text, ""));
+        return report(out, findings);
+    }
+    let has_code = |code: &str| findings.iter().any(|it| it.code == code);
+    let is_down = has_code("no_leader") || has_code("group_halted");
+    // These checks would only time out on the missing nodes.
+    if !has_code("node_away") && !is_down {
+        own.extend(placement::check(&mut client).await);
+    }
+    if !is_down {
+        own.extend(plugins::check(&mut client).await);
+    }
+    nodes.insert(0, client);
+    let mut reports = Vec::new();
+    for node in &mut nodes {
+        match node::fetch(node).await {
+            Ok(report) => reports.push(report),
+            Err(error) => own.push(node::silent(node, &error)),
+        }
+    }
+    own.extend(node::evaluate(&reports, &nodes[0].hints));
+    // Drop the findings that the broker has already reported.
+    own.retain(|finding| {
+        let is_listed = has_code(&finding.code);
+        match finding.code.as_str() {
+            "push_fails" | "disk_slow" => !is_listed,
+            "placement" | "too_few_replicas" => !(is_listed && finding.needs_action()),
+            "versions_differ" => !(is_listed && finding.text.starts_with("some nodes")),
+            "disk_full" | "certificate_ends" => {
+                !(is_listed && finding.text.starts_with(nodes[0].authority()))
+            }
+            // Scripts may depend on this code, so JSON output keeps it.
+            "not_ready" => out.is_json() || !(is_down && finding.text.contains("group ")),
+            _ => true,
+        }
+    });
+    // The problems of nodes go before those of queues, which they may have caused.
+    let is_about_cluster = |it: &&Finding| CLUSTER_CODES.contains(&it.code.as_str());
+    let after_cluster = findings.iter().take_while(is_about_cluster).count();
+    findings.splice(after_cluster..after_cluster, own);
+    if is_down && out.is_json() {
+        let text = "cannot check the queues of a group without a leader";
+        findings.push(Finding::new(Severity::Bad, "queues_unseen", text, ""));
+    }
+    report(out, findings)
+}
+
+/// Prints the findings, the most severe first, and fails if any of them needs action.
+fn report(out: Output, mut findings: Vec<Finding>) -> Result<()> {
+    findings.sort_by_key(|finding| finding.severity);
+    let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
+    let text = match lines.as_slice() {
+        [] => "no problems found".to_owned(),
+        lines => lines.join("\n"),
+    };
+    out.done(&text, &json!({ "findings": findings }))?;
+    match findings
+        .iter()
+        .filter(|finding| finding.needs_action())
+        .count()
+    {
+        0 => Ok(()),
+        1 => Err(Verdict::new(1, "1 problem needs attention".to_owned()).into()),
+        count => Err(Verdict::new(1, format!("{count} problems need attention")).into()),
+    }
+}

@@ -1,0 +1,131 @@
+//! Names the subscriptions and links that run a shipped plugin version with known faults.
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::finding::{Finding, Severity};
+use crate::client::response::{Binding, Pages, decode};
+use crate::client::{Client, Endpoint, Hints, shipped};
+use crate::input::stages;
+use crate::input::trial::Trial;
+
+/// The most subscriptions that get a finding of their own.
+const NAMED_MAX: usize = 10;
+
+/// A subscription or link. Only a subscription has a topic.
+#[derive(Deserialize)]
+struct Owner {
+    name: String,
+    #[serde(default)]
+    topic: String,
+}
+
+/// A shipped version that a newer one corrects.
+struct FaultyVersion {
+    name: &'static str,
+    version: &'static str,
+    corrected_in: &'static str,
+    faults: &'static str,
+}
+
+const FAULTY: [FaultyVersion; 1] = [FaultyVersion {
+    name: "jq",
+    version: "1.0.0",
+    corrected_in: "1.1.0",
+    faults: "assignments can add null fields, `catch` inherits attributes and destinations, and \
+             some patterns match differently from jq",
+}];
+
+pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for faulty in &FAULTY {
+        // An older broker, or a user who may not see plugins, still gets the other findings.
+        if !faulty.is_stored(client).await.unwrap_or(false) {
+            continue;
+        }
+        let mut findings = Vec::new();
+        for kind in ["subscriptions", "links"] {
+            let mut pages = Pages::new(Endpoint::of(["v1", kind]));
+            while let Ok(Some(page)) = pages.next(client).await {
+                findings.extend(
+                    page.iter()
+                        .filter_map(|it| faulty.finding(kind, it, &client.hints)),
+                );
+            }
+        }
+        let FaultyVersion { name, version, .. } = faulty;
+        let text = format!(
+            "{} subscriptions and links in all run {name}@{version}",
+            findings.len()
+        );
+        if findings.len() > NAMED_MAX {
+            findings.truncate(NAMED_MAX);
+            let list = client.hints.command("subscription list", &[]);
+            let fix = format!("`{list}` shows their plugins.");
+            findings.push(Finding::new(Severity::Info, "plugin_outdated", text, fix));
+        }
+        all.append(&mut findings);
+    }
+    all
+}
+
+impl FaultyVersion {
+    /// Returns whether the account has this version, and the broker ships the corrected one.
+    async fn is_stored(&self, client: &mut Client) -> Result<bool> {
+        let plugins = Endpoint::of(["v1", "plugins"]).query("prefix", Some(self.name));
+        let plugins = client.get(plugins).await?;
+        // The list leaves out a version that the account has replaced with its own.
+        let listed = shipped::listed(&plugins);
+        let find = |version: &str| {
+            let mut listed = listed.iter();
+            listed.find(|it| it.name == self.name && it.version == version)
+        };
+        let is_stored = find(self.version).is_some_and(|it| it.is_stored);
+        Ok(is_stored && find(self.corrected_in).is_some())
+    }
+
+    /// Returns the finding for a subscription or link, if this version handles any of its events.
+    fn finding(&self, kind: &str, config: &Value, hints: &Hints) -> Option<Finding> {
+        let trial = Trial::from_config(config);
+        let stored = (trial != Some(Trial::GuardedSwitch)).then(|| stages::listed_in(config));
+        let versions = stored
+            .into_iter()
+            .chain([stages::listed_in(&config["canary"])]);
+        let mut versions = versions.filter_map(|it| decode::<Vec<Binding>>(&it.into()).ok());
+        let is_faulty = |stage: &Binding| stage.name == self.name && stage.version == self.version;
+        let stages = versions.find(|stages| stages.iter().any(is_faulty))?;
+        let stages = Vec::from_iter(stages.iter().map(|stage| {
+            let version = if is_faulty(stage) {
+                self.corrected_in
+            } else {
+                &stage.version
+            };
+            format!("{}@{version}", stage.name)
+        }));
+        let Owner { name, topic } = decode(config).ok()?;
+        let (subject, fix) = if kind == "links" {
+            let flags = stages.join(" --plugin ");
+            let update = hints.command(&format!("link update {name} --plugin {flags}"), &[]);
+            let fix = format!("Upgrade it with `{update}`.");
+            (format!("link {name}"), fix)
+        } else {
+            let subscription = format!("{topic}/{name}");
+            let backtest = format!("plugin backtest {} --on {subscription}", stages.join(" "));
+            let backtest = hints.command(&backtest, &[]);
+            let fix = match trial {
+                Some(_) => "End its trial, and run the doctor again.".to_owned(),
+                None => format!("Compare with `{backtest}`, then deploy that version."),
+            };
+            (format!("subscription {subscription}"), fix)
+        };
+        let Self {
+            name,
+            version,
+            faults,
+            ..
+        } = self;
+        let text = format!("{subject} runs {name}@{version}, which has known faults: {faults}");
+        Some(Finding::new(Severity::Info, "plugin_outdated", text, fix))
+    }
+}

@@ -1,0 +1,144 @@
+//! Builds and tests a plugin project with the tools of its language.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+
+use super::cargo;
+use crate::output;
+
+/// The file to which all languages except Rust write the component.
+const COMPONENT: &str = "plugin.wasm";
+
+/// The build system of a project.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BuildSystem {
+    Cargo,
+    Make,
+    Npm,
+    Python,
+}
+
+/// The file that identifies each build system.
+const MARKERS: [(&str, BuildSystem); 4] = [
+    ("Cargo.toml", BuildSystem::Cargo),
+    ("Makefile", BuildSystem::Make),
+    ("package.json", BuildSystem::Npm),
+    ("plugin.py", BuildSystem::Python),
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct BuildArgs {
+    /// Directory of the plugin
+    #[arg(default_value = ".")]
+    dir: PathBuf,
+}
+
+/// Compiles the plugin, and prints the path of its component.
+pub(crate) fn build(args: &BuildArgs) -> Result<()> {
+    let component = compile(&args.dir)?;
+    output::write(format!("{}\n", component.display()).as_bytes())
+}
+
+/// Compiles the plugin in `dir`, and returns the path of its component.
+///
+/// # Errors
+/// When the directory has no plugin, a tool is missing, or the plugin does not compile.
+pub(crate) fn compile(dir: &Path) -> Result<PathBuf> {
+    let line: &[&str] = match build_system(dir)? {
+        BuildSystem::Cargo => return cargo::compile(dir),
+        BuildSystem::Make => &["make", "--silent"],
+        BuildSystem::Npm => &["npm", "run", "--silent", "build"],
+        BuildSystem::Python => &["python3", "-m", "millrace_plugin"],
+    };
+    run(dir, line, &[])?;
+    let component = dir.join(COMPONENT);
+    if !component.is_file() {
+        let line = line.join(" ");
+        bail!("`{line}` did not produce {COMPONENT} in {}", dir.display());
+    }
+    Ok(component)
+}
+
+/// Runs the plugin's native tests. A plugin in C has none.
+///
+/// # Errors
+/// When the directory has no plugin, a tool is missing, or a test fails.
+pub(crate) fn test(dir: &Path, arguments: &[String]) -> Result<()> {
+    let line: &[&str] = match build_system(dir)? {
+        BuildSystem::Cargo => &["cargo", "test"],
+        BuildSystem::Make => return Ok(()),
+        BuildSystem::Npm => &["npm", "test", "--silent", "--"],
+        BuildSystem::Python => &["python3", "-m", "unittest"],
+    };
+    run(dir, line, arguments)
+}
+
+fn build_system(dir: &Path) -> Result<BuildSystem> {
+    let found = MARKERS
+        .iter()
+        .find(|(marker, _)| dir.join(marker).is_file());
+    let Some((_, build_system)) = found else {
+        let markers = MARKERS.map(|(marker, _)| marker).join(", ");
+        bail!(
+            "{} has none of {markers}; create a plugin with `millrace plugin new NAME`",
+            dir.display()
+        );
+    };
+    if *build_system == BuildSystem::Npm && !dir.join("node_modules").is_dir() {
+        let dir = dir.display();
+        bail!("the plugin's dependencies in {dir} are not installed\n  npm install");
+    }
+    Ok(*build_system)
+}
+
+/// Runs a tool in `dir`. Its output goes to standard error, which keeps standard output for
+/// results.
+fn run(dir: &Path, line: &[&str], arguments: &[String]) -> Result<()> {
+    let (tool, options) = line.split_first().context("a tool")?;
+    let mut command = Command::new(tool);
+    command.args(options).args(arguments).current_dir(dir);
+    let status = command.stdout(io::stderr()).status();
+    let status = status.with_context(|| format!("cannot run {tool}; is it installed?"))?;
+    if !status.success() {
+        bail!("`{}` failed in {}", line.join(" "), dir.display());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn errors_name_what_a_directory_lacks() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let error = compile(folder.path()).expect_err("nothing is there");
+        let error = error.to_string();
+        assert!(
+            error.contains("has none of Cargo.toml, Makefile"),
+            "{error}"
+        );
+        assert!(error.contains("millrace plugin new"), "{error}");
+        fs::write(folder.path().join("package.json"), "{}").expect("written");
+        let error = compile(folder.path()).expect_err("no packages").to_string();
+        assert!(error.ends_with("npm install"), "{error}");
+    }
+
+    #[test]
+    fn the_component_is_what_the_tool_makes() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let makefile = folder.path().join("Makefile");
+        fs::write(&makefile, "all:\n\t@echo component > plugin.wasm\n").expect("written");
+        let component = compile(folder.path()).expect("made");
+        assert_eq!(component, folder.path().join(COMPONENT));
+        fs::write(&makefile, "all:\n\t@false\n").expect("written");
+        let error = compile(folder.path()).expect_err("it fails").to_string();
+        assert!(error.starts_with("`make --silent` failed in "), "{error}");
+    }
+}

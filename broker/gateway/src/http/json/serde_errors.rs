@@ -1,0 +1,142 @@
+//! Rewrites serde's error messages in terms of JSON instead of Rust types.
+
+/// Rewrites a serde error message. A message of an unknown form is returned unchanged.
+pub(super) fn rewrite(message: &str) -> String {
+    let rest = |start| message.strip_prefix(start);
+    let mismatch = rest("invalid type: ")
+        .or_else(|| rest("invalid value: "))
+        .and_then(|rest| rest.rsplit_once(", expected "));
+    if let Some((found, expected)) = mismatch {
+        let expected = describe_type(expected);
+        // The string may be a secret that should have been in an array, so it is not quoted.
+        let may_be_secret =
+            found.starts_with("string ") && ["an array", "an object"].contains(&&*expected);
+        let found = if may_be_secret {
+            "a string"
+        } else {
+            describe_value(found)
+        };
+        return format!("must be {expected}, not {found}");
+    }
+    let choice = rest("unknown variant ").and_then(|rest| rest.split_once(", expected "));
+    if let Some((found, known)) = choice {
+        return format!("unknown value {found}: expected {}", one_of(known));
+    }
+    let field = rest("unknown field ").and_then(|rest| rest.split_once(", "));
+    if let Some((found, known)) = field {
+        return match known.strip_prefix("expected ") {
+            Some(known) => format!("unknown field {found}: expected {}", one_of(known)),
+            None => format!("unknown field {found}: no fields are allowed"),
+        };
+    }
+    match message {
+        "expected value" => "must be a string, or an object with one field".to_owned(),
+        _ => message.to_owned(),
+    }
+}
+
+fn one_of(names: &str) -> &str {
+    names.strip_prefix("one of ").unwrap_or(names)
+}
+
+/// Describes an expected Rust type in terms of JSON.
+fn describe_type(expected: &str) -> String {
+    let range = |min: &str, max: &str| format!("a whole number from {min} to {max}");
+    match expected {
+        "a sequence" => "an array".to_owned(),
+        "a map" => "an object".to_owned(),
+        "a boolean" => "true or false".to_owned(),
+        "u8" => range("0", &u8::MAX.to_string()),
+        "u16" => range("0", &u16::MAX.to_string()),
+        "u32" => range("0", &u32::MAX.to_string()),
+        "u64" | "usize" => "a whole number from 0".to_owned(),
+        "i8" | "i16" | "i32" | "i64" => "a whole number".to_owned(),
+        "f32" | "f64" => "a number".to_owned(),
+        _ if is_object(expected) => "an object".to_owned(),
+        other => other.to_owned(),
+    }
+}
+
+fn is_object(expected: &str) -> bool {
+    ["struct ", "newtype variant", "struct variant"]
+        .iter()
+        .any(|start| expected.starts_with(start))
+}
+
+/// Describes the value that serde found in terms of JSON.
+fn describe_value(found: &str) -> &str {
+    match found {
+        "sequence" => "an array",
+        "map" => "an object",
+        "unit variant" => "its name alone",
+        _ => found
+            .split_once(' ')
+            .filter(|(kind, _)| ["string", "integer", "boolean"].contains(kind))
+            .or_else(|| found.split_once("floating point "))
+            .map_or(found, |(_, value)| value.trim_matches('`')),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rust_types_are_not_named() {
+        for (serde, rewritten) in [
+            (
+                r#"invalid type: string "x", expected struct FilterConfig"#,
+                "must be an object, not a string",
+            ),
+            (
+                "invalid type: sequence, expected a string",
+                "must be a string, not an array",
+            ),
+            (
+                "invalid type: integer `1`, expected a boolean",
+                "must be true or false, not 1",
+            ),
+            (
+                "invalid type: null, expected u64",
+                "must be a whole number from 0, not null",
+            ),
+            (
+                "invalid type: floating point `1.5`, expected u8",
+                "must be a whole number from 0 to 255, not 1.5",
+            ),
+            (
+                "invalid value: integer `-5`, expected u16",
+                "must be a whole number from 0 to 65535, not -5",
+            ),
+            (
+                "invalid type: unit variant, expected newtype variant",
+                "must be an object, not its name alone",
+            ),
+            (
+                "unknown variant `q`, expected one of `a`, `b`",
+                "unknown value `q`: expected `a`, `b`",
+            ),
+            (
+                "unknown field `q`, expected `a`",
+                "unknown field `q`: expected `a`",
+            ),
+            (
+                "unknown field `q`, there are no fields",
+                "unknown field `q`: no fields are allowed",
+            ),
+            (
+                "expected value",
+                "must be a string, or an object with one field",
+            ),
+            ("missing field `to`", "missing field `to`"),
+        ] {
+            assert_eq!(rewrite(serde), rewritten, "{serde}");
+        }
+    }
+
+    #[test]
+    fn commas_in_a_text_belong_to_the_text() {
+        let rewritten = rewrite(r#"invalid type: string "a, expected b", expected a boolean"#);
+        assert_eq!(rewritten, r#"must be true or false, not "a, expected b""#);
+    }
+}

@@ -1,0 +1,313 @@
+//! The catalog's side of a queue move. `moves/queue` has the side of the data groups.
+//!
+//! A move takes three revisions. The first announces the queue to the target group. When the target
+//! is ready, the second freezes the queue in the source. When all rows have arrived, the third ends
+//! the move.
+//!
+//! Queues that are linked by dead-lettering form a *family* and move together, because an entry
+//! goes to its dead-letter queue within one log entry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use millrace_model::catalog::{Movable, Moving, Placement, Queue};
+use millrace_model::log::command::Change;
+use millrace_model::{
+    Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
+};
+
+use super::settings_of;
+use super::{CatalogEdit, ChangeResult};
+use crate::queue::Settings;
+
+impl CatalogEdit<'_> {
+    /// Starts to move a queue and its family. Does nothing if it is in `to`, or moving there.
+    pub(super) fn move_queue(&mut self, name: &Name, to: GroupId) -> ChangeResult {
+        self.check_open(to)?;
+        self.move_partition(name, 0, to)?;
+        let queue = self.queue(name)?;
+        Ok(Outcome::Queue {
+            queue,
+            created: false,
+        })
+    }
+
+    fn check_open(&self, group: GroupId) -> Result<(), Refusal> {
+        if self.catalog.layout.is_closed(group) {
+            return Err(Refusal::MoveInProgress(format!(
+                "group {group} is being dissolved: choose another group"
+            )));
+        }
+        Ok(())
+    }
+
+    fn move_partition(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+        let queue = self.queue(name)?;
+        let queue = queue.partition(index);
+        match queue.moving {
+            _ if queue.target() == to => {}
+            Some(moving) if !moving.leaves && moving.from == to => {
+                self.cancel_move(moving.revision);
+            }
+            _ => self.begin_move_of(name, index, to)?,
+        }
+        Ok(())
+    }
+
+    /// Starts all of these moves, or none.
+    pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> ChangeResult {
+        self.check_open(to)?;
+        for resource in resources {
+            match (resource.place(self.catalog)?, resource) {
+                ((_, Some(moving)), _)
+                    if moving.to != to && (moving.leaves || moving.from != to) =>
+                {
+                    return Err(Refusal::MoveInProgress(format!(
+                        "{resource} is moving to group {}: wait for the move to finish",
+                        moving.to
+                    )));
+                }
+                ((group, None), Movable::Queue(name)) if group != to => {
+                    self.movable_family(name, 0)?;
+                }
+                ((group, None), Movable::Partition(name, index)) if group != to => {
+                    self.movable_family(name, *index)?;
+                }
+                _ => {}
+            }
+        }
+        for resource in resources {
+            match resource {
+                Movable::Topic(name) => self.move_topic(name, to),
+                Movable::Queue(name) => self.move_partition(name, 0, to)?,
+                Movable::Partition(name, index) => self.move_partition(name, *index, to)?,
+            }
+        }
+        Ok(Outcome::Adopted(self.state.revision))
+    }
+
+    /// Returns the queues that move with a partition. Only partition 0 is tied to the dead-letter
+    /// queue.
+    fn movable_family(&self, name: &Name, index: u32) -> Result<Vec<Arc<Queue>>, Refusal> {
+        if index > 0 {
+            let partition = Arc::new(self.queue(name)?.partition(index).clone());
+            return check_movable(&partition).map(|()| vec![partition]);
+        }
+        let family = family(self.catalog, name);
+        if family.len() > limit::MOVE_QUEUES_MAX {
+            let what = "queues linked by dead letters that move together";
+            let max = limit::MOVE_QUEUES_MAX as u64;
+            return Err(Refusal::LimitReached(what.to_owned(), max));
+        }
+        let queues = family.iter().map(|name| self.queue(name));
+        let queues = queues.collect::<Result<Vec<_>, _>>()?;
+        queues.iter().try_for_each(|queue| check_movable(queue))?;
+        Ok(queues)
+    }
+
+    fn begin_move_of(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+        let queues = self.movable_family(name, index)?;
+        let revision = self.revise();
+        for queue in &queues {
+            let moving = Moving {
+                from: queue.group,
+                to,
+                revision,
+                leaves: false,
+            };
+            self.announce_move(queue, moving);
+        }
+        Ok(())
+    }
+
+    pub(super) fn queue(&self, name: &Name) -> Result<Arc<Queue>, Refusal> {
+        let queue = self.catalog.queues.get(name).cloned();
+        queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))
+    }
+
+    fn announce_move(&mut self, queue: &Queue, moving: Moving) {
+        let Settings {
+            name,
+            config,
+            dead_letter,
+            partition,
+        } = settings_of(
+            self.catalog,
+            &self.catalog.queues[&queue.name],
+            queue.partitioning.index,
+        );
+        let awaited = Change::QueueAwaited {
+            id: queue.id,
+            name,
+            dead_letter,
+            config,
+            from: moving.from,
+            revision: moving.revision,
+            partition,
+        };
+        self.push_update(moving.to, awaited);
+        self.replace(Queue {
+            moving: Some(moving),
+            ..queue.clone()
+        });
+        self.placement().begin_move(queue.id, moving);
+    }
+
+    /// Returns the queues of the move that `revision` began.
+    fn moving(&self, revision: Revision) -> Vec<(Arc<Queue>, Moving)> {
+        let queues = self.catalog.placement.moving(revision);
+        let queues = queues.filter_map(|id| self.catalog.queue(id));
+        let moving = queues.filter_map(|queue| Some((Arc::clone(queue), queue.moving?)));
+        moving.collect()
+    }
+
+    /// Cancels a move whose queues are not frozen yet.
+    fn cancel_move(&mut self, revision: Revision) {
+        self.revise();
+        for (queue, moving) in self.moving(revision) {
+            let id = queue.id;
+            self.push_update(moving.to, Change::QueueStays { id });
+            self.placement().end_move(id, moving, moving.from);
+            self.replace(Queue {
+                moving: None,
+                ..(*queue).clone()
+            });
+        }
+    }
+
+    /// Freezes the resources of a move. From now on, the target group serves their requests.
+    pub(super) fn leave(&mut self, revision: Revision) -> Outcome {
+        self.freeze_topic(revision);
+        let mut queues = self.moving(revision);
+        queues.retain(|(_, moving)| !moving.leaves);
+        if !queues.is_empty() {
+            self.revise();
+        }
+        for (queue, moving) in queues {
+            let (id, to) = (queue.id, moving.to);
+            self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
+            self.placement().leave(id, revision);
+            let left = queue.left.iter().copied().filter(|it| *it != to);
+            self.replace(Queue {
+                group: to,
+                moving: Some(Moving {
+                    leaves: true,
+                    ..moving
+                }),
+                left: left.collect(),
+                ..(*queue).clone()
+            });
+        }
+        Outcome::Adopted(self.state.revision)
+    }
+
+    /// Ends a move whose rows have all arrived. From now on, deliveries go to the target group.
+    pub(super) fn end_move(&mut self, revision: Revision) -> Outcome {
+        self.end_topic_move(revision);
+        let mut queues = self.moving(revision);
+        queues.retain(|(_, moving)| moving.leaves);
+        if !queues.is_empty() {
+            self.revise();
+        }
+        let names: Vec<_> = queues.iter().map(|(it, _)| it.name.clone()).collect();
+        for (queue, moving) in queues {
+            let id = queue.id;
+            self.push_update(moving.from, Change::QueueLeft { id, revision });
+            self.placement().end_move(id, moving, moving.to);
+            let mut left = queue.left.clone();
+            left.push(moving.from);
+            self.replace(Queue {
+                moving: None,
+                left,
+                ..(*queue).clone()
+            });
+        }
+        // Partitions deliver to each other and to their dead-letter queue, which moves with
+        // them. They must not depend on the old group, since that may be dissolved.
+        for name in names {
+            let queue = Arc::clone(&self.catalog.queues[&name]);
+            if queue.is_partitioned() {
+                self.push_queue_updates(&queue);
+            }
+        }
+        Outcome::Adopted(self.state.revision)
+    }
+
+    fn placement(&mut self) -> &mut Placement {
+        &mut Arc::make_mut(self.catalog).placement
+    }
+
+    /// Stores a changed queue or partition.
+    pub(super) fn replace(&mut self, mut queue: Queue) {
+        if let Some(at) = queue.partitioning.index.checked_sub(1) {
+            let mut whole = Queue::clone(&self.catalog.queues[&queue.name]);
+            whole.partitioning.others[at as usize] = Arc::new(queue);
+            queue = whole;
+        }
+        self.write_queue(&queue);
+        let queues = &mut Arc::make_mut(self.catalog).queues;
+        queues.insert(queue.name.clone(), Arc::new(queue));
+    }
+
+    /// Refuses to change a dead-letter link while the queue or its new dead-letter queue is moving.
+    pub(super) fn check_moves(
+        &self,
+        config: &QueueConfig,
+        before: Option<&Queue>,
+    ) -> Result<(), Refusal> {
+        let old = before.and_then(|before| before.settings.config.dead_letter.as_ref());
+        let old = old.map(|dead_letter| &dead_letter.queue);
+        let new = config.dead_letter.as_ref().map(|it| &it.queue);
+        if old == new {
+            return Ok(());
+        }
+        before.map_or(Ok(()), check_not_moving)?;
+        let target = new.and_then(|name| self.catalog.queues.get(name));
+        target.map_or(Ok(()), |queue| check_not_moving(queue))
+    }
+}
+
+/// Refuses a second move, and a move while FIFO keys are redistributed: a partition that is still
+/// arriving does not know which keys it has.
+fn check_movable(queue: &Queue) -> Result<(), Refusal> {
+    if queue.partitioning.raised_from.is_some() && queue.settings.config.kind == QueueKind::Fifo {
+        return Err(Refusal::MoveInProgress(format!(
+            "the keys of queue {:?} are moving to new partitions: wait until that has ended",
+            queue.name
+        )));
+    }
+    check_not_moving(queue)
+}
+
+/// Refuses if the queue is moving.
+pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
+    let Some(moving) = queue.moving else {
+        return Ok(());
+    };
+    let (name, from, to) = (&queue.name, moving.from, moving.to);
+    Err(Refusal::MoveInProgress(format!(
+        "queue {name:?} is moving from group {from} to group {to}: wait for the move to finish"
+    )))
+}
+
+/// Returns the queue and all queues linked to it by dead-lettering. Stops early once there are more
+/// than may move together.
+fn family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
+    const ENOUGH: usize = limit::MOVE_QUEUES_MAX + 1;
+    let mut family = BTreeSet::from([name.clone()]);
+    let mut next = vec![name];
+    while family.len() < ENOUGH
+        && let Some(name) = next.pop()
+    {
+        let queue = catalog.queues.get(name);
+        let target = queue.and_then(|queue| queue.settings.config.dead_letter.as_ref());
+        let target = target.map(|dead_letter| &dead_letter.queue).into_iter();
+        let sources = catalog.uses.sources_of(name);
+        for tied in target.chain(sources).take(ENOUGH) {
+            if family.insert(tied.clone()) {
+                next.push(tied);
+            }
+        }
+    }
+    family
+}

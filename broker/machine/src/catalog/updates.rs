@@ -1,0 +1,73 @@
+//! Catalog updates: the changes that data groups must adopt, stored until all of them have.
+
+use millrace_model::base::row;
+use millrace_model::log::command::{Adopt, Change};
+use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit};
+use serde::{Deserialize, Serialize};
+
+use super::CatalogEdit;
+use crate::group::GroupState;
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
+
+/// The row of one change for one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Update {
+    pub(super) group: GroupId,
+    pub(super) change: Change,
+}
+
+/// Returns the changes for `group` after the revision `after`. Stops at the end of the revision
+/// that reaches [`limit::NEWS_BYTES_MAX`].
+pub(crate) fn updates(
+    tables: &dyn Tables,
+    state: &GroupState,
+    after: Revision,
+    group: GroupId,
+) -> Result<Adopt, Fault> {
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let mut revision = state.revision;
+    let from = keys::update(Revision(after.0.saturating_add(1)), 0);
+    each_row(
+        tables,
+        &from,
+        &keys::after_tag(keys::UPDATE),
+        |key, value| {
+            let update_revision = keys::update_revision(key).ok_or_else(|| damaged("news"))?;
+            if update_revision > revision {
+                return Ok(());
+            }
+            let update: Update = row::decode_json("news", value)?;
+            if update.group == group {
+                changes.push(update.change);
+                bytes += value.len();
+            }
+            if bytes >= limit::NEWS_BYTES_MAX {
+                // All changes of one revision go together.
+                revision = update_revision;
+            }
+            Ok(())
+        },
+    )?;
+    Ok(Adopt {
+        revision,
+        after,
+        changes,
+    })
+}
+
+impl CatalogEdit<'_> {
+    /// Deletes the updates up to and including a revision.
+    pub(super) fn delete_updates(&mut self, upto: Revision) -> Result<Outcome, Fault> {
+        let mut old = Vec::new();
+        let until = keys::update(Revision(upto.0.saturating_add(1)), 0);
+        let from = keys::update(*self.updates_from, 0);
+        *self.updates_from = upto.min(self.state.revision).max(*self.updates_from);
+        each_row(self.tables, &from, &until, |key, _| {
+            old.push(key.to_vec());
+            Ok(())
+        })?;
+        old.iter().for_each(|key| self.tables.remove(key));
+        Ok(Outcome::Deleted)
+    }
+}

@@ -1,0 +1,432 @@
+//! Idempotency records: a request with a known key gets the outcome of the first one.
+//!
+//! The same rows hold the deduplication ids of single events, and the machine's own [`Marker`]s.
+//! [`Deduplications`] lists the invariants. Uses only `storage` and `group`.
+
+pub(crate) mod keyed;
+mod purged_ids;
+
+use millrace_model::base::row;
+use millrace_model::log::command::{EventDeduplication, StoredResult};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::tables::Row;
+use millrace_model::{
+    Declined, DeduplicationKey, Fault, KeyScope, Refusal, Tables, Timestamp, limit,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::group::GroupState;
+use crate::storage::keys;
+use crate::storage::scan::{after, damaged, each_tagged};
+
+/// The start of the year 10000.
+pub(crate) const NEVER: Timestamp = Timestamp(253_402_300_800_000);
+
+/// The row of an idempotency record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct RecordRow {
+    /// The request's digest. A different request with the same key is refused.
+    request: u64,
+    expires: Timestamp,
+    /// The result of each event of the request.
+    #[serde(with = "millrace_model::base::row::list")]
+    outcome: Vec<EventResult>,
+}
+
+/// Consecutive records of one scope.
+pub(crate) struct RecordPage {
+    pub(crate) records: Vec<StoredResult>,
+    pub(crate) is_last: bool,
+}
+
+/// The result of one event of a request.
+pub(crate) type EventResult = Result<Accepted, Refusal>;
+
+/// The idempotency records of a group. Only the next expiry is held in memory.
+///
+/// Invariants:
+/// - Each record has exactly one row in the expiry index, which has no other rows.
+/// - No record expires early, and none expires before `next`.
+#[derive(Debug, Default)]
+pub(crate) struct Deduplications {
+    next: Option<Timestamp>,
+}
+
+/// Internal records that are stored as idempotency records, so that they expire and move with their
+/// queue or topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Marker {
+    /// The mark of a link's stream, the progress in its buffer, or its count of stored events.
+    Link = 0,
+    /// Which entries of a block of sequences a purge has dropped.
+    Purged = 1,
+    /// The lease whose end made an entry a dead letter.
+    LastLease = 2,
+    /// The number of link streams and import origins.
+    Streams = 3,
+}
+
+impl Marker {
+    /// Builds a marker's key. It sorts before the digests of clients, so a move copies it first.
+    pub(crate) fn key(self, number: u64) -> [u8; 16] {
+        ((u128::from(self as u8) << 64) | u128::from(number)).to_be_bytes()
+    }
+}
+
+/// The length of a scoped key: the scope's kind and id, and the key.
+const SCOPED_KEY_BYTES: usize = 1 + 4 + 16;
+
+fn record_key(scope: KeyScope, key: &[u8; 16]) -> [u8; 1 + SCOPED_KEY_BYTES] {
+    let (kind, id) = match scope {
+        KeyScope::Topic(id) => (0, id.0),
+        KeyScope::Queue(id) => (1, id.0),
+    };
+    let mut bytes = [keys::IDEMPOTENCY; 1 + SCOPED_KEY_BYTES];
+    bytes[1] = kind;
+    bytes[2..6].copy_from_slice(&id.to_be_bytes());
+    bytes[6..].copy_from_slice(key);
+    bytes
+}
+
+/// Merges the results of a command's events with the events that the service declined before
+/// proposing it, in the order of the request.
+pub(crate) fn merge_declined(
+    accepted: Vec<EventResult>,
+    declined: &[(u32, Declined)],
+) -> Vec<EventResult> {
+    if declined.is_empty() {
+        return accepted;
+    }
+    let all = accepted.len() + declined.len();
+    let (mut accepted, mut declined) = (accepted.into_iter(), declined.iter().peekable());
+    let result = |at| match declined.next_if(|(index, _)| *index as usize == at) {
+        Some((_, reason)) => Some(Err(Refusal::Declined(Box::new(reason.clone())))),
+        None => accepted.next(),
+    };
+    (0..all).filter_map(result).collect()
+}
+
+/// Builds the expiry index key of a record.
+fn expiry_key(expires: Timestamp, key: &[u8; 1 + SCOPED_KEY_BYTES]) -> [u8; 9 + SCOPED_KEY_BYTES] {
+    let mut bytes = [keys::EXPIRY; 9 + SCOPED_KEY_BYTES];
+    bytes[1..9].copy_from_slice(&expires.0.to_be_bytes());
+    bytes[9..].copy_from_slice(&key[1..]);
+    bytes
+}
+
+/// Splits an expiry index key into its time and the record's key.
+fn split_expiry(key: &[u8]) -> Option<(Timestamp, [u8; 1 + SCOPED_KEY_BYTES])> {
+    let expires = Timestamp(u64::from_be_bytes(*key.get(1..9)?.first_chunk()?));
+    let mut record = [keys::IDEMPOTENCY; 1 + SCOPED_KEY_BYTES];
+    let scoped: &[u8; SCOPED_KEY_BYTES] = key.get(9..)?.try_into().ok()?;
+    record[1..].copy_from_slice(scoped);
+    Some((expires, record))
+}
+
+impl Deduplications {
+    pub(crate) fn open(tables: &dyn Tables, state: &GroupState) -> Result<Self, Fault> {
+        let mut deduplications = Self::default();
+        deduplications.find_next(tables, state)?;
+        Ok(deduplications)
+    }
+
+    /// Returns the earliest time at which a record may expire.
+    pub(crate) fn due(&self) -> Option<Timestamp> {
+        self.next
+    }
+
+    /// Returns the result of an earlier request with this key, unless it has expired.
+    pub(crate) fn lookup(
+        tables: &dyn Tables,
+        at: Timestamp,
+        scope: KeyScope,
+        request_key: &DeduplicationKey,
+    ) -> Result<Option<Result<Vec<EventResult>, Refusal>>, Fault> {
+        let record = read(tables, &record_key(scope, &request_key.key))?;
+        let record = record.filter(|record| at < record.expires);
+        Ok(record.map(|record| {
+            let is_same = record.request == request_key.request;
+            is_same.then_some(record.outcome).ok_or(Refusal::KeyReused)
+        }))
+    }
+
+    /// Reads the record under a key, even if it has expired.
+    pub(crate) fn stored(
+        tables: &dyn Tables,
+        scope: KeyScope,
+        key: [u8; 16],
+    ) -> Result<Option<StoredResult>, Fault> {
+        let record = read(tables, &record_key(scope, &key))?;
+        Ok(record.map(|record| StoredResult {
+            key,
+            request: record.request,
+            expires: record.expires,
+            outcome: record.outcome,
+        }))
+    }
+
+    /// Whether a scope has no rows.
+    pub(crate) fn is_empty(tables: &dyn Tables, scope: KeyScope) -> Result<bool, Fault> {
+        let from = record_key(scope, &[0; 16]);
+        let until = after(&record_key(scope, &[u8::MAX; 16]));
+        Ok(tables.scan(&from, &until, 1)?.is_empty())
+    }
+
+    /// Removes a record that [`Deduplications::stored`] returned.
+    pub(crate) fn remove(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &GroupState,
+        scope: KeyScope,
+        stored: &StoredResult,
+    ) -> Result<(), Fault> {
+        let key = record_key(scope, &stored.key);
+        tables.remove(&key);
+        tables.remove(&expiry_key(stored.expires, &key));
+        self.find_next(tables, state)
+    }
+
+    /// Records a request. A request whose events were all refused is not recorded, so that a retry
+    /// runs again.
+    pub(crate) fn record(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &GroupState,
+        scope: KeyScope,
+        request_key: &EventDeduplication,
+        outcome: &[EventResult],
+    ) -> Result<(), Fault> {
+        if request_key.window_ms == 0 || outcome.iter().all(Result::is_err) {
+            return Ok(());
+        }
+        let key = record_key(scope, &request_key.key.key);
+        if let Some(before) = read(tables, &key)? {
+            assert!(
+                before.expires <= state.at,
+                "only an expired record is replaced"
+            );
+            tables.remove(&expiry_key(before.expires, &key));
+            self.find_next(tables, state)?;
+        }
+        let expires = state.at.plus_ms(request_key.window_ms);
+        let record = RecordRow {
+            request: request_key.key.request,
+            expires,
+            outcome: outcome.to_vec(),
+        };
+        tables.put(&key, row::encode(&record));
+        tables.insert(&expiry_key(expires, &key), Vec::new());
+        self.next = Some(self.next.map_or(expires, |next| next.min(expires)));
+        Ok(())
+    }
+
+    /// Reads a bounded page of a scope's records after a key.
+    pub(crate) fn page(
+        tables: &dyn Tables,
+        scope: KeyScope,
+        after: Option<[u8; 16]>,
+    ) -> Result<RecordPage, Fault> {
+        let bound = |key: [u8; 16]| [&record_key(scope, &key)[..], &[0]].concat();
+        let from = after.map_or_else(|| bound([0; 16])[..1 + SCOPED_KEY_BYTES].to_vec(), bound);
+        let rows = tables.scan(&from, &bound([u8::MAX; 16]), limit::CARRY_ROWS_MAX)?;
+        let mut bytes = 0;
+        let mut stored = Vec::with_capacity(rows.len());
+        for (key, value) in &rows {
+            bytes += value.len();
+            if bytes > limit::CARRY_BYTES_MAX && !stored.is_empty() {
+                return Ok(RecordPage {
+                    records: stored,
+                    is_last: false,
+                });
+            }
+            let record: RecordRow = row::decode("an idempotency record", value)?;
+            let key = key.last_chunk();
+            stored.push(StoredResult {
+                key: *key.ok_or_else(|| damaged("an idempotency record"))?,
+                request: record.request,
+                expires: record.expires,
+                outcome: record.outcome,
+            });
+        }
+        Ok(RecordPage {
+            records: stored,
+            is_last: rows.len() < limit::CARRY_ROWS_MAX,
+        })
+    }
+
+    /// Estimates the bytes of a scope's records. Their keys are digests, so the first few show how
+    /// dense all of them are.
+    pub(crate) fn estimate_bytes(tables: &dyn Tables, scope: KeyScope) -> Result<u64, Fault> {
+        const SAMPLE_ROWS: usize = 256;
+        let size = |rows: &[Row]| -> u128 {
+            // Each record has a second row, for its expiry.
+            let sizes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
+            sizes.sum::<usize>() as u128
+        };
+        // Sample the middle of the range, to avoid the markers, whose keys are not digests.
+        let (start, end) = ([0x80; 16], record_key(scope, &[0xf0; 16]));
+        let rows = tables.scan(&record_key(scope, &start), &end, SAMPLE_ROWS)?;
+        let reached = rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key);
+        let reached = reached
+            .last_chunk()
+            .ok_or_else(|| damaged("an idempotency record"))?;
+        let covered = (u128::from_be_bytes(*reached) - u128::from_be_bytes(start)) >> 64;
+        Ok(u64::try_from((size(&rows) << 64) / covered.max(1)).unwrap_or(u64::MAX))
+    }
+
+    /// Stores a record, unless it has expired or the existing one expires no earlier.
+    pub(crate) fn upsert(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &GroupState,
+        scope: KeyScope,
+        stored: &StoredResult,
+    ) -> Result<(), Fault> {
+        let key = record_key(scope, &stored.key);
+        let before = read(tables, &key)?.map(|before| before.expires);
+        if stored.expires <= state.at || before.is_some_and(|before| before >= stored.expires) {
+            return Ok(());
+        }
+        if let Some(before) = before {
+            tables.remove(&expiry_key(before, &key));
+        }
+        let record = RecordRow {
+            request: stored.request,
+            expires: stored.expires,
+            outcome: stored.outcome.clone(),
+        };
+        tables.put(&key, row::encode(&record));
+        tables.insert(&expiry_key(stored.expires, &key), Vec::new());
+        self.find_next(tables, state)
+    }
+
+    /// Writes a record that never expires. Its expiry grows with the revision, so that a move
+    /// replaces the row of an earlier stay, and other writes leave the index of expiries alone.
+    pub(crate) fn overwrite(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &GroupState,
+        scope: KeyScope,
+        key: [u8; 16],
+        outcome: Vec<EventResult>,
+    ) -> Result<(), Fault> {
+        let row_key = record_key(scope, &key);
+        let expires = NEVER.plus_ms(state.revision.0);
+        match read(tables, &row_key)?.filter(|it| it.expires >= expires) {
+            Some(before) => {
+                tables.put(&row_key, row::encode(&RecordRow { outcome, ..before }));
+                Ok(())
+            }
+            None => self.upsert(
+                tables,
+                state,
+                scope,
+                &StoredResult {
+                    key,
+                    request: 0,
+                    expires,
+                    outcome,
+                },
+            ),
+        }
+    }
+
+    /// Removes at most `budget` expired records, and returns how many.
+    pub(crate) fn expire(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &mut GroupState,
+        budget: usize,
+    ) -> Result<usize, Fault> {
+        if self.next.is_none_or(|next| state.at < next) || budget == 0 {
+            return Ok(0);
+        }
+        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
+        let mut work = 0;
+        for (key, _) in tables.scan(&from, &until, budget)? {
+            let (expires, record) = split_expiry(&key).ok_or_else(|| damaged("an expiry"))?;
+            if state.at < expires {
+                break;
+            }
+            tables.remove(&key);
+            tables.remove(&record);
+            state.deduplication_from = expires;
+            work += 1;
+        }
+        self.find_next(tables, state)?;
+        Ok(work)
+    }
+
+    fn find_next(&mut self, tables: &dyn Tables, state: &GroupState) -> Result<(), Fault> {
+        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
+        let first = tables.scan(&from, &until, 1)?;
+        self.next = match first.first() {
+            Some((key, _)) => {
+                let (expires, _) = split_expiry(key).ok_or_else(|| damaged("an expiry"))?;
+                Some(expires)
+            }
+            None => None,
+        };
+        Ok(())
+    }
+
+    /// Checks the records against the expiry index.
+    pub(crate) fn audit(
+        &self,
+        tables: &dyn Tables,
+        state: &GroupState,
+        violations: &mut Vec<String>,
+    ) -> Result<(), Fault> {
+        let mut records = 0_u64;
+        let mut report = |text: String| violations.push(text);
+        each_tagged(tables, keys::IDEMPOTENCY, |key, value| {
+            records += 1;
+            let record: RecordRow = row::decode("an idempotency record", value)?;
+            let key = key
+                .try_into()
+                .map_err(|_| damaged("an idempotency record"))?;
+            if tables.get(&expiry_key(record.expires, key))?.is_none() {
+                report(format!("idempotency record {key:?} has no expiry"));
+            }
+            if self.next.is_none_or(|next| record.expires < next) {
+                report(format!(
+                    "a window ends before {:?}, the first end",
+                    self.next
+                ));
+            }
+            if record.expires < state.deduplication_from {
+                report(format!(
+                    "a window ends before the cursor {}",
+                    state.deduplication_from
+                ));
+            }
+            Ok(())
+        })?;
+        let mut expiries = 0_u64;
+        each_tagged(tables, keys::EXPIRY, |_, _| {
+            expiries += 1;
+            Ok(())
+        })?;
+        if expiries != records {
+            violations.push(format!(
+                "{records} idempotency records, {expiries} expiries"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn first_expiry(state: &GroupState) -> Vec<u8> {
+    [
+        &[keys::EXPIRY][..],
+        &state.deduplication_from.0.to_be_bytes(),
+    ]
+    .concat()
+}
+
+fn read(tables: &dyn Tables, key: &[u8]) -> Result<Option<RecordRow>, Fault> {
+    let value = tables.get(key)?;
+    value
+        .map(|value| row::decode("an idempotency record", &value))
+        .transpose()
+}

@@ -1,0 +1,150 @@
+//! Applies catalog updates in a data group.
+
+use millrace_model::log::command::{Adopt, Change};
+use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
+
+use super::Machine;
+use crate::catalog::format;
+use crate::queue::{Queue, Rules, Settings};
+use crate::storage::keys;
+
+impl Machine<dyn Tables> {
+    /// Adopts all changes up to a revision. Does nothing unless the changes start exactly at the
+    /// group's revision. The outcome has the group's revision.
+    pub(crate) fn adopt(&mut self, adopt: Adopt) -> Result<Outcome, Fault> {
+        self.topics.write_pending(&mut self.tables);
+        let adopted = self.state.revision;
+        if adopt.revision > adopted && adopt.after == adopted {
+            for change in adopt.changes {
+                self.change(change)?;
+            }
+            self.state.revision = adopt.revision;
+        }
+        Ok(Outcome::Adopted(self.state.revision))
+    }
+
+    pub(crate) fn change(&mut self, change: Change) -> Result<(), Fault> {
+        match change {
+            Change::Queue {
+                id,
+                name,
+                config,
+                dead_letter,
+                partition,
+            } => {
+                let settings = Settings {
+                    name,
+                    config,
+                    dead_letter,
+                    partition,
+                };
+                self.set_queue(id, &settings)?;
+            }
+            Change::QueueAwaited {
+                id,
+                name,
+                config,
+                dead_letter,
+                partition,
+                from,
+                revision,
+            } => {
+                let settings = Settings {
+                    name,
+                    config,
+                    dead_letter,
+                    partition,
+                };
+                self.await_queue(id, &settings, from, revision);
+            }
+            Change::QueueLeaves { id, to, revision } => self.freeze_queue(id, to, revision)?,
+            Change::QueueStays { id } => self.cancel_awaited(id),
+            Change::QueueLeft { id, revision } => self.finish_departure(id, revision),
+            Change::QueueDeleted { id } => self.drop_queue(id),
+            Change::TopicKeeps { id, retention } => {
+                let dead = self.topics.set_retention(id, retention);
+                self.sweeps.add_retained(&mut self.tables, id, dead);
+            }
+            Change::TopicLeaves {
+                id,
+                subscriptions,
+                to,
+                revision,
+            } => self.begin_topic_move(id, subscriptions, to, revision),
+            Change::TopicLeft { id } => self.finish_topic_departure(id),
+            Change::OfMovingTopic { id, change } => self.change_moving_topic(id, *change)?,
+            Change::TopicDeleted { id } => {
+                self.end_topic_move(id)?;
+                let dead = self.topics.remove(&mut self.tables, id);
+                self.sweeps.add_retained(&mut self.tables, id, dead);
+            }
+            Change::SubscriptionDeleted { id } => {
+                self.drop_cursor(id);
+                self.drop_parked(id);
+                self.redos.remove(&mut self.tables, id);
+            }
+            Change::SubscriptionFollows { id, topic, start } => {
+                self.begin_cursor(id, topic, start)?;
+            }
+            Change::SubscriptionForgets { id } => self.reset_state(id)?,
+            Change::SubscriptionMigrates { id, revision } => self.begin_migration(id, revision)?,
+            Change::SubscriptionMigrated { id, takes_over } => {
+                self.end_migration(id, takes_over)?;
+            }
+            Change::Format { version } => self.adopt_format(version)?,
+            Change::Recovery(recovery) if recovery == self.recovery => {}
+            Change::Recovery(recovery) => {
+                crate::group::recovery::write(&mut self.tables, recovery);
+                self.recovery = recovery;
+                self.queues.set_conditions(self.conditions());
+            }
+        }
+        Ok(())
+    }
+
+    fn adopt_format(&mut self, format: FormatVersion) -> Result<(), Fault> {
+        if format > self.format {
+            format::write(&mut self.tables, format)?;
+            self.format = format;
+            self.queues.set_conditions(self.conditions());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) -> Result<(), Fault> {
+        let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
+        self.tables.put(&key, settings.encode());
+        let rules = Rules::new(settings, self.conditions());
+        match self.queues.touch(id) {
+            Some(queue) => {
+                let has_new_limit = queue.rules().key_leased_max != rules.key_leased_max;
+                queue.configure(rules);
+                if has_new_limit {
+                    queue.begin_review(&mut self.tables, self.state.at)?;
+                }
+            }
+            // The queue is moving, and is opened from this row when it arrives.
+            None if self.moves.is_elsewhere(id) => {}
+            None => self.queues.insert(id, Queue::new(id, rules)),
+        }
+        Ok(())
+    }
+
+    /// Drops the parked list of a deleted subscription, and marks the subscription as deleted.
+    /// Parks for it may still arrive from other groups, even from a deleted topic.
+    pub(crate) fn drop_parked(&mut self, id: SubscriptionId) {
+        if let Some(dead) = self.parked.delete(&mut self.tables, id) {
+            self.sweeps.add_parked(&mut self.tables, id, dead);
+        }
+        let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
+        self.tables.put(&deleted_key, Vec::new());
+    }
+
+    fn drop_queue(&mut self, id: QueueId) {
+        self.redrives.remove(&mut self.tables, id);
+        match self.queues.remove(id) {
+            Some(queue) => self.sweep_queue(id, queue),
+            None => self.drop_move(id),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Removes dead rows in bounded steps: those of purged queues, and of deleted queues, subscriptions
+//! and topics.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use millrace_model::base::row;
+use millrace_model::{Fault, Lane, QueueId, SubscriptionId, Tables, TopicId};
+use serde::{Deserialize, Serialize};
+
+use crate::messaging::parked::ParkedRow;
+use crate::plugin_state::values::{self, StateGaps};
+use crate::queue::{AckedEntry, Entry, OpenLane};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_tagged};
+use crate::topic::{EventRow, ROW_WORK_MAX};
+
+/// Removing a plugin's value, which can be large, counts as this many small rows.
+const VALUE_WORK: usize = 16;
+
+/// The sequences `next..until` of the dead rows of one queue, parked list or topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Sweep {
+    next: u64,
+    until: u64,
+}
+
+/// The pending sweeps, by row tag and owner id.
+///
+/// Invariants:
+/// - Between batches, the sweep rows match this map.
+/// - The dead rows of a queue or list are below its head, so a new sweep can extend a pending one.
+/// - A dead row holds its payload reference until it is removed.
+#[derive(Debug, Default)]
+pub(crate) struct Sweeps {
+    sweeps: BTreeMap<SweepId, Sweep>,
+}
+
+/// The tag of the dead rows, and the id of their owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SweepId {
+    kind: u8,
+    id: u32,
+}
+
+impl Sweeps {
+    pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
+        let mut sweeps = BTreeMap::new();
+        each_tagged(tables, keys::SWEEP, |key, value| {
+            let kind = key.get(1).copied();
+            let id = key.get(1..).and_then(keys::number);
+            let (kind, id) = kind.zip(id).ok_or_else(|| damaged("a sweep"))?;
+            sweeps.insert(SweepId { kind, id }, row::decode("a sweep", value)?);
+            Ok(())
+        })?;
+        Ok(Self { sweeps })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sweeps.is_empty()
+    }
+
+    pub(crate) fn add_entries(
+        &mut self,
+        tables: &mut dyn Tables,
+        queue: QueueId,
+        dead: Range<u64>,
+    ) {
+        self.add(tables, keys::ENTRY, queue.0, dead);
+    }
+
+    pub(crate) fn add_turns(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
+        self.add(tables, keys::TURN, queue.0, dead);
+    }
+
+    pub(crate) fn add_acked(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
+        self.add(tables, keys::ACKED, queue.0, dead);
+    }
+
+    pub(crate) fn add_parked(
+        &mut self,
+        tables: &mut dyn Tables,
+        subscription: SubscriptionId,
+        dead: Range<u64>,
+    ) {
+        self.add(tables, keys::PARKED, subscription.0, dead);
+    }
+
+    pub(crate) fn add_retained(
+        &mut self,
+        tables: &mut dyn Tables,
+        topic: TopicId,
+        dead: Range<u64>,
+    ) {
+        self.add(tables, keys::RETAINED, topic.0, dead);
+    }
+
+    pub(crate) fn add_space(&mut self, tables: &mut dyn Tables, space: u32) {
+        self.add(tables, keys::VALUE, space, 0..1);
+    }
+
+    fn add(&mut self, tables: &mut dyn Tables, kind: u8, id: u32, dead: Range<u64>) {
+        if dead.is_empty() {
+            return;
+        }
+        let sweep = self.sweeps.entry(SweepId { kind, id }).or_insert(Sweep {
+            next: dead.start,
+            until: dead.start,
+        });
+        assert!(sweep.until <= dead.start, "dead ranges are added in order");
+        sweep.until = dead.end;
+        tables.put(&keys::sweep(kind, id), row::encode(sweep));
+    }
+
+    /// Removes dead rows, at most `budget` of them. Adds the entries among them to `swept`.
+    pub(crate) fn run(
+        &mut self,
+        tables: &mut dyn Tables,
+        gaps: &StateGaps,
+        budget: usize,
+        swept: &mut Vec<(QueueId, u64)>,
+    ) -> Result<usize, Fault> {
+        let mut work = 0;
+        while work < budget
+            && let Some((&id, sweep)) = self.sweeps.iter_mut().next()
+        {
+            let removed = sweep.step(tables, gaps, id, budget - work, swept)?;
+            if sweep.next == sweep.until {
+                self.sweeps.remove(&id);
+                tables.remove(&keys::sweep(id.kind, id.id));
+            } else {
+                tables.put(&keys::sweep(id.kind, id.id), row::encode(sweep));
+            }
+            work += removed;
+        }
+        assert!(work <= budget, "a sweep is bounded");
+        Ok(work)
+    }
+
+    /// Returns the sequences that are still to be swept.
+    pub(crate) fn dead(&self, kind: u8, id: u32) -> Option<Range<u64>> {
+        self.sweeps
+            .get(&SweepId { kind, id })
+            .map(|sweep| sweep.next..sweep.until)
+    }
+
+    /// Checks the sweeps against their rows.
+    pub(crate) fn audit(
+        &self,
+        tables: &dyn Tables,
+        violations: &mut Vec<String>,
+    ) -> Result<(), Fault> {
+        let rows = Self::open(tables)?;
+        if rows.sweeps != self.sweeps {
+            violations.push(format!("sweeps are {self:?}, their rows {rows:?}"));
+        }
+        if self.sweeps.values().any(|sweep| sweep.next >= sweep.until) {
+            violations.push(format!("a sweep is at its end: {self:?}"));
+        }
+        Ok(())
+    }
+}
+
+impl Sweep {
+    /// Removes rows within `budget`, and advances `next` past them. Returns the work done.
+    fn step(
+        &mut self,
+        tables: &mut dyn Tables,
+        gaps: &StateGaps,
+        SweepId { kind, id }: SweepId,
+        budget: usize,
+        swept: &mut Vec<(QueueId, u64)>,
+    ) -> Result<usize, Fault> {
+        if kind == keys::VALUE {
+            let max = budget.div_ceil(VALUE_WORK);
+            let removed = values::sweep(tables, gaps, id, max)?;
+            if removed < max {
+                self.next = self.until;
+            }
+            return Ok(budget.min(removed * VALUE_WORK));
+        }
+        let from = keys::sequenced(kind, id, self.next);
+        let until = keys::sequenced(kind, id, self.until);
+        // A row of events costs as much as many other rows.
+        let row_work = if kind == keys::RETAINED {
+            ROW_WORK_MAX
+        } else {
+            1
+        };
+        let max = budget.div_ceil(row_work);
+        let rows = tables.scan(&from, &until, max)?;
+        for (key, value) in &rows {
+            let sequence = keys::sequence(key).ok_or_else(|| damaged("a sweep"))?;
+            remove_dependents(tables, kind, id, sequence, value)?;
+            tables.remove(key);
+            swept.extend((kind == keys::ENTRY).then_some((QueueId(id), sequence)));
+            self.next = sequence + 1;
+        }
+        if rows.len() < max {
+            self.next = self.until;
+        }
+        Ok(budget.min(rows.len() * row_work))
+    }
+}
+
+/// Removes the row of a lane, unless the lane has another turn by now.
+fn remove_lane(
+    tables: &mut dyn Tables,
+    queue: QueueId,
+    turn: u64,
+    value: &[u8],
+) -> Result<(), Fault> {
+    let lane = value.try_into().map_err(|_| damaged("a turn"))?;
+    let key = keys::open_lane(queue, Lane(u64::from_be_bytes(lane)));
+    let open = tables
+        .get(&key)?
+        .map(|row| OpenLane::decode(&row))
+        .transpose()?;
+    if open.is_some_and(|open| open.turn == turn) {
+        tables.remove(&key);
+    }
+    Ok(())
+}
+
+/// Releases the payloads of a dead row, and removes its index rows.
+fn remove_dependents(
+    tables: &mut dyn Tables,
+    kind: u8,
+    id: u32,
+    sequence: u64,
+    value: &[u8],
+) -> Result<(), Fault> {
+    if kind == keys::PARKED {
+        tables.release(ParkedRow::decode(value)?.payload, 1);
+        return Ok(());
+    }
+    if kind == keys::ACKED {
+        tables.release(AckedEntry::decode(value)?.payload, 1);
+        return Ok(());
+    }
+    if kind == keys::RETAINED {
+        let events = EventRow::decode(value)?;
+        events.payloads().for_each(|it| tables.release(it, 1));
+        return Ok(());
+    }
+    if kind == keys::TURN {
+        return remove_lane(tables, QueueId(id), sequence, value);
+    }
+    let entry = Entry::decode(value)?;
+    tables.release(entry.payload, 1);
+    if let Some(at) = entry.expiry() {
+        tables.remove(&keys::timed(keys::EXPIRES, QueueId(id), (at, sequence)));
+    }
+    if let Some(lane) = entry.lane {
+        tables.remove(&keys::waiting(QueueId(id), lane, sequence));
+        tables.remove(&keys::sequenced(keys::HELD, id, sequence));
+    }
+    if let Some(due) = entry.due {
+        tables.remove(&keys::timed(keys::DELAY, QueueId(id), (due, sequence)));
+    }
+    if entry.is_late {
+        let end = (entry.enqueued_at, sequence);
+        tables.remove(&keys::timed(keys::LATE, QueueId(id), end));
+    }
+    Ok(())
+}

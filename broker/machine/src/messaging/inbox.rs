@@ -1,0 +1,231 @@
+//! Applies the deliveries that other groups send to this one, exactly once.
+//!
+//! Each source numbers its deliveries, and the inbox stores the last number applied. So a batch
+//! that is sent again after a lost response or a change of leader has no effect.
+
+use millrace_model::log::command::{Carried, CarriedTo, Deliver, Park};
+use millrace_model::messaging::totals::Entrance;
+use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::parked::ParkedRow;
+use super::payloads::payload_at;
+use super::plan;
+use crate::Machine;
+use crate::queue::Arrival;
+use crate::storage::keys;
+use crate::storage::records::{Record, Records};
+
+/// The progress of the deliveries from one source group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Inbox {
+    /// The last applied sequence of the source's outbox.
+    pub(crate) last: u64,
+    /// How many items were dropped because their queue or subscription was deleted.
+    pub(crate) dropped: u64,
+}
+
+pub(crate) type Inboxes = Records<Inbox>;
+
+impl Record for Inbox {
+    type Id = GroupId;
+    const TAG: u8 = keys::INBOX;
+    const NAME: &str = "an inbox";
+
+    fn violation(&self) -> Option<&'static str> {
+        (self.dropped > self.last).then_some("more deliveries were dropped than applied")
+    }
+}
+
+impl Inbox {
+    /// Advances past a delivery that was stored or dropped.
+    pub(crate) fn advance(&mut self, sequence: u64, is_stored: bool) {
+        assert_eq!(
+            sequence,
+            self.last + 1,
+            "deliveries are applied once and in order"
+        );
+        self.last = sequence;
+        self.dropped += u64::from(!is_stored);
+    }
+}
+
+impl Machine<dyn Tables> {
+    /// Applies deliveries from another group. Skips duplicates, and ignores a batch that follows a
+    /// gap. Stops at a delivery whose queue is moving here from the same source and has not opened
+    /// yet.
+    pub(crate) fn apply_deliveries(
+        &mut self,
+        deliver: Deliver,
+        payloads: &[PayloadRef],
+    ) -> Result<Outcome, Fault> {
+        if deliver.revision > self.state.revision {
+            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+        }
+        let last = self.inboxes.touch(deliver.source).last;
+        if deliver.first > last + 1 {
+            return Ok(Outcome::Carried(last));
+        }
+        for (sequence, carried) in (deliver.first..).zip(deliver.items) {
+            let payload = payload_at(payloads, carried.payload)?;
+            if sequence <= self.inboxes.touch(deliver.source).last {
+                continue;
+            }
+            if self.must_wait(deliver.source, &carried.to) {
+                break;
+            }
+            let is_stored = self.apply_delivery(carried, payload)?;
+            self.inboxes
+                .touch(deliver.source)
+                .advance(sequence, is_stored);
+        }
+        let last = self.inboxes.touch(deliver.source).last;
+        Ok(Outcome::Carried(last))
+    }
+
+    /// Whether a delivery must wait until its queue or topic has opened here. Only then is its
+    /// sequence known.
+    fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
+        match to {
+            CarriedTo::Queue { queue, .. }
+            | CarriedTo::DeadLetter { queue, .. }
+            | CarriedTo::Repaired { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
+            CarriedTo::Parked { subscription, .. } => {
+                let phase = self.topic_moves.phase_of(*subscription);
+                phase.is_some_and(|it| it.forward_to().is_none() && !it.accepts_events())
+            }
+        }
+    }
+
+    /// Returns the group to forward a delivery to: the target of the queue's move, or the source of
+    /// an awaited queue, which sends the delivery back later.
+    pub(crate) fn forwarding_target(&self, queue: QueueId) -> Option<GroupId> {
+        let target = self.moves.forward_to(queue);
+        target.or_else(|| self.moves.awaited_from(queue))
+    }
+
+    /// Returns the group for a new delivery to a queue that the catalog places in `known`. Ignores
+    /// the forwarding record of an earlier stay here, because its target may be dissolved.
+    pub(crate) fn route_to(&self, queue: QueueId, known: GroupId) -> GroupId {
+        self.forwarding_target(queue)
+            .filter(|_| known == self.group)
+            .unwrap_or(known)
+    }
+
+    /// Applies one delivery or park. Returns `false` if its queue or subscription was deleted.
+    /// Limits do not apply, because the event was already acknowledged.
+    pub(crate) fn apply_delivery(
+        &mut self,
+        carried: Carried,
+        payload: PayloadRef,
+    ) -> Result<bool, Fault> {
+        // The clock of the other leader may be ahead.
+        let at = carried.accepted_at.min(self.state.at);
+        let is_repair = matches!(carried.to, CarriedTo::Repaired { .. });
+        let arrival = |delay_ms, marks| Arrival {
+            payload,
+            delay_ms,
+            letter: None,
+            accepted_at: Some(at),
+            marks,
+            entrance: Entrance::Delivered,
+            is_repair,
+        };
+        let is_stored = match carried.to {
+            CarriedTo::Queue {
+                queue,
+                delay_ms,
+                marks,
+            }
+            | CarriedTo::Repaired {
+                queue,
+                delay_ms,
+                marks,
+            } => self.apply_entry(queue, arrival(delay_ms, marks))?,
+            CarriedTo::DeadLetter {
+                queue,
+                marks,
+                letter,
+            } => {
+                let arrival = Arrival {
+                    letter: Some(letter),
+                    entrance: Entrance::DeadLetter,
+                    ..arrival(Some(0), marks)
+                };
+                self.apply_entry(queue, arrival)?
+            }
+            CarriedTo::Parked {
+                subscription,
+                code,
+                detail,
+                plugin,
+                fuel,
+            } => {
+                let park = Park {
+                    subscription,
+                    payload: carried.payload,
+                    code,
+                    detail,
+                    plugin,
+                    fuel,
+                };
+                self.apply_park(at, &park, payload)?
+            }
+        };
+        if is_stored {
+            self.tables.retain(payload, 1);
+        }
+        Ok(is_stored)
+    }
+
+    fn apply_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
+        if self.queues.touch(queue).is_some() {
+            self.enqueue(queue, arrival)?;
+        } else if let Some(group) = self.forwarding_target(queue) {
+            self.forward(group, queue, arrival);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn apply_park(
+        &mut self,
+        at: Timestamp,
+        park: &Park,
+        payload: PayloadRef,
+    ) -> Result<bool, Fault> {
+        if let Some(group) = self.topic_moves.forward_to(park.subscription) {
+            self.send_to_group(group, payload, at, plan::remote_park(park));
+            return Ok(true);
+        }
+        let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, park.subscription.0);
+        if self.tables.get(&deleted_key)?.is_some() {
+            return Ok(false);
+        }
+        let parked = ParkedRow::new(park, payload, at, None);
+        self.parked
+            .park(&mut self.tables, park.subscription, &parked);
+        Ok(true)
+    }
+
+    /// Returns the last sequence that was applied from the outbox of `source`.
+    #[must_use]
+    pub fn last_applied(&self, source: GroupId) -> u64 {
+        self.inboxes.get(source).map_or(0, |inbox| inbox.last)
+    }
+
+    /// Returns the last sequence that was applied from each other group.
+    pub fn inboxes(&self) -> impl Iterator<Item = (GroupId, u64)> {
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.last))
+    }
+
+    /// Returns the number of deliveries from each group whose destination had been deleted.
+    pub fn dropped_deliveries(&self) -> impl Iterator<Item = (GroupId, u64)> {
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.dropped))
+    }
+}

@@ -1,0 +1,318 @@
+//! Executes the plan of an event: appends its local deliveries, parks it, and puts deliveries for
+//! other groups into the outbox.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::log::command::{CarriedTo, Delivery, Elsewhere, Park, Replanned};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::{
+    Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, limit,
+};
+
+use super::outbox::OutboxRow;
+use super::parked::{EventRef, ParkedRow};
+use super::payloads::payload_at;
+use crate::Machine;
+
+/// The deliveries and parks of one event, with the catalog state that they were planned for.
+#[derive(Clone, Copy)]
+pub(crate) struct Plan<'a> {
+    pub(crate) deliveries: &'a [Delivery],
+    pub(crate) parked: &'a [Park],
+    pub(crate) revision: Revision,
+    /// The destinations that are in other groups.
+    pub(crate) elsewhere: &'a Elsewhere,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) fn new(event: &'a Replanned, revision: Revision, elsewhere: &'a Elsewhere) -> Self {
+        Self {
+            deliveries: &event.deliveries,
+            parked: &event.parked,
+            revision,
+            elsewhere,
+        }
+    }
+}
+
+/// A delivery or park for another group.
+struct Remote {
+    group: GroupId,
+    /// The ordinal of its payload.
+    payload: u32,
+    to: CarriedTo,
+}
+
+/// The plan of one event, split into its local and remote parts.
+pub(crate) struct SplitPlan<'a> {
+    pub(crate) deliveries: Cow<'a, [Delivery]>,
+    pub(crate) parked: Cow<'a, [Park]>,
+    remote: Vec<Remote>,
+    intake: Intake,
+    /// The delay of the event, for deliveries without their own.
+    delay_ms: Option<u64>,
+    /// The topic and sequence of the event, if it is retained.
+    retained: Option<EventRef>,
+}
+
+/// The sequences that the deliveries and parks of a plan got in this group, in order.
+#[derive(Debug, Default)]
+pub(crate) struct PlanSequences {
+    entries: Vec<u64>,
+    parked: Vec<u64>,
+}
+
+impl<'a> SplitPlan<'a> {
+    pub(crate) fn new(
+        plan: Plan<'a>,
+        intake: Intake,
+        delay_ms: Option<u64>,
+        retained: Option<EventRef>,
+    ) -> Self {
+        let mut split = Self {
+            deliveries: Cow::Borrowed(plan.deliveries),
+            parked: Cow::Borrowed(plan.parked),
+            remote: Vec::new(),
+            intake,
+            delay_ms,
+            retained,
+        };
+        if !plan.elsewhere.is_empty() {
+            split.move_remote(plan.elsewhere);
+        }
+        split
+    }
+
+    pub(crate) fn is_retained(&self) -> bool {
+        self.retained.is_some()
+    }
+
+    fn move_remote(&mut self, elsewhere: &Elsewhere) {
+        let (remote, intake, delay_ms) = (&mut self.remote, self.intake, self.delay_ms);
+        self.deliveries.to_mut().retain(|delivery| {
+            let group = elsewhere.queue(delivery.target());
+            let to = remote_delivery(&with_event_delay(delivery, delay_ms), intake);
+            remote.extend(group.map(|group| Remote {
+                group,
+                payload: delivery.payload,
+                to,
+            }));
+            group.is_none()
+        });
+        self.parked.to_mut().retain(|park| {
+            let group = elsewhere.subscription(park.subscription);
+            remote.extend(group.map(|group| Remote {
+                group,
+                payload: park.payload,
+                to: remote_park(park),
+            }));
+            group.is_none()
+        });
+    }
+}
+
+/// Applies the event's delay to a delivery that has none of its own.
+fn with_event_delay(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
+    Delivery {
+        delay_ms: delivery.delay_ms.or(delay_ms),
+        ..*delivery
+    }
+}
+
+pub(crate) fn remote_delivery(delivery: &Delivery, intake: Intake) -> CarriedTo {
+    CarriedTo::entry(
+        delivery.target(),
+        delivery.delay_ms,
+        delivery.marks,
+        intake.is_repair(),
+    )
+}
+
+pub(crate) fn remote_park(park: &Park) -> CarriedTo {
+    CarriedTo::Parked {
+        subscription: park.subscription,
+        code: park.code.clone(),
+        detail: park.detail.clone(),
+        plugin: park.plugin.clone(),
+        fuel: park.fuel,
+    }
+}
+
+impl PlanSequences {
+    /// Returns the sequence of the first local delivery, or 0.
+    pub(crate) fn first_entry(&self) -> u64 {
+        self.entries.first().copied().unwrap_or(0)
+    }
+
+    /// Inserts the sequence of an event that keeps its place in a parked list. `before` are the
+    /// parks that precede it in the plan.
+    pub(crate) fn insert_kept_park(
+        &mut self,
+        before: &[Park],
+        elsewhere: &Elsewhere,
+        sequence: u64,
+    ) {
+        let is_local = |park: &&Park| elsewhere.subscription(park.subscription).is_none();
+        let at = before.iter().filter(is_local).count();
+        self.parked.insert(at, sequence);
+    }
+
+    /// Builds the record that the topic retains: the decisions, with the sequences of the
+    /// deliveries and parks. Remote ones get sequence 0.
+    pub(crate) fn into_decisions(
+        self,
+        made: &[Decision],
+        plan: Plan<'_>,
+        revision: Revision,
+    ) -> Decisions {
+        let elsewhere = plan.elsewhere;
+        if made.is_empty() {
+            return Decisions {
+                revision,
+                ..Decisions::default()
+            };
+        }
+        let (mut entries, mut parked) = (self.entries.into_iter(), self.parked.into_iter());
+        let entry = |delivery: &Delivery| {
+            let is_local = elsewhere.queue(delivery.target()).is_none();
+            let sequence = is_local.then(|| entries.next()).flatten();
+            (delivery.queue, sequence.unwrap_or(0))
+        };
+        let park = |park: &Park| {
+            let is_local = elsewhere.subscription(park.subscription).is_none();
+            is_local.then(|| parked.next()).flatten().unwrap_or(0)
+        };
+        // The record may cover only the first decisions and deliveries.
+        let delivery_count: usize = made.iter().map(|made| made.deliveries as usize).sum();
+        let delivery_count = delivery_count.min(limit::DECISIONS_KEPT_MAX);
+        let recorded_parks = made.iter().filter(|made| made.outcome == Verdict::Parked);
+        Decisions {
+            revision,
+            made: made.to_vec(),
+            entries: plan
+                .deliveries
+                .iter()
+                .take(delivery_count)
+                .map(entry)
+                .collect(),
+            parked: plan
+                .parked
+                .iter()
+                .take(recorded_parks.count())
+                .map(park)
+                .collect(),
+            redone_by: None,
+            times: Vec::new(),
+        }
+    }
+}
+
+impl Machine<dyn Tables> {
+    /// Checks that the queues, parked lists and outboxes have capacity for the whole plan.
+    pub(crate) fn fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
+        self.admit_all(plan)?;
+        self.parked.check_capacity(&plan.parked)?;
+        let remote = plan.remote.iter().map(|it| it.group);
+        let moved = plan.deliveries.iter();
+        let moved = moved.filter_map(|delivery| self.moves.forward_to(delivery.target()));
+        self.outboxes
+            .check_capacity(remote.chain(moved).collect::<BTreeSet<_>>())
+    }
+
+    fn admit_all(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
+        let all = plan.deliveries.len() as u64;
+        let takes_all = |delivery: &Delivery| {
+            let queue = self.queues.get(delivery.target());
+            queue.is_some_and(|it| it.vacancy().takes(plan.intake, all))
+        };
+        if self.vacancies.is_empty() && plan.deliveries.iter().all(takes_all) {
+            return Ok(());
+        }
+        let mut counts = BTreeMap::<QueueId, u64>::new();
+        let mut admit = |id| {
+            let count = counts.entry(id).or_default();
+            *count += 1;
+            self.admit(id, plan.intake, *count)
+        };
+        for id in plan.deliveries.iter().map(Delivery::target) {
+            if self.queues.get(id).is_none() && self.moves.forward_to(id).is_none() {
+                return Err(Refusal::StalePlan(self.state.revision));
+            }
+            admit(id)?;
+        }
+        let mut remote = plan.remote.iter().filter_map(|it| it.to.queue());
+        remote.try_for_each(admit)
+    }
+
+    /// Executes a new plan of a stored event, if all of it fits.
+    pub(crate) fn execute_if_fits(
+        &mut self,
+        plan: Plan<'_>,
+        payloads: &[PayloadRef],
+        retained: Option<EventRef>,
+        intake: Intake,
+    ) -> Result<Result<PlanSequences, Refusal>, Fault> {
+        let split = SplitPlan::new(plan, intake, None, retained);
+        if let Err(refusal) = self.fits(&split) {
+            return Ok(Err(refusal));
+        }
+        self.retain_and_execute(plan, &split, payloads).map(Ok)
+    }
+
+    /// Retains the payloads of `plan`, and executes it. `split` is the same plan, and must fit.
+    pub(crate) fn retain_and_execute(
+        &mut self,
+        plan: Plan<'_>,
+        split: &SplitPlan<'_>,
+        payloads: &[PayloadRef],
+    ) -> Result<PlanSequences, Fault> {
+        // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
+        let delivered = plan.deliveries.iter().map(|delivery| delivery.payload);
+        for ordinal in delivered.chain(plan.parked.iter().map(|park| park.payload)) {
+            self.tables.retain(payload_at(payloads, ordinal)?, 1);
+        }
+        self.execute(split, plan.revision, payloads)
+    }
+
+    /// Executes a plan that fits. The caller must retain one reference for each delivery and park.
+    pub(crate) fn execute(
+        &mut self,
+        plan: &SplitPlan<'_>,
+        revision: Revision,
+        payloads: &[PayloadRef],
+    ) -> Result<PlanSequences, Fault> {
+        let mut placed = PlanSequences::default();
+        for delivery in plan.deliveries.iter() {
+            let payload = payload_at(payloads, delivery.payload)?;
+            let entry = self.deliver(
+                &with_event_delay(delivery, plan.delay_ms),
+                payload,
+                plan.intake,
+            )?;
+            placed.entries.push(entry);
+        }
+        for park in plan.parked.iter() {
+            let payload = payload_at(payloads, park.payload)?;
+            let parked = ParkedRow::new(park, payload, self.state.at, plan.retained);
+            let sequence = self
+                .parked
+                .park(&mut self.tables, park.subscription, &parked);
+            placed.parked.push(sequence);
+        }
+        for Remote { group, payload, to } in &plan.remote {
+            let outgoing = OutboxRow {
+                payload: payload_at(payloads, *payload)?,
+                revision,
+                accepted_at: self.state.at,
+                to: to.clone(),
+            };
+            if let Some(queue) = to.queue() {
+                self.fill_vacancy(queue, outgoing.payload);
+            }
+            self.outboxes.push(&mut self.tables, *group, &outgoing);
+        }
+        Ok(placed)
+    }
+}

@@ -1,0 +1,408 @@
+//! Accepts events: publishes to a topic, each with its plan, and sends to a single queue.
+
+use std::ops::RangeInclusive;
+
+use millrace_model::log::command::{
+    Deduplication, Delivery, Elsewhere, EventDeduplication, EventOptions, Publish, Pull, Routed,
+    Send,
+};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::partition;
+use millrace_model::messaging::totals::Entrance;
+use millrace_model::{
+    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
+};
+
+use super::close::refuse_closed;
+use super::parked::EventRef;
+use super::payloads::{payload_at, take_payloads};
+use super::plan::{self, Plan, SplitPlan};
+use crate::Machine;
+use crate::deduplication::{Deduplications, EventResult, merge_declined};
+use crate::queue::Arrival;
+
+/// How the events of a send are accepted.
+#[derive(Clone, Copy)]
+pub(crate) enum SendMode<'a> {
+    /// Independently of each other.
+    Each,
+    /// Until the first refusal.
+    InOrder,
+    /// As the messages of a link, which keep metadata from their source.
+    Pulled(&'a Pull),
+}
+
+/// An event with the catalog state that its plan was made for.
+#[derive(Clone, Copy)]
+pub(crate) struct PlannedEvent<'a> {
+    /// `None` for an event that goes straight to a queue.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) event: &'a Routed,
+    pub(crate) revision: Revision,
+    pub(crate) elsewhere: &'a Elsewhere,
+}
+
+impl<'a> PlannedEvent<'a> {
+    fn plan(self) -> Plan<'a> {
+        Plan {
+            deliveries: &self.event.deliveries,
+            parked: &self.event.parked,
+            revision: self.revision,
+            elsewhere: self.elsewhere,
+        }
+    }
+}
+
+impl Machine<dyn Tables> {
+    /// Accepts events for a topic. Their plans must be valid at this group's revision. With
+    /// `in_order`, stops at the first refused event.
+    pub(crate) fn publish(
+        &mut self,
+        publish: &Publish,
+        payloads: &[PayloadRef],
+        in_order: bool,
+    ) -> Result<Outcome, Fault> {
+        let scope = KeyScope::Topic(publish.topic);
+        if let Some(outcome) = self.earlier_outcome(scope, publish.deduplication.as_ref())? {
+            return Ok(outcome);
+        }
+        let deliveries = publish.events.iter().flat_map(|event| &event.deliveries);
+        let revisions = publish.since..=publish.revision;
+        if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &publish.elsewhere) {
+            return Ok(Outcome::Refused(refusal));
+        }
+        let mut accepted = Vec::with_capacity(publish.events.len());
+        let mut rest = payloads;
+        let (mut events, mut bytes) = (0, 0);
+        for event in &publish.events {
+            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let result = self.accept_once(scope, &event.options, |machine| {
+                machine.accept(publish, event, own_payloads)
+            })?;
+            if is_new(&result) {
+                events += 1;
+                bytes += u64::from(payload_at(own_payloads, 0)?.len);
+            }
+            accepted.push(result);
+            if in_order && refuse_rest(&mut accepted, publish.events.len()) {
+                break;
+            }
+        }
+        let is_batch = publish.events.len() > 1;
+        self.topics
+            .note_publish(publish.topic, events, bytes, is_batch);
+        self.record_outcome(scope, publish.deduplication.as_ref(), accepted)
+    }
+
+    /// Returns the outcome of an earlier request with this idempotency key, if there is one.
+    fn earlier_outcome(
+        &self,
+        scope: KeyScope,
+        deduplication: Option<&Deduplication>,
+    ) -> Result<Option<Outcome>, Fault> {
+        let Some(deduplication) = deduplication else {
+            return Ok(None);
+        };
+        let earlier =
+            Deduplications::lookup(&self.tables, self.state.at, scope, &deduplication.key)?;
+        Ok(earlier.map(|earlier| earlier.map_or_else(Outcome::Refused, Outcome::Accepted)))
+    }
+
+    /// Builds the outcome of a request. With an idempotency key, adds the events that the service
+    /// declined, and records the outcome.
+    fn record_outcome(
+        &mut self,
+        scope: KeyScope,
+        deduplication: Option<&Deduplication>,
+        mut accepted: Vec<EventResult>,
+    ) -> Result<Outcome, Fault> {
+        if let Some(deduplication) = deduplication {
+            accepted = merge_declined(accepted, &deduplication.declined);
+            let once = EventDeduplication {
+                key: deduplication.key,
+                window_ms: deduplication.window_ms,
+            };
+            self.deduplications
+                .record(&mut self.tables, &self.state, scope, &once, &accepted)?;
+        }
+        Ok(Outcome::Accepted(accepted))
+    }
+
+    /// Calls `accept`, unless the event's deduplication id is known. A duplicate gets the result of
+    /// the original.
+    pub(crate) fn accept_once(
+        &mut self,
+        scope: KeyScope,
+        options: &EventOptions,
+        accept: impl FnOnce(&mut Self) -> Result<EventResult, Fault>,
+    ) -> Result<EventResult, Fault> {
+        let Some(once) = &options.once else {
+            return accept(self);
+        };
+        let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?;
+        let is_purged = self.release_if_purged(scope, once.key.key, earlier.is_some())?;
+        match earlier.filter(|_| !is_purged) {
+            Some(Ok(results)) => {
+                let first = results.into_iter().next();
+                let first = first.expect("a record has a result");
+                return Ok(first.map(|accepted| Accepted {
+                    is_duplicate: true,
+                    ..accepted
+                }));
+            }
+            Some(Err(refusal)) => return Ok(Err(refusal)),
+            None => {}
+        }
+        let result = accept(self)?;
+        let results = std::slice::from_ref(&result);
+        self.deduplications
+            .record(&mut self.tables, &self.state, scope, once, results)?;
+        Ok(result)
+    }
+
+    /// Refuses plans that are not for the revision that this group has adopted, or that name a
+    /// queue that it does not know yet. A changed subscription therefore applies to exactly the
+    /// events after the log entry that adopts it.
+    pub(crate) fn refusal_if_stale<'a>(
+        &self,
+        revisions: RangeInclusive<Revision>,
+        mut deliveries: impl Iterator<Item = &'a Delivery>,
+        elsewhere: &Elsewhere,
+    ) -> Option<Refusal> {
+        let is_known = |id| {
+            self.queues.get(id).is_some()
+                || elsewhere.queue(id).is_some()
+                || self.moves.forward_to(id).is_some()
+        };
+        let stale = !revisions.contains(&self.state.revision)
+            || elsewhere.groups().contains(&self.group)
+            || deliveries.any(|delivery| !is_known(delivery.target()));
+        stale.then_some(Refusal::StalePlan(self.state.revision))
+    }
+
+    /// Accepts one event with all of its deliveries and parks, or refuses it as a whole.
+    fn accept(
+        &mut self,
+        publish: &Publish,
+        event: &Routed,
+        payloads: &[PayloadRef],
+    ) -> Result<EventResult, Fault> {
+        let planned = PlannedEvent {
+            topic: Some(publish.topic),
+            event,
+            revision: publish.revision,
+            elsewhere: &publish.elsewhere,
+        };
+        let plan = self.split_new_event(planned);
+        if let Err(refusal) = self.fits(&plan) {
+            return Ok(Err(refusal));
+        }
+        self.accept_plan(planned, &plan, payloads)
+    }
+
+    /// Splits the plan of a new event into its local and remote parts.
+    pub(crate) fn split_new_event<'a>(&self, planned: PlannedEvent<'a>) -> SplitPlan<'a> {
+        let delay_ms = planned.event.options.delay_ms_at(self.state.at);
+        let retained = planned.topic.and_then(|topic| {
+            let sequence = self.topics.next_retained(topic)?;
+            Some(EventRef { topic, sequence })
+        });
+        SplitPlan::new(planned.plan(), Intake::New, delay_ms, retained)
+    }
+
+    /// Accepts an event whose plan fits. An event without a topic gets its delivery's sequence.
+    pub(crate) fn accept_plan(
+        &mut self,
+        planned: PlannedEvent<'_>,
+        plan: &SplitPlan<'_>,
+        payloads: &[PayloadRef],
+    ) -> Result<EventResult, Fault> {
+        let PlannedEvent { topic, event, .. } = planned;
+        // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
+        self.retain_all(event, payloads, plan.is_retained())?;
+        let placed = self.execute(plan, planned.revision, payloads)?;
+        let sequence = match topic {
+            Some(topic) => {
+                let decisions =
+                    placed.into_decisions(&event.decisions, planned.plan(), self.state.revision);
+                let payload = payload_at(payloads, 0)?;
+                self.topics
+                    .accept(topic, self.state.at, payload, event.id_crc, decisions)
+            }
+            None => placed.first_entry(),
+        };
+        let direct = event.deliveries.first().filter(|_| topic.is_none());
+        Ok(Ok(Accepted {
+            sequence,
+            deliveries: count(event.deliveries.len()),
+            is_duplicate: false,
+            stamp: direct.map(|it| it.marks.stamp).unwrap_or_default(),
+        }))
+    }
+
+    /// Counts the references to an event's payloads, including the topic's if it retains the event.
+    /// Consecutive references to one payload, as in most fan-outs, are counted in one call.
+    fn retain_all(
+        &mut self,
+        event: &Routed,
+        payloads: &[PayloadRef],
+        is_retained: bool,
+    ) -> Result<(), Fault> {
+        let delivered = event.deliveries.iter().map(|delivery| delivery.payload);
+        let parked = event.parked.iter().map(|park| park.payload);
+        let retained = is_retained.then_some(0).into_iter();
+        let mut ordinals = retained.chain(delivered).chain(parked).peekable();
+        while let Some(ordinal) = ordinals.next() {
+            let mut references = 1;
+            while ordinals.next_if_eq(&ordinal).is_some() {
+                references += 1;
+            }
+            self.tables
+                .retain(payload_at(payloads, ordinal)?, references);
+        }
+        Ok(())
+    }
+
+    /// Appends a delivery that fits, or forwards it if its queue has moved. Returns the entry's
+    /// sequence, or 0 if it was forwarded.
+    pub(crate) fn deliver(
+        &mut self,
+        delivery: &Delivery,
+        payload: PayloadRef,
+        intake: Intake,
+    ) -> Result<u64, Fault> {
+        if let Some(to) = self.moves.forward_to(delivery.target()) {
+            self.fill_vacancy(delivery.target(), payload);
+            self.send_to_group(
+                to,
+                payload,
+                self.state.at,
+                plan::remote_delivery(delivery, intake),
+            );
+            return Ok(0);
+        }
+        let arrival = Arrival {
+            payload,
+            delay_ms: delivery.delay_ms,
+            letter: None,
+            accepted_at: None,
+            marks: delivery.marks,
+            entrance: Entrance::Delivered,
+            is_repair: intake.is_repair(),
+        };
+        self.enqueue(delivery.target(), arrival)
+    }
+
+    /// Accepts events for one queue. Each has one payload.
+    pub(crate) fn send(
+        &mut self,
+        send: &Send,
+        payloads: &[PayloadRef],
+        mode: SendMode<'_>,
+    ) -> Result<Outcome, Fault> {
+        if send.events.len() != payloads.len() {
+            return Err(Fault::new(
+                "apply a send",
+                "it has not one payload for each event",
+            ));
+        }
+        match self.queues.get(send.queue) {
+            None => return Ok(self.refuse_queue(send.queue)),
+            Some(queue) if queue.is_closed_to_entries() => return Ok(refuse_closed(send.queue)),
+            Some(queue)
+                if queue.rules().partition.as_ref().map(|it| it.count()) != send.partitions =>
+            {
+                return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+            }
+            Some(_) => {}
+        }
+        let scope = KeyScope::Queue(send.queue);
+        if let Some(outcome) = self.earlier_outcome(scope, send.deduplication.as_ref())? {
+            return Ok(outcome);
+        }
+        let is_batch = payloads.len() > 1;
+        let in_order = match mode {
+            SendMode::Each => false,
+            SendMode::InOrder => true,
+            // A partition may pass one key on, and keep the next.
+            SendMode::Pulled(_) => send.partitions.is_none(),
+        };
+        let mut accepted = Vec::with_capacity(payloads.len());
+        for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
+            let mut arrival = Arrival {
+                payload: *payload,
+                delay_ms: options.delay_ms_at(self.state.at),
+                letter: None,
+                accepted_at: None,
+                marks: send.marks.get(index).copied().unwrap_or_default(),
+                entrance: Entrance::Sent { is_batch },
+                is_repair: false,
+            };
+            if let SendMode::Pulled(pull) = mode {
+                self.mark_pulled(&mut arrival, pull, index);
+            }
+            accepted.push(self.accept_once(scope, options, |machine| {
+                machine.send_one(send.queue, arrival, options)
+            })?);
+            if in_order && refuse_rest(&mut accepted, payloads.len()) {
+                break;
+            }
+        }
+        if accepted.iter().any(is_new)
+            && let Some(queue) = self.queues.touch(send.queue)
+        {
+            queue.note_send(is_batch);
+        }
+        self.record_outcome(scope, send.deduplication.as_ref(), accepted)
+    }
+
+    fn send_one(
+        &mut self,
+        id: QueueId,
+        arrival: Arrival,
+        options: &EventOptions,
+    ) -> Result<EventResult, Fault> {
+        let queue = self.queues.touch(id);
+        let queue = queue.expect("a send to an unknown queue was refused");
+        if let Some(key) = partition::routing_key(
+            queue.rules().kind,
+            arrival.marks,
+            options.once.map(|it| it.key),
+        ) && let Some(next) = queue.passes_to(&self.tables, key)?
+        {
+            return Ok(Err(Refusal::OtherPartition(next)));
+        }
+        let intake = match arrival.payload.len.into() {
+            bytes if arrival.is_repair => Intake::Repair { bytes },
+            _ => Intake::New,
+        };
+        if arrival.entrance != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
+            return Ok(Err(queue.full_refusal()));
+        }
+        let (payload, stamp) = (arrival.payload, arrival.marks.stamp);
+        let sequence = queue.append(&mut self.tables, self.state.at, arrival)?;
+        self.tables.retain(payload, 1);
+        Ok(Ok(Accepted {
+            sequence,
+            deliveries: 1,
+            is_duplicate: false,
+            stamp,
+        }))
+    }
+}
+
+/// Returns whether an event was accepted, and is not a duplicate.
+pub(crate) fn is_new(result: &EventResult) -> bool {
+    result.as_ref().is_ok_and(|accepted| !accepted.is_duplicate)
+}
+
+pub(crate) fn count(len: usize) -> u32 {
+    u32::try_from(len).expect("limits keep the deliveries of an event few")
+}
+
+/// If the last result is a refusal, repeats it until there are `count` results.
+fn refuse_rest(results: &mut Vec<EventResult>, count: usize) -> bool {
+    let refusal = results.last().filter(|it| it.is_err()).cloned();
+    refusal.map(|it| results.resize(count, it)).is_some()
+}

@@ -1,0 +1,268 @@
+//! The queues of a data group, with an index of when each has work for a tick.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
+use millrace_model::messaging::totals::Entrance;
+use millrace_model::{Fault, QueueId, Tables, Timestamp};
+
+use super::{Arrival, Conditions, DeadEntry, Queue, Receivable, Rules, Settings};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_tagged};
+
+/// A changed queue with its receivable count, or `None` if it was removed.
+pub(crate) type ChangedQueue = (QueueId, Option<Receivable>);
+
+/// All queues that the group serves.
+///
+/// Invariants, between batches:
+/// - Each queue is in `due` exactly at its due time.
+/// - No queue is touched, and each matches its row.
+/// - A queue is in `unused` exactly if it is in its initial state.
+#[derive(Debug, Default)]
+pub(crate) struct Queues {
+    /// Boxed, because a queue is large and the nodes of the map are half empty.
+    queues: BTreeMap<QueueId, Box<Queue>>,
+    /// Only the rules of queues in their initial state, since there may be a million of them.
+    unused: BTreeMap<QueueId, Box<Rules>>,
+    due: BTreeSet<(Timestamp, QueueId)>,
+    /// Queues that a command of this batch may have changed, in the order of the commands.
+    touched: Vec<QueueId>,
+}
+
+/// A read-only queue, which is built on demand if it is unused.
+pub(crate) enum QueueRef<'q> {
+    Used(&'q Queue),
+    Unused(Box<Queue>),
+}
+
+impl Deref for QueueRef<'_> {
+    type Target = Queue;
+
+    fn deref(&self) -> &Queue {
+        match self {
+            Self::Used(queue) => queue,
+            Self::Unused(queue) => queue,
+        }
+    }
+}
+
+impl Queues {
+    /// Loads all queues, except those that are frozen or awaited.
+    pub(crate) fn open(
+        tables: &dyn Tables,
+        conditions: Conditions,
+        is_elsewhere: impl Fn(QueueId) -> bool,
+    ) -> Result<Self, Fault> {
+        let mut queues = Self::default();
+        let (initial, mut unused) = (unused_ids(tables)?, Vec::new());
+        each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
+            let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
+            if is_elsewhere(id) {
+                return Ok(());
+            }
+            let rules = Rules::new(&Settings::decode(value)?, conditions);
+            if initial.binary_search(&id).is_ok() {
+                unused.push((id, Box::new(rules)));
+                return Ok(());
+            }
+            let queue = Queue::open(tables, id, rules)?;
+            queues.queues.insert(id, Box::new(queue));
+            queues.update_due(id);
+            queues.shrink_if_unused(id);
+            Ok(())
+        })?;
+        queues.unused.append(&mut BTreeMap::from_iter(unused));
+        Ok(queues)
+    }
+
+    /// Updates the rules of every queue. This changes memory only, at an upgrade or a hold.
+    pub(crate) fn set_conditions(&mut self, conditions: Conditions) {
+        for queue in self.queues.values_mut() {
+            let mut rules = queue.rules().clone();
+            rules.set_conditions(conditions);
+            queue.configure(rules);
+        }
+        for rules in self.unused.values_mut() {
+            rules.set_conditions(conditions);
+        }
+        for id in Vec::from_iter(self.queues.keys().copied()) {
+            self.update_due(id);
+        }
+    }
+
+    pub(crate) fn get(&self, id: QueueId) -> Option<QueueRef<'_>> {
+        let unused = || Some(build_unused(id, self.unused.get(&id)?));
+        let used = self.queues.get(&id).map(|queue| QueueRef::Used(queue));
+        used.or_else(unused)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (QueueId, QueueRef<'_>)> {
+        let used = self.queues.iter();
+        let used = used.map(|(id, queue)| (*id, QueueRef::Used(queue)));
+        let unused = self.unused.iter();
+        used.chain(unused.map(|(id, rules)| (*id, build_unused(*id, rules))))
+    }
+
+    /// Returns a queue for a change, and marks it to be written at the end of the batch.
+    pub(crate) fn touch(&mut self, id: QueueId) -> Option<&mut Queue> {
+        if !self.queues.contains_key(&id) {
+            let rules = self.unused.remove(&id)?;
+            self.queues.insert(id, Box::new(Queue::new(id, *rules)));
+        }
+        let queue = self.queues.get_mut(&id)?;
+        if !queue.touched {
+            queue.touched = true;
+            self.touched.push(id);
+        }
+        Some(queue)
+    }
+
+    pub(crate) fn insert(&mut self, id: QueueId, queue: Queue) {
+        assert!(self.get(id).is_none(), "ids of queues are not used twice");
+        self.queues.insert(id, Box::new(queue));
+        self.touch(id);
+    }
+
+    pub(crate) fn remove(&mut self, id: QueueId) -> Option<Queue> {
+        self.touch(id)?;
+        let queue = self.queues.remove(&id)?;
+        if let Some(due) = queue.listed {
+            self.due.remove(&(due, id));
+        }
+        Some(*queue)
+    }
+
+    /// Reduces an unused queue to its rules.
+    fn shrink_if_unused(&mut self, id: QueueId) {
+        if self.queues.get(&id).is_some_and(|queue| queue.is_unused())
+            && let Some(queue) = self.queues.remove(&id)
+        {
+            self.unused.insert(id, Box::new(queue.into_rules()));
+        }
+    }
+
+    /// Appends a dead letter, and returns its new sequence. Limits do not apply, because they must
+    /// not lose an event. A dead-letter queue cannot be deleted while it is in use, but if it is
+    /// missing, the entry returns to its source.
+    pub(crate) fn append_dead_letter(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        dead: DeadEntry,
+    ) -> Result<u64, Fault> {
+        let (to, letter) = if self.get(dead.to).is_some() {
+            (dead.to, Some(dead.letter))
+        } else {
+            (dead.from, None)
+        };
+        let arrival = Arrival {
+            payload: dead.payload,
+            delay_ms: Some(0),
+            letter,
+            accepted_at: None,
+            marks: dead.marks,
+            entrance: Entrance::DeadLetter,
+            is_repair: false,
+        };
+        let queue = self.touch(to).expect("the source queue is local");
+        queue.append(tables, at, arrival)
+    }
+
+    /// Does the due work of one queue, for at most `budget` entries.
+    pub(crate) fn expire(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        id: QueueId,
+        budget: usize,
+    ) -> Result<(usize, Vec<DeadEntry>), Fault> {
+        let queue = self.touch(id).expect("the index is up to date");
+        let expired = queue.expire(tables, at, budget)?;
+        self.update_due(id);
+        Ok(expired)
+    }
+
+    /// Returns the queue whose work is due first.
+    pub(crate) fn first_due(&self) -> Option<(Timestamp, QueueId)> {
+        self.due.first().copied()
+    }
+
+    /// Updates the `due` index for the queues that this batch has touched.
+    pub(crate) fn list_touched(&mut self) {
+        for at in 0..self.touched.len() {
+            self.update_due(self.touched[at]);
+        }
+    }
+
+    fn update_due(&mut self, id: QueueId) {
+        let Some(queue) = self.queues.get_mut(&id) else {
+            return;
+        };
+        let due = queue.due();
+        if due == queue.listed {
+            return;
+        }
+        if let Some(before) = queue.listed {
+            self.due.remove(&(before, id));
+        }
+        if let Some(due) = due {
+            self.due.insert((due, id));
+        }
+        queue.listed = due;
+    }
+
+    /// Ends a batch: writes the touched queues, and returns their receivable counts.
+    pub(crate) fn finish(&mut self, tables: &mut dyn Tables) -> Result<Vec<ChangedQueue>, Fault> {
+        for id in &self.touched {
+            if let Some(queue) = self.queues.get_mut(id) {
+                queue.refill_indexes(tables)?;
+                queue.update_age(tables)?;
+            }
+        }
+        self.list_touched();
+        let mut receivable = Vec::with_capacity(self.touched.len());
+        for id in std::mem::take(&mut self.touched) {
+            let queue = self.queues.get_mut(&id);
+            receivable.push((id, queue.as_ref().map(|queue| queue.receivable())));
+            if let Some(queue) = queue {
+                queue.write(tables);
+                queue.touched = false;
+                self.shrink_if_unused(id);
+            }
+        }
+        Ok(receivable)
+    }
+
+    /// Whether the `due` index matches the queues, and all unused queues are in `unused`.
+    pub(crate) fn is_consistent(&self) -> bool {
+        let expected = self
+            .iter()
+            .filter_map(|(id, queue)| Some((queue.due()?, id)));
+        expected.collect::<BTreeSet<_>>() == self.due
+            && self.iter().all(|(_, queue)| queue.listed == queue.due())
+            && self.queues.values().all(|queue| !queue.is_unused())
+    }
+}
+
+/// Returns the sorted ids of unused queues. Two scans are much faster than two lookups per queue.
+fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
+    let (initial, mut incoming, mut ids) = (Queue::unused_row(), BTreeSet::new(), Vec::new());
+    each_tagged(tables, keys::INCOMING, |key, _| {
+        incoming.extend(keys::number(key));
+        Ok(())
+    })?;
+    each_tagged(tables, keys::QUEUE, |key, value| {
+        ids.extend(
+            keys::number(key)
+                .filter(|id| value == initial && !incoming.contains(id))
+                .map(QueueId),
+        );
+        Ok(())
+    })?;
+    Ok(ids)
+}
+
+fn build_unused(id: QueueId, rules: &Rules) -> QueueRef<'static> {
+    QueueRef::Unused(Box::new(Queue::new(id, rules.clone())))
+}

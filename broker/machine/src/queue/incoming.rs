@@ -1,0 +1,486 @@
+//! Serves a queue in the target of a move, while its entries are still arriving.
+
+mod urgent;
+
+use millrace_model::base::row as codec;
+use millrace_model::log::command::{Moved, QueueDeparture};
+use millrace_model::log::outcome::Taken;
+use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Queue;
+use super::entry::{Entry, LeaseTerm};
+use super::row::QueueRow;
+use super::rules::Rules;
+use crate::storage::keys;
+use urgent::Positions;
+
+/// The part of an incoming queue that has not arrived yet.
+///
+/// The sequences `next..until` are the *gap*. Only urgent entries in it may have arrived. The
+/// counts describe the entries in transit, and are 0 when the gap is empty. Entries from `until` on
+/// were appended here. To keep the order, they cannot be received before all earlier ready entries
+/// have arrived.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Incoming {
+    /// The revision that began the move.
+    pub(crate) revision: Revision,
+    /// All entries below this sequence have arrived.
+    pub(crate) next: u64,
+    /// The queue's tail when it was frozen.
+    pub(crate) until: u64,
+    pub(super) ready: u64,
+    pub(super) leased: u64,
+    pub(super) delayed: u64,
+    pub(super) bytes: u64,
+    /// The key of the last idempotency record that has arrived.
+    keys_after: Option<[u8; 16]>,
+    /// Never set at format 1, and not written when unset.
+    #[serde(skip_serializing_if = "Positions::is_unset")]
+    pub(super) positions: Positions,
+}
+
+/// The entries of one part of a move, which covers the sequences `from..until`.
+pub(crate) struct Chunk<'a> {
+    pub(crate) from: u64,
+    pub(crate) until: u64,
+    pub(crate) entries: &'a [Moved],
+    /// The locations of their payloads in this group's log.
+    pub(crate) payloads: &'a [PayloadRef],
+}
+
+impl Incoming {
+    /// Returns the number of entries in transit.
+    pub(super) fn entries(&self) -> u64 {
+        self.ready + self.leased + self.delayed
+    }
+
+    pub(crate) fn has_two_passes(&self) -> bool {
+        self.positions.urgent.is_some()
+    }
+
+    /// Whether the invariants hold in a queue with this `tail`.
+    pub(super) fn is_consistent(&self, tail: u64) -> bool {
+        let is_empty = self.next == self.until;
+        self.next <= self.until && self.until <= tail && is_empty == (self.entries() == 0)
+    }
+
+    /// Returns the same gap with no entries counted.
+    pub(crate) fn without_entries(&self) -> Self {
+        Self {
+            ready: 0,
+            leased: 0,
+            delayed: 0,
+            bytes: 0,
+            positions: Positions {
+                acked_from: None,
+                urgent: self.positions.urgent.map(|_| self.until),
+            },
+            ..self.clone()
+        }
+    }
+
+    /// Counts another entry as in transit.
+    pub(crate) fn add(&mut self, entry: &Moved, payload: PayloadRef) {
+        match (entry.lease, entry.due) {
+            (Some(_), _) => self.leased += 1,
+            (None, Some(_)) => self.delayed += 1,
+            (None, None) => self.ready += 1,
+        }
+        self.bytes += u64::from(payload.len);
+    }
+
+    fn discount(&mut self, entry: &Entry) {
+        let count = match (entry.lease, entry.due) {
+            (Some(_), _) => &mut self.leased,
+            (None, Some(_)) => &mut self.delayed,
+            (None, None) => &mut self.ready,
+        };
+        assert!(
+            *count > 0 && self.bytes >= entry.bytes(),
+            "only announced entries arrive"
+        );
+        *count -= 1;
+        self.bytes -= entry.bytes();
+    }
+
+    /// Stops waiting for the remaining entries.
+    fn drop_rest(&mut self) {
+        self.next = self.until;
+        (self.ready, self.leased, self.delayed, self.bytes) = (0, 0, 0, 0);
+    }
+}
+
+impl Queue {
+    /// Opens a queue with the cursors that it had in the source, and all entries in transit.
+    pub(crate) fn from_departure(
+        leaving: &QueueDeparture,
+        rules: Rules,
+        revision: Revision,
+    ) -> Self {
+        let row = QueueRow {
+            head: leaving.head,
+            fresh: leaving.fresh,
+            tail: leaving.tail,
+            latest: leaving.latest,
+            totals: leaving.totals,
+            purged_to: leaving.purged_to,
+            ..QueueRow::default()
+        };
+        let has_two_passes = rules.format.has(Feature::TwoPassMoves)
+            && (rules.kind.has_lanes() || leaving.delayed > 0);
+        let mut queue = Self::with_row(leaving.queue, rules, row);
+        queue.incoming = Some(Box::new(Incoming {
+            revision,
+            next: leaving.head,
+            until: leaving.tail,
+            ready: leaving.ready,
+            leased: leaving.leased,
+            delayed: leaving.delayed,
+            bytes: leaving.bytes,
+            keys_after: None,
+            positions: Positions {
+                acked_from: leaving.history.as_ref().and_then(|it| it.acked_from),
+                urgent: has_two_passes.then_some(leaving.head),
+            },
+        }));
+        queue.review_gap();
+        queue
+    }
+
+    /// Replaces the expected entries, when the source of the move is lost.
+    pub(crate) fn expect_instead(&mut self, incoming: Incoming) {
+        self.row.totals.dropped += self.in_transit().saturating_sub(incoming.entries());
+        // An older copy can bring back entries that had left.
+        self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit());
+        self.incoming = Some(Box::new(incoming));
+        self.review_gap();
+    }
+
+    /// Ends the passes for which no more entries are expected.
+    fn review_gap(&mut self) {
+        let is_fifo = self.rules.is_fifo();
+        let has_lanes = self.rules.kind.has_lanes();
+        if let Some(incoming) = &mut self.incoming {
+            let may_be_urgent = if has_lanes {
+                u64::from(is_fifo) * incoming.delayed
+            } else {
+                incoming.ready
+            };
+            if incoming.leased + may_be_urgent == 0 {
+                incoming.positions.urgent = incoming.positions.urgent.map(|_| incoming.until);
+            }
+            if incoming.entries() == 0 {
+                incoming.drop_rest();
+            }
+        }
+        if self.barrier().is_none() {
+            self.delayed_behind = 0;
+        }
+        if self.gap().is_none() {
+            self.wake_all_lanes();
+        }
+    }
+
+    /// Returns the cursors and counts that open the queue in the target of a move.
+    pub(crate) fn departure(&self) -> QueueDeparture {
+        QueueDeparture {
+            queue: self.id,
+            head: self.row.head,
+            fresh: self.row.fresh,
+            tail: self.row.tail,
+            ready: self.ready(),
+            leased: self.leases.len(),
+            delayed: self.delays.len(),
+            bytes: self.row.bytes,
+            latest: self.row.latest,
+            totals: self.row.totals,
+            purged_to: self.row.purged_to,
+            history: None,
+        }
+    }
+
+    pub(crate) fn incoming(&self) -> Option<&Incoming> {
+        self.incoming.as_deref()
+    }
+
+    /// Returns the queue's progress in the move that `revision` began.
+    pub(crate) fn move_progress(&self, revision: Revision) -> Taken {
+        match &self.incoming {
+            Some(incoming) if incoming.revision == revision && incoming.next < incoming.until => {
+                match self.urgent_from() {
+                    Some(next) => Taken::Urgent { next },
+                    None if incoming.has_two_passes() => Taken::Rest {
+                        next: incoming.next,
+                    },
+                    None => Taken::Entries {
+                        next: incoming.next,
+                    },
+                }
+            }
+            Some(incoming) if incoming.revision == revision => {
+                match incoming.positions.acked_from {
+                    Some(next) => Taken::Acked { next },
+                    None => Taken::Keys {
+                        after: incoming.keys_after,
+                    },
+                }
+            }
+            _ => Taken::Done,
+        }
+    }
+
+    /// Returns the state of the move while entries are in transit.
+    pub(super) fn gap(&self) -> Option<&Incoming> {
+        self.incoming()
+            .filter(|incoming| incoming.next < incoming.until)
+    }
+
+    /// Returns the end of the sequences that may be received now.
+    pub(super) fn receivable_end(&self) -> u64 {
+        let Some(incoming) = self.barrier() else {
+            return self.row.tail;
+        };
+        let urgent = self.urgent_from().filter(|_| !self.rules.kind.has_lanes());
+        urgent.unwrap_or(incoming.next)
+    }
+
+    /// Returns the gap while it blocks the entries that were appended here.
+    fn barrier(&self) -> Option<&Incoming> {
+        self.gap()
+            .filter(|_| self.rules.kind.has_lanes() || !self.is_in_second_pass())
+    }
+
+    /// Raises the tail to `sequence`, unless entries were already appended behind a gap.
+    pub(super) fn skip_to(&mut self, sequence: u64) {
+        let tail = self.row.tail;
+        if tail >= sequence || self.gap().is_some_and(|it| it.until < tail) {
+            return;
+        }
+        if let Some(gap) = self.incoming.as_mut().filter(|it| it.next < it.until) {
+            let urgent = &mut gap.positions.urgent;
+            *urgent = urgent.map(|next| if next == tail { sequence } else { next });
+            gap.until = sequence;
+        }
+        self.row.tail = sequence;
+    }
+
+    /// Counts the ready entries that the gap blocks.
+    pub(super) fn blocked(&self) -> u64 {
+        self.barrier().map_or(0, |incoming| {
+            self.row.tail - incoming.until - self.delayed_behind
+        })
+    }
+
+    pub(crate) fn in_transit(&self) -> u64 {
+        self.incoming().map_or(0, Incoming::entries)
+    }
+
+    /// Whether the entry with this sequence may still be in transit.
+    pub(super) fn may_be_in_transit(&self, sequence: u64) -> bool {
+        self.gap()
+            .is_some_and(|incoming| (incoming.next..incoming.until).contains(&sequence))
+    }
+
+    /// Whether the gap blocks the entry with this sequence.
+    pub(super) fn is_behind_gap(&self, sequence: u64) -> bool {
+        self.barrier()
+            .is_some_and(|incoming| sequence >= incoming.until)
+    }
+
+    /// Stores a chunk of entries. Skips duplicates, and ignores a chunk that starts after the next
+    /// expected sequence.
+    pub(crate) fn store_chunk(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        chunk: &Chunk<'_>,
+    ) -> Result<(), Fault> {
+        let Some((next, end)) = self.gap().map(|incoming| (incoming.next, incoming.until)) else {
+            return Ok(());
+        };
+        if chunk.from > next {
+            return Ok(());
+        }
+        assert!(chunk.until <= end, "a chunk ends within the gap");
+        if let Some(incoming) = &mut self.incoming {
+            incoming.next = next.max(chunk.until);
+        }
+        // Wake the lanes first, or those of these entries would stay dormant.
+        self.wake_lanes(tables)?;
+        for (moved, payload) in chunk.entries.iter().zip(chunk.payloads) {
+            if moved.sequence >= next {
+                self.store_moved_entry(tables, at, moved, *payload)?;
+            }
+        }
+        self.review_gap();
+        if self.gap().is_none() {
+            assert_eq!(self.in_transit(), 0, "all announced entries have arrived");
+        }
+        Ok(())
+    }
+
+    fn store_moved_entry(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        moved: &Moved,
+        payload: PayloadRef,
+    ) -> Result<(), Fault> {
+        let sequence = moved.sequence;
+        let letter = moved.dead_letter.clone();
+        let mut entry = Entry::new(payload, moved.enqueued_at, letter);
+        entry.receive_count = moved.receive_count;
+        entry.first_received_at = moved.first_received_at;
+        entry.lane = moved.marks.lane;
+        entry.expires_at = moved.marks.expires_at;
+        entry.stamp = moved.marks.stamp;
+        entry.lease = moved
+            .lease
+            .map(|(nonce, visible_at)| LeaseTerm { nonce, visible_at });
+        if moved.is_late {
+            entry.is_late = true;
+            self.list_late(tables, (entry.enqueued_at, sequence));
+        }
+        if let Some(due) = moved.due {
+            self.delay(tables, sequence, &mut entry, due);
+            // The delay may have ended in transit.
+            self.row.delayed_from = self.row.delayed_from.min(due);
+        }
+        if let Some(incoming) = &mut self.incoming {
+            incoming.discount(&entry);
+        }
+        entry.due = entry.due.or(moved.ready_at);
+        tables.insert(&keys::entry(self.id, sequence), entry.encode());
+        self.list_expiry(tables, sequence, &entry);
+        tables.retain(payload, 1);
+        if self.row.entries == 0 || entry.enqueued_at < self.row.oldest {
+            // The clock of the other group may be ahead.
+            self.row.oldest = entry.enqueued_at.min(at);
+        }
+        self.row.entries += 1;
+        self.row.bytes += entry.bytes();
+        match entry.lane {
+            Some(lane) => self.list_in_lane(tables, lane, sequence, entry),
+            None => {
+                self.list_moved(sequence, entry);
+                Ok(())
+            }
+        }
+    }
+
+    /// Indexes a moved entry by its state, in a queue with lanes.
+    fn list_in_lane(
+        &mut self,
+        tables: &mut dyn Tables,
+        lane: Lane,
+        sequence: u64,
+        entry: Entry,
+    ) -> Result<(), Fault> {
+        let (is_leased, is_delayed) = (entry.lease.is_some(), self.is_delayed(sequence));
+        let is_in_retry_delay = is_delayed && entry.receive_count > 0 && self.rules.is_fifo();
+        if is_leased || is_in_retry_delay {
+            self.hold(tables, lane, sequence);
+            // Later entries of the lane may have been appended here.
+            self.review_lane(tables, lane)?;
+        } else if !is_delayed {
+            self.wait_in_lane(tables, lane, sequence)?;
+        }
+        if is_leased {
+            self.leases.insert(sequence, entry);
+        }
+        Ok(())
+    }
+
+    /// Indexes a moved entry by its state, in a queue without lanes.
+    fn list_moved(&mut self, sequence: u64, entry: Entry) {
+        let is_ready = entry.lease.is_none() && !self.is_delayed(sequence);
+        if entry.lease.is_some() {
+            self.leases.insert(sequence, entry);
+        } else if sequence >= self.window.covered() {
+            self.window.appended(sequence, &entry, is_ready);
+        } else if is_ready {
+            self.list_returned(sequence);
+        }
+    }
+
+    /// Notes that idempotency records have arrived up to the key `last`. `is_last` completes the
+    /// move.
+    pub(crate) fn note_keys_arrived(
+        &mut self,
+        tables: &mut dyn Tables,
+        last: Option<[u8; 16]>,
+        is_last: bool,
+    ) {
+        assert!(self.gap().is_none(), "keys arrive after the entries");
+        if is_last {
+            self.incoming = None;
+            tables.remove(&keys::numbered(keys::INCOMING, self.id.0));
+        } else if let Some(incoming) = &mut self.incoming {
+            incoming.keys_after = last.or(incoming.keys_after);
+        }
+    }
+
+    pub(super) fn has_incoming_row(&self, tables: &dyn Tables) -> Result<bool, Fault> {
+        let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
+        Ok(value.is_some())
+    }
+
+    pub(super) fn open_incoming(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+        let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
+        let incoming = value.map(|value| codec::decode("a queue that comes", &value));
+        self.incoming = incoming.transpose()?.map(Box::new);
+        let behind = self.barrier().map(|incoming| incoming.until);
+        self.delayed_behind = behind.map_or(0, |from| self.delays.sequences(from).count() as u64);
+        Ok(())
+    }
+
+    pub(super) fn write_incoming(&self, tables: &mut dyn Tables) {
+        if let Some(incoming) = &self.incoming {
+            let key = keys::numbered(keys::INCOMING, self.id.0);
+            tables.put(&key, codec::encode(&**incoming));
+        }
+    }
+
+    /// Gives up the entries in transit, and returns their number.
+    pub(super) fn purge_incoming(&mut self) -> u64 {
+        let missing = self.in_transit();
+        if let Some(incoming) = &mut self.incoming {
+            incoming.drop_rest();
+            incoming.positions.acked_from = None;
+        }
+        self.delayed_behind = 0;
+        missing
+    }
+
+    /// Writes the queue for the last time before a move.
+    pub(crate) fn freeze(&mut self, tables: &mut dyn Tables) -> Result<(), Fault> {
+        assert!(
+            self.incoming.is_none(),
+            "queue {} is frozen only when it is complete",
+            self.id
+        );
+        // The end of the batch no longer sees the queue, and earlier commands of the batch may have
+        // taken the entry at its head.
+        self.refill_indexes(tables)?;
+        self.update_age(tables)?;
+        self.write(tables);
+        self.touched = false;
+        self.listed = None;
+        Ok(())
+    }
+
+    /// Returns the sequence of the next entry.
+    pub(crate) fn tail(&self) -> u64 {
+        self.row.tail
+    }
+
+    pub(crate) fn is_delayed(&self, sequence: u64) -> bool {
+        self.delays.contains(sequence)
+    }
+
+    /// Counts the entries in this group, in any state.
+    pub(crate) fn entries(&self) -> u64 {
+        self.row.entries
+    }
+}

@@ -1,0 +1,369 @@
+//! Reads and searches the retained events of a topic.
+
+use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
+use millrace_model::{Decisions, Fault, Revision, Tables, Timestamp, TopicId, limit};
+
+use super::row::{EVENTS_MAX, EventRow};
+use super::{Topic, Topics};
+use crate::storage::keys;
+use crate::storage::scan::damaged;
+
+/// The maximum rows that one search by id reads. This takes a few milliseconds, during which
+/// batches wait.
+const SEARCHED_ROWS_MAX: usize = 4_096;
+
+/// The sequences per scan of a search.
+const SEARCHED_STEP: u64 = 1_024;
+
+struct EventPage {
+    events: Vec<KeptEvent>,
+    /// Where the next page starts, unless this is the last one.
+    next: Option<u64>,
+}
+
+/// A row with the sequence of its first event, which the row does not store.
+pub(super) struct NumberedRow {
+    pub(super) first: u64,
+    pub(super) row: EventRow,
+}
+
+impl Topics {
+    /// Returns up to `limit` of the selected events.
+    pub(crate) fn page(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        wanted: EventsWanted,
+        limit: usize,
+    ) -> Result<KeptEvents, Fault> {
+        let topic = self.topics.get(id).cloned().unwrap_or_default();
+        let EventPage { events, next } = match wanted {
+            EventsWanted::From(sequence) => topic.events_from(tables, id, sequence, limit)?,
+            EventsWanted::Since(at) => {
+                let first = topic.first_since(tables, id, at)?;
+                topic.events_from(tables, id, first, limit)?
+            }
+            EventsWanted::Following(revision) => {
+                let first = topic.first_following(tables, id, revision)?;
+                topic.events_from(tables, id, first, limit)?
+            }
+            EventsWanted::WithId { id_crc, before } => {
+                topic.search(tables, id, id_crc, before, limit)?
+            }
+        };
+        Ok(KeptEvents {
+            events,
+            next,
+            first: topic.first,
+            last: topic.last,
+        })
+    }
+
+    /// Returns all decisions about an event, or `None` if it is not retained.
+    pub(crate) fn decisions(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        sequence: u64,
+    ) -> Result<Option<Vec<Decisions>>, Fault> {
+        let found = self.read_row(tables, id, sequence)?;
+        Ok(found.map(|NumberedRow { first, row }| row.decisions(position(first, sequence))))
+    }
+
+    /// Returns a subscription's recorded outputs for a range of events, omitting those that it did
+    /// not match.
+    pub(crate) fn made(
+        &self,
+        tables: &dyn Tables,
+        wanted: &MadeWanted,
+    ) -> Result<MadeEvents, Fault> {
+        let topic = self.topics.get(wanted.topic).cloned().unwrap_or_default();
+        let max = wanted.limit.min(limit::PAGE_ITEMS_MAX);
+        let from = wanted.from.max(topic.first);
+        let next = from.saturating_add(max.into()).min(topic.last + 1);
+        let mut events = Vec::new();
+        for numbered in topic.rows_from(tables, wanted.topic, from, max as usize)? {
+            let in_range =
+                events_of(&numbered).filter(|event| (from..next).contains(&event.sequence));
+            events.extend(in_range.filter_map(|event| {
+                let position = position(numbered.first, event.sequence);
+                Some((event, numbered.row.made_by(position, wanted.subscription)?))
+            }));
+        }
+        let next = next.max(from);
+        Ok(MadeEvents { events, next })
+    }
+
+    /// Reads the row of an event, if it is retained.
+    pub(super) fn read_row(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        sequence: u64,
+    ) -> Result<Option<NumberedRow>, Fault> {
+        let topic = self.topics.get(id);
+        let Some(topic) = topic.filter(|it| (it.first..=it.last).contains(&sequence)) else {
+            return Ok(None);
+        };
+        let found = read_rows(tables, id, sequence, topic.last, 1)?
+            .into_iter()
+            .next();
+        let found = found.filter(|it| it.first <= sequence);
+        found.map(Some).ok_or_else(|| damaged("events of a topic"))
+    }
+
+    /// Returns the first sequence in the row of an event, or `sequence` if it is not retained.
+    pub(crate) fn row_start(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        sequence: u64,
+    ) -> Result<u64, Fault> {
+        let found = self.read_row(tables, id, sequence)?;
+        Ok(found.map_or(sequence, |it| it.first))
+    }
+}
+
+/// Returns the position of an event in the row that starts at `first`.
+pub(super) fn position(first: u64, sequence: u64) -> u32 {
+    u32::try_from(sequence - first).expect("a row has few events")
+}
+
+impl Topic {
+    fn events_from(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        from: u64,
+        limit: usize,
+    ) -> Result<EventPage, Fault> {
+        let from = from.max(self.first);
+        let found = self.rows_from(tables, id, from, limit)?;
+        let events = found.iter().flat_map(events_of);
+        let events = events.filter(|event| event.sequence >= from).take(limit);
+        let events: Vec<_> = events.collect();
+        let next = events.last().map_or(from, |event| event.sequence + 1);
+        Ok(EventPage {
+            events,
+            next: (next <= self.last).then_some(next),
+        })
+    }
+
+    /// Reads the rows that hold `limit` events from `from` on. The first and last may hold others
+    /// too.
+    fn rows_from(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        from: u64,
+        limit: usize,
+    ) -> Result<Vec<NumberedRow>, Fault> {
+        let (mut next, end) = (from, from.saturating_add(limit as u64).min(self.last + 1));
+        let mut found = Vec::new();
+        while next < end {
+            let left = usize::try_from(end - next).unwrap_or(limit);
+            // Start with the fewest rows that can hold the missing events. If rows turn out to be
+            // small, double the total with each scan.
+            let row_count = left.div_ceil(EVENTS_MAX).max(found.len()).min(left);
+            let more = read_rows(tables, id, next, self.last, row_count)?;
+            let last = more.last().ok_or_else(|| damaged("events of a topic"))?;
+            next = last.first + last.row.len();
+            found.extend(more);
+        }
+        Ok(found)
+    }
+
+    /// Returns the first sequence accepted at or after `at`, or `last + 1`.
+    fn first_since(&self, tables: &dyn Tables, id: TopicId, at: Timestamp) -> Result<u64, Fault> {
+        let (mut from, mut until) = (self.first, self.last + 1);
+        while from < until {
+            let middle = from + (until - from) / 2;
+            let found = read_rows(tables, id, middle, self.last, 1)?;
+            let NumberedRow { first, row } =
+                found.first().ok_or_else(|| damaged("events of a topic"))?;
+            if row.at < at {
+                from = first + row.len();
+            } else {
+                until = *first;
+            }
+        }
+        Ok(from)
+    }
+
+    /// Returns the first sequence accepted at or after a catalog revision, or `last + 1`.
+    fn first_following(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        revision: Revision,
+    ) -> Result<u64, Fault> {
+        let (mut from, mut until) = (self.first, self.last + 1);
+        while from < until {
+            let middle = from + (until - from) / 2;
+            let found = read_rows(tables, id, middle, self.last, 1)?;
+            let NumberedRow { first, row } =
+                found.first().ok_or_else(|| damaged("events of a topic"))?;
+            match row.count_before(revision) {
+                0 => until = *first,
+                before if before == row.len() => from = first + before,
+                before => return Ok(first + before),
+            }
+        }
+        Ok(from)
+    }
+
+    /// Searches for events with an id's checksum below the sequence `before`, newest first.
+    fn search(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        id_crc: [u8; 4],
+        before: u64,
+        limit: usize,
+    ) -> Result<EventPage, Fault> {
+        let mut end = before.min(self.last + 1);
+        let (mut events, mut rows_read) = (Vec::new(), 0);
+        while end > self.first && rows_read < SEARCHED_ROWS_MAX {
+            let from = end.saturating_sub(SEARCHED_STEP).max(self.first);
+            // The row of the last event may extend beyond it.
+            let last = self.last.min(end + EVENTS_MAX as u64);
+            let found = read_rows(tables, id, from, last, usize::MAX)?;
+            rows_read += found.len();
+            for numbered in found.iter().rev() {
+                let ids = numbered.row.id_crcs().rev();
+                let with_ids = events_of(numbered).rev().zip(ids);
+                let is_in_range = |event: &KeptEvent| (from..end).contains(&event.sequence);
+                let same = with_ids.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
+                events.extend(same.map(|(event, _)| event));
+            }
+            end = from;
+            if events.len() >= limit {
+                events.truncate(limit);
+                end = events.last().map_or(end, |event| event.sequence);
+                break;
+            }
+        }
+        Ok(EventPage {
+            events,
+            next: (end > self.first).then_some(end),
+        })
+    }
+}
+
+/// Reads up to `limit` rows that end within `first..=last`.
+fn read_rows(
+    tables: &dyn Tables,
+    id: TopicId,
+    first: u64,
+    last: u64,
+    limit: usize,
+) -> Result<Vec<NumberedRow>, Fault> {
+    let (from, until) = (keys::retained(id, first), keys::retained(id, last + 1));
+    let rows = tables.scan(&from, &until, limit)?.into_iter();
+    let numbered = rows.map(|(key, value)| {
+        let row = EventRow::decode(&value)?;
+        let last = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))?;
+        let first = (last + 1).saturating_sub(row.len());
+        Ok(NumberedRow { first, row })
+    });
+    numbered.collect()
+}
+
+fn events_of(
+    NumberedRow { first, row }: &NumberedRow,
+) -> impl DoubleEndedIterator<Item = KeptEvent> {
+    let payloads = row.payloads().enumerate();
+    payloads.map(move |(ordinal, payload)| KeptEvent {
+        sequence: first + ordinal as u64,
+        accepted_at: row.at,
+        payload,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use millrace_model::PayloadRef;
+    use millrace_model::tables::Row;
+
+    use super::*;
+    use crate::MemoryTables;
+
+    /// Counts the scans, and the rows that they return.
+    #[derive(Default)]
+    struct CountingTables {
+        tables: MemoryTables,
+        scans: Cell<usize>,
+        rows: Cell<usize>,
+    }
+
+    impl Tables for CountingTables {
+        fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+            self.tables.get(key)
+        }
+
+        fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Result<Vec<Row>, Fault> {
+            let found = self.tables.scan(from, until, limit)?;
+            self.scans.update(|scans| scans + 1);
+            self.rows.update(|rows| rows + found.len());
+            Ok(found)
+        }
+
+        fn insert(&mut self, key: &[u8], value: Vec<u8>) {
+            self.tables.insert(key, value);
+        }
+
+        fn put(&mut self, key: &[u8], value: Vec<u8>) {
+            self.tables.put(key, value);
+        }
+
+        fn remove(&mut self, key: &[u8]) {
+            self.tables.remove(key);
+        }
+
+        fn retain(&mut self, payload: PayloadRef, count: u32) {
+            self.tables.retain(payload, count);
+        }
+
+        fn release(&mut self, payload: PayloadRef, count: u32) {
+            self.tables.release(payload, count);
+        }
+    }
+
+    /// Reads 1,000 of a topic's 100,000 events, and returns the numbers of scans and of rows read.
+    fn page_of(events_per_row: u32) -> (usize, usize) {
+        let (id, mut tables) = (TopicId(1), CountingTables::default());
+        let last = 100_000 / u64::from(events_per_row) * u64::from(events_per_row);
+        for index in 1..=last / u64::from(events_per_row) {
+            let mut row = EventRow::new(index, Timestamp(index));
+            for offset in 0..events_per_row {
+                let len = 1;
+                let payload = PayloadRef { index, offset, len };
+                row.push(payload, [0; 4], Decisions::default());
+            }
+            let key = keys::retained(id, index * u64::from(events_per_row));
+            tables.insert(&key, row.encode());
+        }
+        let topic = Topic {
+            last,
+            ..Topic::default()
+        };
+        let EventPage { events, next } =
+            topic.events_from(&tables, id, 5_001, 1_000).expect("rows");
+        let sequences: Vec<u64> = events.iter().map(|event| event.sequence).collect();
+        assert_eq!(sequences, (5_001..=6_000).collect::<Vec<_>>());
+        assert_eq!(next, Some(6_001));
+        (tables.scans.get(), tables.rows.get())
+    }
+
+    #[test]
+    fn a_page_reads_about_as_many_rows_as_it_needs() {
+        let (scans, rows) = page_of(EVENTS_MAX as u32);
+        assert!(scans <= 2 && rows <= 10, "{scans} {rows}");
+        let (scans, rows) = page_of(1);
+        assert!(scans <= 10 && rows == 1_000, "{scans} {rows}");
+        let (scans, rows) = page_of(10);
+        assert!(scans <= 10 && rows <= 250, "{scans} {rows}");
+    }
+}

@@ -1,0 +1,156 @@
+//! Drops retained events that are too old, exceed the size limit, or take disk space that queues
+//! need.
+
+use std::cmp::Reverse;
+
+use millrace_model::config::topic::Retention;
+use millrace_model::{Fault, Tables, Timestamp, TopicId};
+
+use super::row::{EVENTS_MAX, EventRow};
+use super::{Topic, Topics};
+use crate::storage::keys;
+use crate::storage::scan::damaged;
+
+/// A topic over its size limit drops a further 1/`SLACK_DIVISOR` of the limit. Otherwise every
+/// batch would have to read the first row.
+const SLACK_DIVISOR: u64 = 64;
+
+/// Dropping this many events costs as much as dropping one queue entry.
+const EVENTS_PER_WORK: usize = 8;
+
+/// The maximum work to drop one row.
+pub(crate) const ROW_WORK_MAX: usize = 1 + EVENTS_MAX / EVENTS_PER_WORK;
+
+/// The rows per scan.
+const ROWS: usize = 64;
+
+/// The longest time, in milliseconds, that expired events wait to be dropped together. A tick for
+/// each event would cost a log entry each.
+const BATCH_DELAY_MS_MAX: u64 = 60_000;
+
+impl Topic {
+    /// Returns when a tick next has work in this topic.
+    pub(super) fn due(&self, pinned: Option<u64>) -> Option<Timestamp> {
+        if self.is_empty() {
+            return None;
+        }
+        if self.is_over_limit(pinned) {
+            return Some(Timestamp(0));
+        }
+        let ms = self.effective_retention(pinned).ms?;
+        let batch_delay_ms = (ms / SLACK_DIVISOR).clamp(1, BATCH_DELAY_MS_MAX);
+        let end = self.oldest.plus_ms(ms);
+        let due = end.0.checked_next_multiple_of(batch_delay_ms);
+        Some(due.map_or(Timestamp::MAX, Timestamp))
+    }
+
+    /// Drops rows from the front while `should_drop` holds, within `budget`. Returns the work done.
+    fn drop_first(
+        &mut self,
+        tables: &mut dyn Tables,
+        id: TopicId,
+        budget: usize,
+        should_drop: impl Fn(&Self, &EventRow) -> bool,
+    ) -> Result<usize, Fault> {
+        let mut work = 0;
+        while !self.is_empty() {
+            let (from, until) = (
+                keys::retained(id, self.first),
+                keys::retained(id, self.last + 1),
+            );
+            let rows = tables.scan(&from, &until, ROWS)?;
+            if rows.is_empty() {
+                return Err(damaged("events of a topic"));
+            }
+            for (key, value) in rows {
+                let row = EventRow::decode(&value)?;
+                self.oldest = row.at;
+                let more = 1 + row.payloads().len() / EVENTS_PER_WORK;
+                if work + more > budget || !should_drop(self, &row) {
+                    return Ok(work);
+                }
+                tables.remove(&key);
+                row.payloads().for_each(|it| tables.release(it, 1));
+                self.first = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))? + 1;
+                assert!(self.bytes >= row.bytes(), "topic {id} sums its events");
+                self.bytes -= row.bytes();
+                work += more;
+            }
+        }
+        Ok(work)
+    }
+}
+
+impl Topics {
+    /// Drops the events that are due, within `budget`. Returns the work done.
+    pub(crate) fn expire_due(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        budget: usize,
+    ) -> Result<usize, Fault> {
+        let mut work = 0;
+        while let Some((due, id)) = self.first_due()
+            && due <= at
+        {
+            work += self.expire(tables, at, id, budget - work)?;
+            self.update_indexes(id);
+            if self.first_due() == Some((due, id)) {
+                // The budget is used up.
+                break;
+            }
+        }
+        assert!(work <= budget, "a tick is bounded");
+        Ok(work)
+    }
+
+    /// Drops a topic's events that are too old or exceed its size limit.
+    pub(super) fn expire(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        id: TopicId,
+        budget: usize,
+    ) -> Result<usize, Fault> {
+        let pinned = self.pinned(id);
+        let topic = self.topics.touch_known(id);
+        let topic = topic.expect("the index is up to date");
+        let is_over_limit = topic.is_over_limit(pinned);
+        let should_drop = |topic: &Topic, row: &EventRow| {
+            let Retention { ms, bytes } = topic.effective_retention(pinned);
+            let slack = if is_over_limit {
+                bytes / SLACK_DIVISOR
+            } else {
+                0
+            };
+            topic.bytes > bytes - slack || ms.is_some_and(|ms| row.at.plus_ms(ms) <= at)
+        };
+        topic.drop_first(tables, id, budget, should_drop)
+    }
+
+    /// Drops about `bytes` of the oldest events of the largest topic, except pinned ones, within
+    /// `budget`. Returns the work done. Queues must not refuse events for lack of disk space while
+    /// topics retain some.
+    pub(crate) fn free_disk_space(
+        &mut self,
+        tables: &mut dyn Tables,
+        bytes: u64,
+        budget: usize,
+    ) -> Result<usize, Fault> {
+        let topics = self.topics.iter();
+        let free = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
+        let largest = free.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
+        let Some((id, retained_bytes)) = largest.map(|(id, topic)| (id, topic.bytes)) else {
+            return Ok(0);
+        };
+        let left = retained_bytes.saturating_sub(bytes);
+        let pinned = self.pinned(id);
+        let topic = self
+            .topics
+            .touch_known(id)
+            .expect("the topic was just selected");
+        topic.drop_first(tables, id, budget, |topic, _| {
+            topic.bytes > left && !topic.is_pinned(pinned)
+        })
+    }
+}

@@ -1,0 +1,239 @@
+//! The row of retained events, with the decisions about them.
+
+use millrace_model::messaging::decision::EventOutputs;
+use millrace_model::{
+    Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row,
+};
+use serde::{Deserialize, Serialize};
+
+use super::run::Run;
+
+/// The maximum events of one row, which then has about 1.5 KiB.
+pub(super) const EVENTS_MAX: usize = 128;
+
+/// A row with this many decisions, deliveries and parks, about 8 KiB, takes no further event.
+const RUN_ITEMS_MAX: usize = 1_024;
+
+/// Consecutive events of a topic from one log entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EventRow {
+    /// The index of the log entry.
+    index: u64,
+    /// When they were accepted.
+    pub(super) at: Timestamp,
+    #[serde(with = "millrace_model::base::row::list")]
+    events: Vec<Event>,
+    /// The decisions about the events when they were published.
+    runs: Vec<Run>,
+    /// Later decisions from redrives, cursors and redos, each with the position of its event. The
+    /// first decision of each belongs to the subscription that made it.
+    later: Vec<(u32, Decisions)>,
+}
+
+/// The location of an event's payload in the log entry's body, and the CRC-32C of its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Event {
+    offset: u32,
+    len: u32,
+    id_crc: [u8; 4],
+}
+
+impl EventRow {
+    pub(super) fn new(index: u64, at: Timestamp) -> Self {
+        Self {
+            index,
+            at,
+            events: Vec::new(),
+            runs: Vec::new(),
+            later: Vec::new(),
+        }
+    }
+
+    /// Points the row to copies of its events, which are in one log entry.
+    pub(super) fn relocate(&mut self, payloads: &[PayloadRef]) {
+        for (event, position) in self.events.iter_mut().zip(payloads) {
+            (self.index, event.offset) = (position.index, position.offset);
+        }
+    }
+
+    /// Whether the next event needs another row.
+    pub(super) fn is_full(&self) -> bool {
+        let items = self.runs.iter().map(Run::items);
+        self.events.len() >= EVENTS_MAX || items.sum::<usize>() >= RUN_ITEMS_MAX
+    }
+
+    pub(super) fn push(&mut self, payload: PayloadRef, id_crc: [u8; 4], decisions: Decisions) {
+        assert_eq!(
+            payload.index, self.index,
+            "a row is of one entry of the log"
+        );
+        let PayloadRef { offset, len, .. } = payload;
+        self.events.push(Event {
+            offset,
+            len,
+            id_crc,
+        });
+        match self.runs.last_mut() {
+            Some(run) if run.is_followed_by(&decisions) => run.events += 1,
+            _ => self.runs.push(Run::new(decisions)),
+        }
+    }
+
+    /// Returns all decisions about the event at `position`, those of its publish first.
+    pub(super) fn decisions(&self, position: u32) -> Vec<Decisions> {
+        let mut first = 0;
+        let run = self.runs.iter().find_map(|run| {
+            let own = (first..first + run.events).contains(&position);
+            let decisions = own.then(|| run.at(position - first));
+            first += run.events;
+            decisions
+        });
+        let later = self.later.iter().filter(|(at, _)| *at == position);
+        let later = later.map(|(_, decisions)| decisions.clone());
+        run.into_iter().chain(later).collect()
+    }
+
+    /// Returns a subscription's latest output for the event at `position`, if it matched the event.
+    pub(super) fn made_by(
+        &self,
+        position: u32,
+        subscription: SubscriptionId,
+    ) -> Option<EventOutputs> {
+        let mut later = self.later.iter().rev().filter(|(at, _)| *at == position);
+        let later = later.find_map(|(_, decisions)| decisions.made_by(subscription));
+        later.or_else(|| {
+            let mut first = 0;
+            let run = self.runs.iter().find(|run| {
+                first += run.events;
+                position < first
+            })?;
+            run.made_by(position + run.events - first, subscription)
+        })
+    }
+
+    /// Counts the events that were accepted before the group adopted `revision`.
+    pub(super) fn count_before(&self, revision: Revision) -> u64 {
+        let earlier = self.runs.iter().take_while(|run| run.revision() < revision);
+        earlier.map(|run| u64::from(run.events)).sum()
+    }
+
+    /// Stores later decisions of one subscription, sorted by position. They replace its earlier
+    /// ones.
+    pub(super) fn add_decisions(&mut self, decided: Vec<(u32, Decisions)>) {
+        let subscription_of =
+            |decisions: &Decisions| decisions.made.first().map(|made| made.subscription);
+        let subscription = decided
+            .first()
+            .and_then(|(_, decisions)| subscription_of(decisions));
+        let is_replaced = |position| {
+            decided
+                .binary_search_by_key(&position, |(at, _)| *at)
+                .is_ok()
+        };
+        self.later
+            .retain(|(at, before)| subscription_of(before) != subscription || !is_replaced(*at));
+        self.later.extend(decided);
+    }
+
+    /// Returns the invariant that the decisions violate, if any.
+    pub(super) fn violation(&self) -> Option<&'static str> {
+        let events = self.runs.iter().map(|run| u64::from(run.events));
+        if events.sum::<u64>() != self.len() {
+            return Some("a row has decisions about more or fewer events than it has");
+        }
+        let later = self
+            .later
+            .iter()
+            .map(|(_, decisions)| decisions.violation());
+        let mut found = self.runs.iter().map(Run::violation).chain(later);
+        found.find_map(|violation| violation)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        row::encode(self)
+    }
+
+    pub(crate) fn decode(value: &[u8]) -> Result<Self, Fault> {
+        row::decode("events of a topic", value)
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.events.len() as u64
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.events.iter().map(|event| u64::from(event.len)).sum()
+    }
+
+    pub(crate) fn payloads(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = PayloadRef> + ExactSizeIterator {
+        let index = self.index;
+        self.events.iter().map(move |event| PayloadRef {
+            index,
+            offset: event.offset,
+            len: event.len,
+        })
+    }
+
+    /// The CRC-32C of each event's id, in order.
+    pub(super) fn id_crcs(&self) -> impl DoubleEndedIterator<Item = [u8; 4]> + ExactSizeIterator {
+        self.events.iter().map(|event| event.id_crc)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::messaging::decision::Verdict;
+    use millrace_model::{Decision, QueueId};
+
+    use super::*;
+
+    /// Builds the decisions of `subscriptions` that each deliver to a queue with a million entries.
+    fn decisions(subscriptions: u32, entry: u64) -> Decisions {
+        let decision = |subscription| Decision {
+            subscription: SubscriptionId(subscription),
+            outcome: Verdict::Delivered,
+            deliveries: 1,
+            topics: vec![],
+            fuel: 40,
+            edited: None,
+            reason: None,
+        };
+        Decisions {
+            revision: Revision(100),
+            made: (1..=subscriptions).map(decision).collect(),
+            entries: (1..=subscriptions)
+                .map(|queue| (QueueId(queue), 1_000_000 + entry))
+                .collect(),
+            ..Decisions::default()
+        }
+    }
+
+    /// Returns the encoded size of a row with this many events.
+    fn bytes(events: u64, decisions: impl Fn(u64) -> Decisions) -> usize {
+        let mut row = EventRow::new(10_000_000, Timestamp(1_700_000_000_000));
+        for event in 0..events {
+            let payload = PayloadRef {
+                index: 10_000_000,
+                offset: 300 * event as u32,
+                len: 250,
+            };
+            row.push(payload, [1; 4], decisions(event));
+        }
+        assert_eq!(row.violation(), None);
+        row.encode().len()
+    }
+
+    #[test]
+    fn decisions_take_a_few_bytes() {
+        let none = |_| Decisions::default();
+        let beside = |events, subscriptions| {
+            bytes(events, |event| decisions(subscriptions, event)) - bytes(events, none)
+        };
+        // The numbers in docs/internals/storage.md.
+        let found = [(1, 1), (1, 3), (1, 10), (64, 1), (64, 3)]
+            .map(|(events, count)| beside(events, count));
+        assert_eq!(found, [11, 33, 111, 11, 33]);
+    }
+}

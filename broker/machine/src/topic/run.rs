@@ -1,0 +1,118 @@
+//! Run-length encodes the decisions about the events of one row.
+
+use millrace_model::messaging::decision::{Decisions, EventOutputs};
+use millrace_model::{Revision, SubscriptionId};
+use serde::{Deserialize, Serialize};
+
+/// Consecutive events with equal decisions, whose sequences are also consecutive in every queue and
+/// parked list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Run {
+    pub(super) events: u32,
+    /// The decisions about the first event.
+    first: Decisions,
+}
+
+impl Run {
+    pub(super) fn new(first: Decisions) -> Self {
+        Self { events: 1, first }
+    }
+
+    /// Whether an event with the decisions `next` continues the run.
+    pub(super) fn is_followed_by(&self, next: &Decisions) -> bool {
+        let (first, events) = (&self.first, self.events);
+        let entries = first
+            .entries
+            .iter()
+            .map(|(queue, position)| (*queue, advanced(*position, events)));
+        let parked = first
+            .parked
+            .iter()
+            .map(|position| advanced(*position, events));
+        first.revision == next.revision
+            && first.made == next.made
+            && entries.eq(next.entries.iter().copied())
+            && parked.eq(next.parked.iter().copied())
+    }
+
+    /// Returns the decisions about the event at `position` in the run.
+    pub(super) fn at(&self, position: u32) -> Decisions {
+        let mut decisions = self.first.clone();
+        let entries = decisions.entries.iter_mut().map(|(_, entry)| entry);
+        for sequence in entries.chain(&mut decisions.parked) {
+            *sequence = advanced(*sequence, position);
+        }
+        decisions
+    }
+
+    /// Returns a subscription's output for the event at `position` in the run, if it matched.
+    pub(super) fn made_by(
+        &self,
+        position: u32,
+        subscription: SubscriptionId,
+    ) -> Option<EventOutputs> {
+        let mut made = self.first.made_by(subscription)?;
+        let entries = made.entries.iter_mut().map(|(_, entry)| entry);
+        for sequence in entries.chain(&mut made.parked) {
+            *sequence = advanced(*sequence, position);
+        }
+        Some(made)
+    }
+
+    /// Returns the catalog revision at which the events were accepted.
+    pub(super) fn revision(&self) -> Revision {
+        self.first.revision
+    }
+
+    /// Counts the decisions, deliveries and parks, to estimate the size of a row.
+    pub(super) fn items(&self) -> usize {
+        let Decisions {
+            made,
+            entries,
+            parked,
+            ..
+        } = &self.first;
+        1 + made.len() + entries.len() + parked.len()
+    }
+
+    /// Returns the invariant that the run violates, if any.
+    pub(super) fn violation(&self) -> Option<&'static str> {
+        self.first.violation()
+    }
+}
+
+/// Adds `events` to a sequence. The sequence 0 stands for an entry in another group, and stays 0.
+fn advanced(sequence: u64, events: u32) -> u64 {
+    match sequence {
+        0 => 0,
+        known => known + u64::from(events),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::QueueId;
+
+    use super::*;
+
+    fn decisions(entries: &[u64], parked: &[u64]) -> Decisions {
+        let entries = entries.iter().map(|sequence| (QueueId(1), *sequence));
+        Decisions {
+            entries: entries.collect(),
+            parked: parked.to_vec(),
+            ..Decisions::default()
+        }
+    }
+
+    #[test]
+    fn a_run_continues_while_all_sequences_are_consecutive() {
+        let mut run = Run::new(decisions(&[7, 0], &[3]));
+        assert!(!run.is_followed_by(&decisions(&[7, 0], &[3])));
+        assert!(!run.is_followed_by(&decisions(&[8, 0], &[])));
+        assert!(run.is_followed_by(&decisions(&[8, 0], &[4])));
+        run.events = 3;
+        assert!(!run.is_followed_by(&decisions(&[8, 0], &[4])));
+        assert!(run.is_followed_by(&decisions(&[10, 0], &[6])));
+        assert_eq!(run.at(2), decisions(&[9, 0], &[5]));
+    }
+}
