@@ -8,6 +8,7 @@ use crate::queue::{AckedEntry, Entry};
 use crate::storage::keys::{self, row_kinds};
 use crate::topic::EventRow;
 
+/// Calls `$each` with the payloads of `$value`, a row of the given type.
 macro_rules! visit {
     (NoPayload, $value:ident, $each:ident) => {
         ()
@@ -20,6 +21,7 @@ macro_rules! visit {
     };
 }
 
+/// Defines [`references`], with one match arm for each kind in the table of `row_kinds!`.
 macro_rules! define {
     ($($section:ident {
         $($(#[$doc:meta])* $kind:ident = $tag:literal, $row:ident $(, $moves:ident)?;)*

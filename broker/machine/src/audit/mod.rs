@@ -2,6 +2,8 @@
 //!
 //! Each part has its own `audit`. This folder calls them, and checks the invariants that span
 //! several parts. It changes nothing, and may read every other folder.
+//!
+//! The rows of a deleted or purged owner are *dead*, and remain until ticks *sweep* (delete) them.
 
 mod moves;
 
@@ -28,6 +30,7 @@ impl Machine<dyn Tables> {
         if GroupState::open(&self.tables)? != self.state {
             violations.push("the row of the group is out of sync with memory".to_owned());
         }
+        // Only deliveries from other groups can arrive out of the order of acceptance.
         let is_ordered = self.inboxes.is_empty();
         for (id, queue) in self.queues.iter() {
             let dead = self.sweeps.dead(keys::ENTRY, id.0);
@@ -85,24 +88,25 @@ impl Machine<dyn Tables> {
 
     /// Checks that the queues in memory match the configuration rows.
     fn audit_settings(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
-        let mut rows = BTreeSet::new();
+        let mut configured_ids = BTreeSet::new();
         each_tagged(&self.tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             let rules = Rules::new(&Settings::decode(value)?, self.conditions());
-            rows.insert(id);
+            configured_ids.insert(id);
             if self.moves.is_elsewhere(id) {
                 return Ok(());
             }
-            if self
-                .queues
-                .get(id)
-                .is_none_or(|queue| *queue.rules() != rules)
-            {
+            let queue = self.queues.get(id);
+            if queue.is_none_or(|queue| *queue.rules() != rules) {
                 violations.push(format!("queue {id} is not configured as its row says"));
             }
             Ok(())
         })?;
-        if self.queues.iter().any(|(id, _)| !rows.contains(&id)) {
+        if self
+            .queues
+            .iter()
+            .any(|(id, _)| !configured_ids.contains(&id))
+        {
             violations.push("a queue has no row of its configuration".to_owned());
         }
         Ok(())
@@ -114,50 +118,61 @@ impl Machine<dyn Tables> {
         for (id, cursor, last) in self.cursors() {
             let (topic, next) = (cursor.topic, cursor.next);
             let range = self.topics.first(topic)..=last + 1;
-            let needs = self.topics.row_start(&self.tables, topic, next)?;
-            if !range.contains(&next) || needs != cursor.needs {
-                violations.push(format!("subscription {id} is at {cursor:?} of {range:?}"));
+            let row_start = self.topics.row_start(&self.tables, topic, next)?;
+            if !range.contains(&next) || row_start != cursor.needs {
+                violations.push(format!(
+                    "subscription {id} has a bad {cursor:?} for {range:?}"
+                ));
             }
         }
-        let needs = self.cursors.iter();
-        let needs = needs.map(|(id, cursor)| ((cursor.topic, id), cursor.needs));
-        if needs.collect::<BTreeMap<_, _>>() != self.topics.pins() {
-            violations.push("topics keep other events than subscriptions need".to_owned());
+        let cursors = self.cursors.iter();
+        let expected_pins = cursors.map(|(id, cursor)| ((cursor.topic, id), cursor.needs));
+        if expected_pins.collect::<BTreeMap<_, _>>() != self.topics.pins() {
+            violations.push("the pins of topics differ from the cursors".to_owned());
         }
         self.audit_states(violations)
     }
 
-    /// Checks that each plugin state has the size that its owner records, and that each space
+    /// Checks that each plugin state has the size that its owner records, and that each state
     /// without an owner is being swept.
     fn audit_states(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
-        let mut sizes = values::sizes(&self.tables)?;
-        let expiring: u64 = sizes.values().map(|(_, expiring)| expiring).sum();
-        sizes.retain(|space, _| self.sweeps.dead(keys::VALUE, *space).is_none());
-        let states = self.cursors.iter().flat_map(|(_, cursor)| {
-            let next = cursor.migration.as_ref().map(|it| it.size);
-            [cursor.state].into_iter().chain(next)
-        });
-        let states = states.chain(self.timers.iter().map(|(_, it)| it.size));
-        let imports = self.state_imports.iter();
-        let states = states.chain(imports.flat_map(|(_, it)| [it.values, it.timers]));
-        let mut owners = self.timers.iter().map(|(id, _)| id);
-        if let Some(id) = owners.find(|id| self.cursors.get(*id).is_none()) {
+        let mut stored_sizes = BTreeMap::new();
+        let mut expiring_values = 0;
+        for (space, (size, expiring)) in values::sizes(&self.tables)? {
+            expiring_values += expiring;
+            if self.sweeps.dead(keys::VALUE, space).is_none() {
+                stored_sizes.insert(space, size);
+            }
+        }
+        let mut sizes = Vec::new();
+        for (_, cursor) in self.cursors.iter() {
+            sizes.push(cursor.state);
+            sizes.extend(cursor.migration.as_ref().map(|it| it.size));
+        }
+        sizes.extend(self.timers.iter().map(|(_, timers)| timers.size));
+        let mut timer_owners = self.timers.iter().map(|(id, _)| id);
+        if let Some(id) = timer_owners.find(|id| self.cursors.get(*id).is_none()) {
             violations.push(format!("subscription {id} has timers, but no cursor"));
         }
-        let states = states.filter(|state| state.keys > 0);
-        let recorded: BTreeMap<_, _> = states.map(|state| (state.space, state)).collect();
-        if !recorded.values().eq(sizes.values().map(|(size, _)| size)) {
+        for (_, import) in self.state_imports.iter() {
+            sizes.extend([import.values, import.timers]);
+        }
+        sizes.retain(|size| size.keys > 0);
+        let recorded_sizes: BTreeMap<_, _> = sizes.iter().map(|it| (it.space, *it)).collect();
+        if recorded_sizes != stored_sizes {
             violations.push(format!(
-                "plugin states have {sizes:?}, but record {recorded:?}"
+                "plugin states have {stored_sizes:?}, but their owners record {recorded_sizes:?}"
             ));
         }
-        let mut found = 0;
+        let mut index_rows = 0;
         each_tagged(&self.tables, keys::VALUE_EXPIRES, |_, _| {
-            found += 1;
+            index_rows += 1;
             Ok(())
         })?;
-        if found != expiring {
-            violations.push(format!("{expiring} values expire, and {found} rows say so"));
+        if index_rows != expiring_values {
+            violations.push(format!(
+                "{index_rows} of {expiring_values} expiries are indexed"
+            ));
         }
         Ok(())
     }
@@ -165,15 +180,16 @@ impl Machine<dyn Tables> {
     /// Checks that each entry, index row, retained event and parked event has a live owner or is
     /// being swept.
     fn audit_owners(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
+        let is_dead = |tag, id, sequence| {
+            let dead_range = self.sweeps.dead(tag, id);
+            dead_range.is_some_and(|range| range.contains(&sequence))
+        };
         for tag in [keys::ENTRY, keys::DELAY, keys::LATE, keys::EXPIRES] {
             each_tagged(&self.tables, tag, |key, _| {
-                let row = keys::number(key).zip(keys::sequence(key));
-                let (id, sequence) = row.ok_or_else(|| damaged("an entry"))?;
-                let dead = self.sweeps.dead(keys::ENTRY, id);
-                let dead = dead.is_some_and(|dead| dead.contains(&sequence));
-                let id = QueueId(id);
-                let is_local = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
-                if !dead && !is_local {
+                let (id, sequence) = owner_and_sequence(key, "an entry")?;
+                let queue = QueueId(id);
+                let exists = self.queues.get(queue).is_some() || self.moves.frozen(queue).is_some();
+                if !exists && !is_dead(keys::ENTRY, id, sequence) {
                     violations.push(format!("entry {sequence} belongs to no queue"));
                 }
                 Ok(())
@@ -190,26 +206,27 @@ impl Machine<dyn Tables> {
             Ok(())
         })?;
         each_tagged(&self.tables, keys::RETAINED, |key, _| {
-            let row = keys::number(key).zip(keys::sequence(key));
-            let (id, sequence) = row.ok_or_else(|| damaged("events of a topic"))?;
-            let dead = self.sweeps.dead(keys::RETAINED, id);
-            let is_dead = dead.is_some_and(|dead| dead.contains(&sequence));
-            if !is_dead && !self.topics.retains(TopicId(id), sequence) {
-                violations.push(format!("event {sequence} is kept by no topic"));
+            let (id, sequence) = owner_and_sequence(key, "events of a topic")?;
+            if !is_dead(keys::RETAINED, id, sequence) && !self.topics.retains(TopicId(id), sequence)
+            {
+                violations.push(format!("event {sequence} belongs to no topic"));
             }
             Ok(())
         })?;
         each_tagged(&self.tables, keys::PARKED, |key, _| {
-            let row = keys::number(key).zip(keys::sequence(key));
-            let (id, sequence) = row.ok_or_else(|| damaged("a parked event"))?;
-            let live = self.parked.extent(SubscriptionId(id));
-            let dead = self.sweeps.dead(keys::PARKED, id);
-            let extents = [live, dead];
-            let mut extents = extents.iter().flatten();
-            if !extents.any(|extent| extent.contains(&sequence)) {
+            let (id, sequence) = owner_and_sequence(key, "a parked event")?;
+            let list = self.parked.extent(SubscriptionId(id));
+            let is_listed = list.is_some_and(|range| range.contains(&sequence));
+            if !is_listed && !is_dead(keys::PARKED, id, sequence) {
                 violations.push(format!("parked event {sequence} belongs to no list"));
             }
             Ok(())
         })
     }
+}
+
+/// Reads the owner's id and the sequence from a key. `what` names the row in errors.
+fn owner_and_sequence(key: &[u8], what: &str) -> Result<(u32, u64), Fault> {
+    let parts = keys::number(key).zip(keys::sequence(key));
+    parts.ok_or_else(|| damaged(what))
 }

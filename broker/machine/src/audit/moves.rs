@@ -1,10 +1,13 @@
-//! Audits the moves of queues and topics.
+//! Audits the moves of queues and topics between groups.
+//!
+//! In its source, a moving queue is *departed*, and *frozen* until its rows are copied. In its
+//! target, it is *awaited* until the copy begins, and then *incoming*.
 
 use millrace_model::base::row;
-use millrace_model::{Fault, Tables};
+use millrace_model::{Fault, QueueId, Tables};
 
 use crate::Machine;
-use crate::moves::queue::{AwaitedQueue, DepartedRow, Moves};
+use crate::moves::queue::{DepartedRow, Moves};
 use crate::moves::topic::TopicMoves;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
@@ -13,26 +16,20 @@ impl Machine<dyn Tables> {
     /// Checks that the moves in memory match their rows, and that no queue is both local and
     /// moving.
     pub(crate) fn audit_moves(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
-        let rows = Moves::open(&self.tables)?;
-        let notes = |moves: &Moves| -> Vec<(_, DepartedRow)> {
+        let (moves, stored) = (&self.moves, Moves::open(&self.tables)?);
+        let departed_rows = |moves: &Moves| -> Vec<(QueueId, DepartedRow)> {
             let departed = moves.departed().iter();
-            departed
-                .map(|(id, departed)| (*id, departed.record.clone()))
-                .collect()
+            departed.map(|(id, it)| (*id, it.record.clone())).collect()
         };
-        let awaited = |moves: &Moves| -> Vec<(_, AwaitedQueue)> {
-            let awaited = moves.awaited().iter();
-            awaited.map(|(id, it)| (*id, it.clone())).collect()
-        };
-        if notes(&rows) != notes(&self.moves) || awaited(&rows) != awaited(&self.moves) {
-            let moves = &self.moves;
-            violations.push(format!("moves are {moves:?}, their rows {rows:?}"));
+        if departed_rows(&stored) != departed_rows(moves) || stored.awaited() != moves.awaited() {
+            violations.push(format!("moves are {moves:?}, but their rows {stored:?}"));
         }
         for (id, departed) in self.moves.departed() {
-            let is_awaited = self.moves.awaited().contains_key(id) && departed.frozen.is_some();
-            let is_local = self.queues.get(*id).is_some() || is_awaited;
+            // A queue may be awaited back, but not while its old copy is still frozen here.
+            let returns_early = moves.awaited().contains_key(id) && departed.frozen.is_some();
+            let is_local = self.queues.get(*id).is_some() || returns_early;
             if is_local || departed.record.to == self.group {
-                violations.push(format!("queue {id} is away and here"));
+                violations.push(format!("queue {id} has departed, but is in this group"));
             }
             if let Some(frozen) = &departed.frozen {
                 let dead = self.sweeps.dead(keys::ENTRY, id.0);
@@ -41,9 +38,12 @@ impl Machine<dyn Tables> {
         }
         for (id, awaited) in self.moves.awaited() {
             let is_local = self.queues.get(*id).is_some();
-            let has_row = self.tables.get(&keys::numbered(keys::QUEUE, id.0))?;
-            if is_local || has_row.is_some() || awaited.from == self.group {
-                violations.push(format!("queue {id} is awaited and here"));
+            let has_row = self
+                .tables
+                .get(&keys::numbered(keys::QUEUE, id.0))?
+                .is_some();
+            if is_local || has_row || awaited.from == self.group {
+                violations.push(format!("queue {id} is awaited, but is in this group"));
             }
         }
         if TopicMoves::open(&self.tables)? != self.topic_moves {
@@ -56,9 +56,9 @@ impl Machine<dyn Tables> {
     fn audit_incoming(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let mut rows = 0;
         each_tagged(&self.tables, keys::INCOMING, |key, value| {
-            let id = keys::number(key).ok_or_else(|| damaged("a queue that comes"))?;
-            let queue = self.queues.get(millrace_model::QueueId(id));
-            let incoming = row::decode("a queue that comes", value)?;
+            let id = keys::number(key).ok_or_else(|| damaged("an incoming queue"))?;
+            let queue = self.queues.get(QueueId(id));
+            let incoming = row::decode("an incoming queue", value)?;
             rows += 1;
             if queue.is_none_or(|queue| queue.incoming() != Some(&incoming)) {
                 violations.push(format!("incoming queue {id} differs from its row"));

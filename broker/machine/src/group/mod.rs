@@ -29,7 +29,7 @@ pub(crate) struct GroupState {
     pub(crate) subscription: u32,
     /// Where scans of the expiry index start, to skip tombstones.
     pub(crate) deduplication_from: Timestamp,
-    /// The number of the last former subscription.
+    /// The last number given to a stored earlier version of a subscription.
     pub(crate) former: u64,
     /// The sequence of the last audit record.
     pub(crate) audit_sequence: u64,

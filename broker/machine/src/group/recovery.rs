@@ -1,4 +1,4 @@
-//! Stores a group's [`Recovery`] state: its last restore, and the hold.
+//! Stores a group's [`Recovery`] state: its last restore, and the *hold* that stops all expiry.
 
 use millrace_model::admin::recovery::Recovery;
 use millrace_model::base::row;
@@ -27,12 +27,12 @@ pub fn mark_restored(
     at: Timestamp,
     had_several_nodes: bool,
 ) -> Result<(), Fault> {
-    let before = open(tables)?;
+    let previous = open(tables)?;
     let recovery = Recovery {
         restored_at: Some(at),
         backup_at,
-        was_replicated: before.was_replicated || had_several_nodes,
-        ..before
+        was_replicated: previous.was_replicated || had_several_nodes,
+        ..previous
     };
     write(tables, recovery);
     Ok(())

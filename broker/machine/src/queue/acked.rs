@@ -8,9 +8,7 @@ use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
-use super::Queue;
-use super::append::Arrival;
-use super::entry::Entry;
+use super::{Arrival, Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
@@ -84,10 +82,11 @@ impl Queue {
         tables: &dyn Tables,
         from: u64,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
-        let (mut entries, mut payloads, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
-        for (sequence, entry) in
-            self.scan_acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)?
-        {
+        let (mut entries, mut payloads) = (Vec::new(), Vec::new());
+        let (mut bytes, mut next) = (0, None);
+        // One extra row shows where the next part starts.
+        let rows = self.scan_acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)?;
+        for (sequence, entry) in rows {
             bytes += entry.payload.len as usize;
             let is_full = entries.len() == limit::CARRY_ROWS_MAX || bytes > limit::CARRY_BYTES_MAX;
             if is_full && !entries.is_empty() {
@@ -135,12 +134,15 @@ impl Queue {
     /// move too, or a move that has filled the disk could never end.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let acked = self.row.acked;
-        let waits = self.awaits_acked() && !self.rules.format.has(Feature::TwoPassMoves);
-        (acked.count > 0 && !waits && !self.rules.is_held)
-            .then(|| acked.oldest.plus_ms(self.rules.rewind_ms))
+        // Older formats postpone the expiry until all acked entries have arrived.
+        let is_postponed = self.awaits_acked() && !self.rules.format.has(Feature::TwoPassMoves);
+        if acked.count == 0 || is_postponed || self.rules.is_held {
+            return None;
+        }
+        Some(acked.oldest.plus_ms(self.rules.rewind_ms))
     }
 
-    /// Drops acked entries that are too old to be rewound, in order.
+    /// Drops acked entries that are too old to be rewound, in order. Returns the budget used.
     pub(super) fn end_acked(
         &mut self,
         tables: &mut dyn Tables,
@@ -156,6 +158,7 @@ impl Queue {
             if entry.enqueued_at.plus_ms(self.rules.rewind_ms) > at {
                 let acked = &mut self.row.acked;
                 (acked.from, acked.oldest) = (sequence, entry.enqueued_at);
+                // Correcting the bound counts as work too.
                 return Ok(work.max(1));
             }
             self.remove_acked(tables, sequence);
@@ -188,11 +191,7 @@ impl Queue {
     fn remove_acked(&mut self, tables: &mut dyn Tables, sequence: u64) {
         tables.remove(&keys::sequenced(keys::ACKED, self.id.0, sequence));
         let acked = &mut self.row.acked;
-        assert!(
-            acked.count > 0,
-            "queue {} counts its acked entries",
-            self.id
-        );
+        assert!(acked.count > 0, "queue {} counts acked entries", self.id);
         acked.count -= 1;
         if acked.count == 0 {
             *acked = AckedRange::default();
@@ -215,8 +214,10 @@ impl Queue {
             0 => Vec::new(),
             _ => self.scan_acked(tables, from, until.max(from), max)?,
         };
-        let last = rows.last().filter(|_| rows.len() == max);
-        let mut next = last.map(|(sequence, _)| (sequence + 1, until));
+        let mut next = match rows.last() {
+            Some((last, _)) if rows.len() == max => Some((last + 1, until)),
+            _ => None,
+        };
         let mut moved = 0;
         for (sequence, entry) in rows {
             if entry.enqueued_at < rewind.since {
@@ -242,7 +243,7 @@ impl Queue {
             moved += 1;
         }
         self.row.was_rewound |= moved > 0;
-        // The first acked entry may have changed: the next tick finds its time.
+        // The first acked entry may have changed. The lowest bound makes the next tick look it up.
         self.row.acked.oldest = Timestamp(0);
         Ok(Rewound { moved, next })
     }
@@ -253,10 +254,8 @@ impl Queue {
         if acked.count == 0 {
             return Ok(None);
         }
-        let found = self
-            .scan_acked(tables, acked.from, u64::MAX, usize::MAX)?
-            .len() as u64;
-        let violation = || format!("it counts {} acked entries and has {found}", acked.count);
-        Ok((found != acked.count).then(violation))
+        let rows = self.scan_acked(tables, acked.from, u64::MAX, usize::MAX)?;
+        let (count, rows) = (acked.count, rows.len() as u64);
+        Ok((rows != count).then(|| format!("{count} acked entries are counted, but {rows} exist")))
     }
 }

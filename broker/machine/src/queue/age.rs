@@ -5,14 +5,24 @@
 
 use millrace_model::{Fault, Feature, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
+use super::{Entry, Queue};
+
+/// The queue's first entry, if it has been ready since it was accepted.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadyHead {
+    pub(super) sequence: u64,
+    since: Timestamp,
+}
 
 impl Queue {
-    /// Returns the end of an entry's last delay or lease. Earlier formats lose it in a move.
+    /// Returns the end of an entry's last delay or lease. Formats before `FailingMessages` lose
+    /// this time in a move, so they never use it.
     pub(crate) fn ready_again_at(&self, entry: &Entry) -> Option<Timestamp> {
-        let is_kept = self.rules.format.has(Feature::FailingMessages);
-        entry.due.filter(|_| is_kept)
+        if self.rules.format.has(Feature::FailingMessages) {
+            entry.due
+        } else {
+            None
+        }
     }
 
     /// Returns when a ready entry became ready.
@@ -38,7 +48,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Examines the first ready entry and, if that is a retry, also the first fresh one.
+    /// Returns when the first ready entry became ready. If that entry is a retry, a later one may
+    /// have waited longer, so the first entry that was never received counts too.
     pub(super) fn first_waiting_since(
         &self,
         tables: &dyn Tables,
@@ -48,40 +59,46 @@ impl Queue {
         if sequences.first().is_some_and(|it| *it < self.row.fresh) {
             sequences.extend(self.ready_from(tables, self.row.fresh, 1)?);
         }
-        self.earliest(tables, sequences)
+        self.min_ready_at(tables, sequences)
     }
 
-    /// Starts from the head, because finding the first ready entry among lanes takes a scan, which
-    /// is too slow for each batch.
+    /// Estimates the same time for a queue with lanes (keys or priorities). Starts from the queue's
+    /// first entry, because finding the first ready one takes a scan, too slow for each batch.
     fn lanes_waiting_since(&mut self, tables: &dyn Tables) -> Result<Option<Timestamp>, Fault> {
         let head = self.row.head;
         if self.may_be_in_transit(head) {
             return Ok(None);
         }
-        let lane = match (self.leases.get(head), self.untouched) {
+        let lane = match (self.leases.get(head), self.ready_head) {
             (Some(entry), _) => entry.lane,
-            (None, Some((known, since))) if known == head => return Ok(Some(since)),
+            (None, Some(cached)) if cached.sequence == head => return Ok(Some(cached.since)),
             (None, _) => {
                 let entry = self.read(tables, head)?;
                 if entry.due.is_none() {
-                    self.untouched = Some((head, entry.enqueued_at));
-                    return Ok(Some(entry.enqueued_at));
+                    let (sequence, since) = (head, entry.enqueued_at);
+                    self.ready_head = Some(ReadyHead { sequence, since });
+                    return Ok(Some(since));
                 }
                 entry.lane
             }
         };
         let lane = lane.expect("each entry of the queue has a lane");
-        self.earliest(tables, self.longest_waiting(tables, lane)?)
+        self.min_ready_at(tables, self.longest_waiting(tables, lane)?)
     }
 
-    fn earliest(&self, tables: &dyn Tables, ready: Vec<u64>) -> Result<Option<Timestamp>, Fault> {
+    fn min_ready_at(
+        &self,
+        tables: &dyn Tables,
+        ready: Vec<u64>,
+    ) -> Result<Option<Timestamp>, Fault> {
         let mut earliest = None;
         for sequence in ready {
             let entry = match self.window.front().filter(|it| it.sequence == sequence) {
                 Some(fresh) => fresh.clone().into(),
                 None => self.read(tables, sequence)?,
             };
-            earliest = earliest.into_iter().chain([self.ready_at(&entry)]).min();
+            let ready_at = self.ready_at(&entry);
+            earliest = Some(earliest.map_or(ready_at, |it| ready_at.min(it)));
         }
         Ok(earliest)
     }

@@ -2,10 +2,9 @@
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Fault, Lane, Marks, PayloadRef, Tables, Timestamp};
+use millrace_model::{Fault, Marks, PayloadRef, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
+use super::{Entry, Queue};
 use crate::storage::keys;
 
 /// An event that is about to be appended to a queue.
@@ -23,8 +22,8 @@ pub(crate) struct Arrival {
     pub(crate) marks: Marks,
     /// Selects the total that counts the entry.
     pub(crate) entrance: Entrance,
-    /// Whether a repair redelivers the event. A repair drops no other entry, and ignores an expiry
-    /// time that has passed.
+    /// Whether an operator's repair, such as a rewind, redelivers the event. A repair drops no
+    /// other entry, and ignores an expiry time that has passed.
     pub(crate) is_repair: bool,
 }
 
@@ -41,6 +40,7 @@ impl Queue {
             self.drop_to_fit(tables, at, u64::from(arrival.payload.len))?;
         }
         if self.rules.transactions.is_some() {
+            // After a restore, the sequences of transactions that were lost must not be reused.
             self.skip_to(self.rules.first_transaction);
         }
         let sequence = self.row.tail;
@@ -50,11 +50,14 @@ impl Queue {
         let stamp = self.stamp(at, &arrival);
         let mut entry = Entry::new(arrival.payload, enqueued_at, arrival.letter);
         entry.stamp = stamp;
-        entry.lane = self.lane(arrival.marks.lane);
+        if self.rules.kind.has_lanes() {
+            entry.lane = Some(arrival.marks.lane.unwrap_or_default());
+        }
         let due = enqueued_at.plus_ms(delay_ms);
-        let ttl_ends = self.rules.ttl_ms.map(|ms| due.max(at).plus_ms(ms));
-        let counts = |expiry: &Timestamp| !arrival.is_repair || *expiry > at;
-        entry.expires_at = arrival.marks.expires_at.filter(counts).or(ttl_ends);
+        entry.expires_at = match arrival.marks.expires_at {
+            Some(expiry) if !arrival.is_repair || expiry > at => Some(expiry),
+            _ => self.rules.ttl_ms.map(|ms| due.max(at).plus_ms(ms)),
+        };
         if due > at {
             self.delay(tables, sequence, &mut entry, due);
         }
@@ -63,9 +66,9 @@ impl Queue {
         self.list_expiry(tables, sequence, &entry);
         match entry.lane {
             Some(lane) if due <= at => self.wait_in_lane(tables, lane, sequence)?,
-            // The window reads entries behind a gap once the gap has closed.
+            // While a move brings earlier entries, the window (a cache) must not skip them.
             None if !self.is_behind_gap(sequence) => {
-                self.window.appended(sequence, &entry, due <= at);
+                self.window.note_appended(sequence, &entry, due <= at);
             }
             _ => {}
         }
@@ -75,14 +78,6 @@ impl Queue {
         self.row.totals.enter(arrival.entrance, entry.bytes());
         assert!(self.row.oldest <= at, "time does not go back");
         Ok(sequence)
-    }
-
-    /// Returns the lane of a new entry, if the queue has lanes.
-    fn lane(&self, requested: Option<Lane>) -> Option<Lane> {
-        self.rules
-            .kind
-            .has_lanes()
-            .then(|| requested.unwrap_or_default())
     }
 
     /// Adds an entry to the delays. The caller must write the entry's row.

@@ -1,4 +1,7 @@
-//! Checks the invariants of a queue.
+//! Checks a queue's memory against its rows, for the invariants that [`Queue`] lists.
+//!
+//! The *window* caches the next *fresh* entries, which were never received. `returned` has the
+//! other ready entries that the window has passed.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -6,22 +9,22 @@ use std::ops::Range;
 use millrace_model::base::row as codec;
 use millrace_model::{Fault, Tables, Timestamp, limit};
 
-use super::entry::Entry;
-use super::row::QueueRow;
 use super::time_index::TimeKey;
-use super::{END, Incoming, Queue, lanes};
+use super::{END, Entry, Incoming, Queue, QueueRow, lanes};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
 /// The results of a scan of all rows of a queue.
 #[derive(Default)]
 struct ScanResult {
+    /// Whether acceptance times must never decrease from one entry to the next.
     is_ordered: bool,
     entries: u64,
     bytes: u64,
     leased: u64,
-    oldest: Option<Timestamp>,
-    latest: Timestamp,
+    first_accepted_at: Option<Timestamp>,
+    last_accepted_at: Timestamp,
+    /// The rows of the three time indexes.
     delays: BTreeSet<TimeKey>,
     late: BTreeSet<TimeKey>,
     expiring: BTreeSet<TimeKey>,
@@ -30,111 +33,86 @@ struct ScanResult {
 }
 
 impl ScanResult {
-    fn report(&mut self, violation: &str) {
-        self.violations.push(violation.to_owned());
+    fn check(&mut self, holds: bool, violation: &str) {
+        if !holds {
+            self.violations.push(violation.to_owned());
+        }
     }
 }
 
 impl Queue {
-    /// Compares memory with the rows, and returns the violations. `dead` are the sequences being
-    /// swept. `is_ordered` means that no entry came from another group, so times must not decrease.
+    /// Compares memory with the rows, and returns the violations. `dead` are purged sequences
+    /// whose rows remain. `is_ordered` means that no entry came from another group.
     pub(crate) fn audit(
         &self,
         tables: &dyn Tables,
         dead: Option<&Range<u64>>,
         is_ordered: bool,
     ) -> Result<Vec<String>, Fault> {
-        let mut found = ScanResult {
+        let mut scan = ScanResult {
             is_ordered: is_ordered && !self.row.was_rewound,
             ..ScanResult::default()
         };
-        self.audit_row(tables, &mut found)?;
-        self.audit_indexes(tables, &mut found)?;
+        self.audit_row(tables, &mut scan)?;
+        self.audit_indexes(tables, &mut scan)?;
         let (from, until) = (keys::entry(self.id, 0), keys::entry(self.id, u64::MAX));
         each_row(tables, &from, &until, |key, value| {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             if sequence >= self.row.head {
-                self.audit_entry(sequence, &Entry::decode(value)?, &mut found);
+                self.audit_entry(sequence, &Entry::decode(value)?, &mut scan);
             } else if !dead.is_some_and(|dead| dead.contains(&sequence)) {
-                found
-                    .violations
-                    .push(format!("entry {sequence} is below the head"));
+                let violation = format!("entry {sequence} is below the head");
+                scan.violations.push(violation);
             }
             Ok(())
         })?;
-        self.audit_counts(&mut found);
-        found.violations.extend(self.audit_acked(tables)?);
-        let lanes = self.audit_lanes(tables, &found.lanes)?;
-        found.violations.extend(lanes);
+        self.audit_counts(&mut scan);
+        scan.violations.extend(self.audit_acked(tables)?);
+        let lanes = self.audit_lanes(tables, &scan.lanes)?;
+        scan.violations.extend(lanes);
         let name = &self.rules.name;
-        let named = found.violations.into_iter();
-        Ok(named.map(|text| format!("queue {name}: {text}")).collect())
+        let with_name = |violation| format!("queue {name}: {violation}");
+        Ok(scan.violations.into_iter().map(with_name).collect())
     }
 
-    fn audit_row(&self, tables: &dyn Tables, found: &mut ScanResult) -> Result<(), Fault> {
+    fn audit_row(&self, tables: &dyn Tables, scan: &mut ScanResult) -> Result<(), Fault> {
         let value = tables.get(&keys::numbered(keys::QUEUE, self.id.0))?;
         let row: QueueRow = codec::decode("a queue", &value.ok_or_else(|| damaged("a queue"))?)?;
-        let lowest = self.lowest_received();
-        let checks = [
-            (row == self.row, "the row is out of sync with memory"),
-            (row.head <= row.fresh, "the head is past the fresh entries"),
-            (
-                row.fresh <= row.tail,
-                "the fresh entries begin past the tail",
-            ),
-            (row.head == lowest, "the head is not at the lowest entry"),
-            (
-                self.window.covered() <= row.tail,
-                "the window covers more than there is",
-            ),
-            (
-                self.window.covered() >= row.fresh,
-                "the window covers less than was received",
-            ),
-            (self.leases.is_consistent(), "the lists of leases differ"),
-            (
-                self.leased() <= limit::QUEUE_LEASED_MAX,
-                "more is leased than may be",
-            ),
-            (!self.touched, "it is touched between two batches"),
-            (
-                self.gap().is_none()
-                    || self.window.covered() <= self.receivable_end().max(row.fresh),
-                "the window covers entries in transit",
-            ),
-            (
-                self.incoming()
-                    .is_none_or(|incoming| incoming.is_consistent(row.tail)),
-                "its incoming state is inconsistent",
-            ),
-        ];
-        let wrong = checks.iter().filter(|(holds, _)| !holds);
-        found
-            .violations
-            .extend(wrong.map(|(_, text)| (*text).to_owned()));
+        let covered = self.window.covered();
+        scan.check(row == self.row, "the row is out of sync with memory");
+        scan.check(row.head <= row.fresh, "head > fresh");
+        scan.check(row.fresh <= row.tail, "fresh > tail");
+        let lowest = self.lowest_sequence();
+        scan.check(row.head == lowest, "the head is not at the lowest entry");
+        scan.check(covered <= row.tail, "the window ends after the tail");
+        scan.check(covered >= row.fresh, "the window ends before fresh");
+        scan.check(self.leases.is_consistent(), "the lease indexes differ");
+        scan.check(self.leased() <= limit::QUEUE_LEASED_MAX, "too many leases");
+        scan.check(!self.is_touched, "marked as changed between two batches");
+        if self.gap().is_some() {
+            let covered_max = self.receivable_end().max(row.fresh);
+            scan.check(covered <= covered_max, "the window skips moving entries");
+        }
+        if let Some(incoming) = self.incoming() {
+            scan.check(incoming.is_consistent(row.tail), "inconsistent move state");
+        }
         Ok(())
     }
 
-    fn audit_indexes(&self, tables: &dyn Tables, found: &mut ScanResult) -> Result<(), Fault> {
-        found.delays = self.rows_by_time(tables, keys::DELAY)?;
-        if found
-            .delays
-            .first()
-            .is_some_and(|(due, _)| *due < self.row.delayed_from)
-        {
-            found.report("a delay ends before the cursor of delays");
+    fn audit_indexes(&self, tables: &dyn Tables, scan: &mut ScanResult) -> Result<(), Fault> {
+        scan.delays = self.rows_by_time(tables, keys::DELAY)?;
+        if let Some(&(first_due, _)) = scan.delays.first() {
+            let is_in_range = first_due >= self.row.delayed_from;
+            scan.check(is_in_range, "a delay ends before `delayed_from`");
         }
-        if !self.delays.is_consistent(&found.delays) {
-            found.report("the rows of delays are out of sync with memory");
-        }
-        found.late = self.rows_by_time(tables, keys::LATE)?;
-        if !self.late.is_consistent(&found.late) {
-            found.report("the rows of late entries are out of sync with memory");
-        }
-        found.expiring = self.rows_by_time(tables, keys::EXPIRES)?;
-        if !self.expiring.is_consistent(&found.expiring) {
-            found.report("the rows of entries that expire are out of sync with memory");
-        }
+        let delays_match = self.delays.is_consistent(&scan.delays);
+        scan.check(delays_match, "the delays differ from their rows");
+        scan.late = self.rows_by_time(tables, keys::LATE)?;
+        let late_arrivals_match = self.late.is_consistent(&scan.late);
+        scan.check(late_arrivals_match, "late arrivals differ from their rows");
+        scan.expiring = self.rows_by_time(tables, keys::EXPIRES)?;
+        let expiries_match = self.expiring.is_consistent(&scan.expiring);
+        scan.check(expiries_match, "the expiries differ from their rows");
         Ok(())
     }
 
@@ -153,106 +131,88 @@ impl Queue {
         Ok(rows)
     }
 
-    fn audit_entry(&self, sequence: u64, entry: &Entry, found: &mut ScanResult) {
-        let leased = self.leases.get(sequence);
-        let delayed = self.delays.contains(sequence);
-        let is_delayed = |due| found.delays.contains(&(due, sequence));
-        let returned = self.returned.contains(&sequence);
-        let is_cached = self.window.holds(sequence);
-        let lists = [leased.is_some(), delayed, returned, is_cached];
-        let states = lists.iter().filter(|is_listed| **is_listed).count();
-        let covered = sequence < self.window.covered();
-        let checks = [
-            (states <= 1, "is in two states"),
-            (states == 1 || !covered, "is in no state"),
-            (
-                covered || (!returned && !is_cached),
-                "is ready in memory past the window",
-            ),
-            (sequence < self.row.tail, "is past the tail"),
-            (
-                !self.may_be_in_transit(sequence)
-                    || self.gap().is_some_and(Incoming::has_two_passes),
-                "has come before its turn",
-            ),
-            (
-                leased.is_none_or(|leased| leased == entry),
-                "is leased in another way",
-            ),
-            (
-                leased.is_some() == entry.lease.is_some(),
-                "has a lease that is not listed",
-            ),
-            (
-                entry.due.is_some_and(is_delayed) == delayed,
-                "is delayed in another way",
-            ),
-            (
-                found.late.contains(&(entry.enqueued_at, sequence)) == entry.is_late,
-                "came late, and is not listed so",
-            ),
-            (
-                entry.expires_at.is_none_or(|at| {
-                    found.expiring.contains(&(at, sequence)) == entry.expiry().is_some()
-                }),
-                "expires, and is not listed so",
-            ),
-            (
-                !found.is_ordered || entry.enqueued_at >= found.latest,
-                "is older than the one before",
-            ),
-            (
-                (entry.receive_count == 0) == entry.first_received_at.is_none(),
-                "has a receive count that contradicts its first receive",
-            ),
-            (
-                sequence < self.row.fresh || entry.receive_count == 0 || entry.lane.is_some(),
-                "was received but is among the fresh",
-            ),
-            (
-                entry.lane.is_some() == self.rules.kind.has_lanes(),
-                "has a lane that contradicts the queue's kind",
-            ),
-        ];
-        let wrong = checks.iter().filter(|(holds, _)| !holds);
-        let wrong = wrong.map(|(_, text)| format!("entry {sequence} {text}"));
-        found.violations.extend(wrong);
-        if entry.lane.is_some() {
-            found
-                .lanes
-                .add(sequence, entry, delayed, self.rules.is_fifo());
+    /// Checks one entry against memory and the indexes, and adds it to the totals in `scan`.
+    fn audit_entry(&self, sequence: u64, entry: &Entry, scan: &mut ScanResult) {
+        let mut check = |holds: bool, violation: &str| {
+            if !holds {
+                scan.violations
+                    .push(format!("entry {sequence} {violation}"));
+            }
+        };
+        let leased_entry = self.leases.get(sequence);
+        let is_leased = leased_entry.is_some();
+        let is_delayed = self.delays.contains(sequence);
+        let is_returned = self.returned.contains(&sequence);
+        let is_in_window = self.window.holds(sequence);
+        let states = [is_leased, is_delayed, is_returned, is_in_window];
+        let state_count = states.iter().filter(|is_in_state| **is_in_state).count();
+        check(state_count <= 1, "is in two states");
+        if sequence < self.window.covered() {
+            check(state_count == 1, "is not in exactly one state");
+        } else {
+            check(!is_returned && !is_in_window, "is cached past the window");
         }
-        found.entries += 1;
-        found.bytes += entry.bytes();
-        found.leased += u64::from(leased.is_some());
-        found.oldest.get_or_insert(entry.enqueued_at);
-        found.latest = entry.enqueued_at;
+        check(sequence < self.row.tail, "is past the tail");
+        if self.may_be_in_transit(sequence) {
+            let may_come_early = self.gap().is_some_and(Incoming::has_two_passes);
+            check(may_come_early, "arrived out of order in a move");
+        }
+        if let Some(leased_entry) = leased_entry {
+            check(leased_entry == entry, "differs from its copy in memory");
+        }
+        check(is_leased == entry.lease.is_some(), "has a wrong lease");
+
+        let has_row = |index: &BTreeSet<TimeKey>, at| index.contains(&(at, sequence));
+        let has_delay_row = entry.due.is_some_and(|due| has_row(&scan.delays, due));
+        check(has_delay_row == is_delayed, "contradicts the delay index");
+        let has_late_row = has_row(&scan.late, entry.enqueued_at);
+        check(has_late_row == entry.is_late, "contradicts the late index");
+        if let Some(expires_at) = entry.expires_at {
+            let is_indexed = has_row(&scan.expiring, expires_at);
+            let needs_index = entry.expiry().is_some();
+            check(is_indexed == needs_index, "contradicts the expiry index");
+        }
+        if scan.is_ordered {
+            let is_in_order = entry.enqueued_at >= scan.last_accepted_at;
+            check(is_in_order, "is older than the previous entry");
+        }
+
+        let was_received = entry.receive_count > 0;
+        let has_receive_time = entry.first_received_at.is_some();
+        check(was_received == has_receive_time, "has a wrong receive time");
+        let has_lane = entry.lane.is_some();
+        if was_received && !has_lane {
+            check(
+                sequence < self.row.fresh,
+                "was received but counts as fresh",
+            );
+        }
+        check(has_lane == self.rules.kind.has_lanes(), "has a wrong lane");
+
+        if has_lane {
+            scan.lanes.add(self, sequence, entry);
+        }
+        scan.entries += 1;
+        scan.bytes += entry.bytes();
+        scan.leased += u64::from(is_leased);
+        scan.first_accepted_at.get_or_insert(entry.enqueued_at);
+        scan.last_accepted_at = entry.enqueued_at;
     }
 
-    fn audit_counts(&self, found: &mut ScanResult) {
-        let held = found.leased + self.delays.len() + self.blocked();
-        let ready = found.entries.saturating_sub(held);
-        let checks = [
-            (
-                self.row.totals.entered()
-                    == self.row.totals.left() + found.entries + self.in_transit(),
-                "the totals do not come to its entries",
-            ),
-            (
-                found.entries == self.row.entries,
-                "the count of entries is wrong",
-            ),
-            (found.bytes == self.row.bytes, "the sum of bytes is wrong"),
-            (found.leased == self.leases.len(), "a lease has no entry"),
-            (ready == self.ready(), "the count of ready entries is wrong"),
-            (
-                !found.is_ordered || found.oldest.is_none_or(|oldest| self.row.oldest <= oldest),
-                "an entry is older than the oldest",
-            ),
-        ];
-        let wrong = checks.iter().filter(|(holds, _)| !holds);
-        found
-            .violations
-            .extend(wrong.map(|(_, text)| (*text).to_owned()));
+    fn audit_counts(&self, scan: &mut ScanResult) {
+        let totals = self.row.totals;
+        let accounted = totals.left() + scan.entries + self.in_transit();
+        scan.check(totals.entered() == accounted, "the totals do not add up");
+        scan.check(scan.entries == self.row.entries, "wrong count of entries");
+        scan.check(scan.bytes == self.row.bytes, "wrong sum of bytes");
+        scan.check(scan.leased == self.leases.len(), "a lease has no entry");
+        let unavailable = scan.leased + self.delays.len() + self.blocked();
+        let ready = scan.entries.saturating_sub(unavailable);
+        scan.check(ready == self.ready(), "wrong count of ready entries");
+        if scan.is_ordered
+            && let Some(accepted_at) = scan.first_accepted_at
+        {
+            scan.check(self.row.oldest <= accepted_at, "`oldest` is too recent");
+        }
     }
 }

@@ -8,14 +8,14 @@ use super::Queue;
 impl Queue {
     /// Closes the queue if `condition` holds, and returns the deadline for deleting it.
     pub(crate) fn close(&mut self, at: Timestamp, condition: CloseIf) -> Option<Timestamp> {
-        let holds = match condition {
+        let is_met = match condition {
             CloseIf::Empty => self.row.entries + self.in_transit() == 0,
             CloseIf::IdleFor(ms) => self.row.used_at.plus_ms(ms) <= at,
         };
-        if !holds {
+        if !is_met {
             return None;
         }
-        // Twice the deadline, since the catalog's leader has a different clock.
+        // Stay closed for twice the deadline, since the catalog's leader has a different clock.
         let until = at.plus_ms(2 * limit::CLOSED_DELETE_MS);
         self.row.timers.closed = Some((condition, until));
         Some(at.plus_ms(limit::CLOSED_DELETE_MS))

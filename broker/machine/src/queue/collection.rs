@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
+use millrace_model::base::row;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, QueueId, Tables, Timestamp};
 
-use super::{Arrival, Conditions, DeadEntry, Queue, Receivable, Rules, Settings};
+use super::{Arrival, Conditions, DeadEntry, Queue, QueueRow, Receivable, Rules, Settings};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
 
@@ -48,22 +49,23 @@ impl Deref for QueueRef<'_> {
 }
 
 impl Queues {
-    /// Loads all queues, except those that are frozen or awaited.
+    /// Loads all queues, except those that are moving away or have yet to move here.
     pub(crate) fn open(
         tables: &dyn Tables,
         conditions: Conditions,
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
-        let (initial, mut unused) = (unused_ids(tables)?, Vec::new());
+        let unused_ids = unused_ids(tables)?;
+        let mut unused_rules = Vec::new();
         each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             if is_elsewhere(id) {
                 return Ok(());
             }
             let rules = Rules::new(&Settings::decode(value)?, conditions);
-            if initial.binary_search(&id).is_ok() {
-                unused.push((id, Box::new(rules)));
+            if unused_ids.binary_search(&id).is_ok() {
+                unused_rules.push((id, Box::new(rules)));
                 return Ok(());
             }
             let queue = Queue::open(tables, id, rules)?;
@@ -72,11 +74,11 @@ impl Queues {
             queues.shrink_if_unused(id);
             Ok(())
         })?;
-        queues.unused.append(&mut BTreeMap::from_iter(unused));
+        queues.unused.append(&mut BTreeMap::from_iter(unused_rules));
         Ok(queues)
     }
 
-    /// Updates the rules of every queue. This changes memory only, at an upgrade or a hold.
+    /// Updates the rules of every queue. Changes no rows.
     pub(crate) fn set_conditions(&mut self, conditions: Conditions) {
         for queue in self.queues.values_mut() {
             let mut rules = queue.rules().clone();
@@ -92,9 +94,10 @@ impl Queues {
     }
 
     pub(crate) fn get(&self, id: QueueId) -> Option<QueueRef<'_>> {
-        let unused = || Some(build_unused(id, self.unused.get(&id)?));
-        let used = self.queues.get(&id).map(|queue| QueueRef::Used(queue));
-        used.or_else(unused)
+        match self.queues.get(&id) {
+            Some(queue) => Some(QueueRef::Used(queue)),
+            None => Some(build_unused(id, self.unused.get(&id)?)),
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (QueueId, QueueRef<'_>)> {
@@ -111,8 +114,8 @@ impl Queues {
             self.queues.insert(id, Box::new(Queue::new(id, *rules)));
         }
         let queue = self.queues.get_mut(&id)?;
-        if !queue.touched {
-            queue.touched = true;
+        if !queue.is_touched {
+            queue.is_touched = true;
             self.touched.push(id);
         }
         Some(queue)
@@ -127,7 +130,7 @@ impl Queues {
     pub(crate) fn remove(&mut self, id: QueueId) -> Option<Queue> {
         self.touch(id)?;
         let queue = self.queues.remove(&id)?;
-        if let Some(due) = queue.listed {
+        if let Some(due) = queue.listed_at {
             self.due.remove(&(due, id));
         }
         Some(*queue)
@@ -138,7 +141,7 @@ impl Queues {
         if self.queues.get(&id).is_some_and(|queue| queue.is_unused())
             && let Some(queue) = self.queues.remove(&id)
         {
-            self.unused.insert(id, Box::new(queue.into_rules()));
+            self.unused.insert(id, Box::new(queue.rules));
         }
     }
 
@@ -169,7 +172,7 @@ impl Queues {
         queue.append(tables, at, arrival)
     }
 
-    /// Does the due work of one queue, for at most `budget` entries.
+    /// Does the due work of one queue, as [`Queue::expire`] does.
     pub(crate) fn expire(
         &mut self,
         tables: &mut dyn Tables,
@@ -190,8 +193,8 @@ impl Queues {
 
     /// Updates the `due` index for the queues that this batch has touched.
     pub(crate) fn list_touched(&mut self) {
-        for at in 0..self.touched.len() {
-            self.update_due(self.touched[at]);
+        for index in 0..self.touched.len() {
+            self.update_due(self.touched[index]);
         }
     }
 
@@ -200,16 +203,16 @@ impl Queues {
             return;
         };
         let due = queue.due();
-        if due == queue.listed {
+        if due == queue.listed_at {
             return;
         }
-        if let Some(before) = queue.listed {
-            self.due.remove(&(before, id));
+        if let Some(old_due) = queue.listed_at {
+            self.due.remove(&(old_due, id));
         }
         if let Some(due) = due {
             self.due.insert((due, id));
         }
-        queue.listed = due;
+        queue.listed_at = due;
     }
 
     /// Ends a batch: writes the touched queues, and returns their receivable counts.
@@ -227,7 +230,7 @@ impl Queues {
             receivable.push((id, queue.as_ref().map(|queue| queue.receivable())));
             if let Some(queue) = queue {
                 queue.write(tables);
-                queue.touched = false;
+                queue.is_touched = false;
                 self.shrink_if_unused(id);
             }
         }
@@ -236,28 +239,29 @@ impl Queues {
 
     /// Whether the `due` index matches the queues, and all unused queues are in `unused`.
     pub(crate) fn is_consistent(&self) -> bool {
-        let expected = self
-            .iter()
-            .filter_map(|(id, queue)| Some((queue.due()?, id)));
-        expected.collect::<BTreeSet<_>>() == self.due
-            && self.iter().all(|(_, queue)| queue.listed == queue.due())
+        let queues = self.iter();
+        let expected_due = queues.filter_map(|(id, queue)| Some((queue.due()?, id)));
+        expected_due.collect::<BTreeSet<_>>() == self.due
+            && self.iter().all(|(_, queue)| queue.listed_at == queue.due())
             && self.queues.values().all(|queue| !queue.is_unused())
     }
 }
 
 /// Returns the sorted ids of unused queues. Two scans are much faster than two lookups per queue.
 fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
-    let (initial, mut incoming, mut ids) = (Queue::unused_row(), BTreeSet::new(), Vec::new());
+    let unused_row = row::encode(&QueueRow::default());
+    let (mut incoming, mut ids) = (BTreeSet::new(), Vec::new());
     each_tagged(tables, keys::INCOMING, |key, _| {
         incoming.extend(keys::number(key));
         Ok(())
     })?;
     each_tagged(tables, keys::QUEUE, |key, value| {
-        ids.extend(
-            keys::number(key)
-                .filter(|id| value == initial && !incoming.contains(id))
-                .map(QueueId),
-        );
+        if let Some(id) = keys::number(key)
+            && value == unused_row
+            && !incoming.contains(&id)
+        {
+            ids.push(QueueId(id));
+        }
         Ok(())
     })?;
     Ok(ids)

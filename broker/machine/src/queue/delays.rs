@@ -9,7 +9,7 @@ use super::time_index::{TimeIndex, TimeKey};
 
 /// The delayed entries, by sequence and by due time.
 ///
-/// Invariant: both hold the same entries as the delay rows from the queue's head on.
+/// Invariant: both indexes hold the same entries as the delay rows from the queue's head on.
 #[derive(Debug, Default)]
 pub(crate) struct Delays {
     entries: Runs,
@@ -24,7 +24,7 @@ impl Delays {
 
     pub(crate) fn remove(&mut self, sequence: u64, due: Timestamp) {
         let was_delayed = self.entries.remove(sequence);
-        assert!(was_delayed, "a delay that ends had begun");
+        assert!(was_delayed, "entry {sequence} was delayed");
         self.ends.remove((due, sequence));
     }
 

@@ -22,9 +22,9 @@ pub(crate) struct Entry {
     pub(crate) lease: Option<LeaseTerm>,
     /// Set for a dead letter.
     pub(crate) letter: Option<Box<DeadLetterOrigin>>,
-    /// Whether the entry is in the index of late arrivals.
+    /// Whether the entry was accepted long before those in front of it, and is indexed for that.
     pub(crate) is_late: bool,
-    /// Set exactly in queues with lanes.
+    /// The entry's key or priority. Set exactly in FIFO, fair and priority queues.
     pub(crate) lane: Option<Lane>,
     /// The entry is in the expiry index under this time, except while it is leased.
     pub(crate) expires_at: Option<Timestamp>,
@@ -73,7 +73,7 @@ impl Entry {
         row::decode("an entry", value)
     }
 
-    /// Returns the marks that the entry keeps in another queue.
+    /// Returns the properties that the entry keeps when it goes to another queue.
     pub(crate) fn marks(&self) -> Marks {
         Marks {
             lane: self.lane,
@@ -84,7 +84,10 @@ impl Entry {
 
     /// Returns the entry's time in the expiry index, or `None` if it is leased or never expires.
     pub(crate) fn expiry(&self) -> Option<Timestamp> {
-        self.expires_at.filter(|_| self.lease.is_none())
+        match self.lease {
+            Some(_) => None,
+            None => self.expires_at,
+        }
     }
 
     pub(crate) fn has_expired(&self, at: Timestamp) -> bool {

@@ -1,13 +1,15 @@
 //! The timed work of a queue: ends leases and delays, and drops entries that have expired or are
 //! older than the retention.
+//!
+//! Each step handles at most `budget` entries, and returns how many it handled. The *window* caches
+//! the next entries that were never received. A *lane* holds the entries of one key or priority.
 
 use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
 use super::settle::{DeadEntry, Retry};
+use super::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::each_row;
 
@@ -22,7 +24,14 @@ impl Queue {
     ) -> Result<(usize, Vec<DeadEntry>), Fault> {
         self.reopen(at);
         let mut dead = Vec::new();
-        let mut work = self.end_leases(tables, at, budget, &mut dead)?;
+        let mut work = 0;
+        while let Some((lease_end, sequence)) = self.leases.first_end()
+            && lease_end <= at
+            && work < budget
+        {
+            dead.extend(self.end_lease(tables, at, sequence, Retry::default())?);
+            work += 1;
+        }
         work += self.end_delays(tables, at, budget - work)?;
         work += self.expire_entries(tables, at, budget - work, &mut dead)?;
         work += self.end_retention(tables, at, budget - work)?;
@@ -61,24 +70,6 @@ impl Queue {
             dead.extend(self.end_lease(tables, at, sequence, Retry::NOW)?);
         }
         Ok(dead)
-    }
-
-    fn end_leases(
-        &mut self,
-        tables: &mut dyn Tables,
-        at: Timestamp,
-        budget: usize,
-        dead: &mut Vec<DeadEntry>,
-    ) -> Result<usize, Fault> {
-        let mut work = 0;
-        while let Some((end, sequence)) = self.leases.first_end()
-            && end <= at
-            && work < budget
-        {
-            dead.extend(self.end_lease(tables, at, sequence, Retry::default())?);
-            work += 1;
-        }
-        Ok(work)
     }
 
     /// Makes delayed entries ready. Their rows stay unchanged, since only the delays are consulted.
@@ -121,8 +112,6 @@ impl Queue {
         if !self.expires_entries() {
             return Ok(0);
         }
-        let rule = self.rules.dead_letter;
-        let dead_letters_expired = rule.is_some_and(|rule| rule.takes_expired);
         self.refill_expiring(tables)?;
         let mut work = 0;
         while let Some((expires_at, sequence)) = self.expiring.first()
@@ -130,15 +119,10 @@ impl Queue {
             && work < budget
         {
             let entry = self.read(tables, sequence)?;
-            if dead_letters_expired {
-                self.take_out(tables, sequence, &entry, Exit::DeadLettered)?;
-                dead.extend(self.to_dead_letter(
-                    at,
-                    sequence,
-                    &entry,
-                    DeadLetterReason::Expired,
-                    None,
-                ));
+            if self.rules.dead_letters_expired() {
+                self.remove_entry(tables, sequence, &entry, Exit::DeadLettered)?;
+                let cause = DeadLetterReason::Expired;
+                dead.extend(self.to_dead_letter(at, sequence, &entry, cause, None));
             } else {
                 self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
             }
@@ -154,11 +138,10 @@ impl Queue {
         sequence: u64,
         entry: &Entry,
     ) -> Result<(), Fault> {
-        let was_retry = entry.receive_count > 0 && self.rules.is_fifo();
-        match entry.lane.filter(|_| was_retry) {
-            Some(lane) => self.release(tables, lane, sequence),
-            None => Ok(()),
+        if entry.receive_count > 0 && self.rules.is_fifo() {
+            self.release(tables, entry.lane, sequence)?;
         }
+        Ok(())
     }
 
     fn end_delay(&mut self, tables: &mut dyn Tables, sequence: u64, due: Timestamp) {
@@ -175,33 +158,30 @@ impl Queue {
         at: Timestamp,
         budget: usize,
     ) -> Result<usize, Fault> {
-        let Some(retention_ms) = self.rules.retention_ms.filter(|_| self.expires_entries()) else {
-            return Ok(0);
+        let retention_ms = match self.rules.retention_ms {
+            Some(ms) if self.expires_entries() => ms,
+            _ => return Ok(0),
         };
         self.refill_late(tables)?;
         let has_ended = |accepted_at: Timestamp| accepted_at.plus_ms(retention_ms) <= at;
         let mut work = 0;
         while work < budget && self.row.entries > 0 {
-            let late = self
-                .late
-                .first()
-                .filter(|(accepted_at, _)| has_ended(*accepted_at));
-            let (sequence, entry) = match late {
-                Some((_, sequence)) => (sequence, self.read(tables, sequence)?),
-                None if has_ended(self.row.oldest) => {
-                    let (sequence, entry) = self.first_entry(tables)?;
-                    // The clock of the group that an entry came from may be ahead.
-                    self.row.oldest = entry.enqueued_at.min(at);
-                    if !has_ended(entry.enqueued_at) {
-                        break;
-                    }
-                    self.drop_first(tables, sequence, &entry, Exit::Expired)?;
-                    work += 1;
-                    continue;
+            if let Some((accepted_at, sequence)) = self.late.first()
+                && has_ended(accepted_at)
+            {
+                let entry = self.read(tables, sequence)?;
+                self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
+            } else if has_ended(self.row.oldest) {
+                let (sequence, entry) = self.first_entry(tables)?;
+                // The clock of the group that an entry came from may be ahead.
+                self.row.oldest = entry.enqueued_at.min(at);
+                if !has_ended(entry.enqueued_at) {
+                    break;
                 }
-                None => break,
-            };
-            self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
+                self.drop_first(tables, sequence, &entry, Exit::Expired)?;
+            } else {
+                break;
+            }
             work += 1;
         }
         Ok(work)
@@ -230,13 +210,13 @@ impl Queue {
         }
         self.fill_window(tables)?;
         let fresh = self.window.front();
-        let lists = [
+        let first_of_each_state = [
             self.leases.first_sequence(),
             self.returned.first().copied(),
             self.delays.first_sequence(),
             fresh.map(|fresh| fresh.sequence),
         ];
-        let lowest = lists.into_iter().flatten().min();
+        let lowest = first_of_each_state.into_iter().flatten().min();
         let sequence = lowest.expect("a queue that counts entries lists them");
         match fresh.filter(|fresh| fresh.sequence == sequence) {
             Some(fresh) => Ok((sequence, fresh.clone().into())),
@@ -244,8 +224,8 @@ impl Queue {
         }
     }
 
-    /// Deletes an entry, and returns whether it existed. Refuses if a move hides the entry, or if
-    /// it is leased and `with_lease` is false.
+    /// Deletes an entry, and returns whether it existed. Refuses like [`Queue::find`], or if the
+    /// entry is leased and `with_lease` is false.
     pub(crate) fn cancel(
         &mut self,
         tables: &mut dyn Tables,
@@ -264,17 +244,13 @@ impl Queue {
         Ok(Ok(true))
     }
 
-    /// Reads an entry, if it exists. Refuses if a move hides it.
+    /// Reads an entry, if it exists. Refuses if the entry is in transit or blocked by a move.
     pub(crate) fn find(
         &self,
         tables: &dyn Tables,
         sequence: u64,
     ) -> Result<Result<Option<Entry>, Refusal>, Fault> {
-        let value = if (self.row.head..self.row.tail).contains(&sequence) {
-            tables.get(&keys::entry(self.id, sequence))?
-        } else {
-            None
-        };
+        let value = self.entry_row(tables, sequence)?;
         if self.is_behind_gap(sequence) || (value.is_none() && self.may_be_in_transit(sequence)) {
             return Ok(Err(Refusal::QueueMoving(self.id.into())));
         }
@@ -282,6 +258,7 @@ impl Queue {
         Ok(Ok(entry))
     }
 
+    /// Removes an entry in any state, and releases its payload.
     pub(super) fn drop_entry(
         &mut self,
         tables: &mut dyn Tables,
@@ -289,13 +266,13 @@ impl Queue {
         entry: &Entry,
         exit: Exit,
     ) -> Result<(), Fault> {
-        self.take_out(tables, sequence, entry, exit)?;
+        self.remove_entry(tables, sequence, entry, exit)?;
         tables.release(entry.payload, 1);
         Ok(())
     }
 
     /// Removes an entry in any state. The caller then owns its payload reference.
-    fn take_out(
+    fn remove_entry(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,
@@ -315,15 +292,15 @@ impl Queue {
         sequence: u64,
         entry: &Entry,
     ) -> Result<(), Fault> {
-        let delayed = entry.due.filter(|_| self.delays.contains(sequence));
-        if let Some(due) = delayed {
+        let is_delayed = entry.due.is_some() && self.delays.contains(sequence);
+        if is_delayed && let Some(due) = entry.due {
             self.end_delay(tables, sequence, due);
             self.refill_delays(tables)?;
         }
         let was_leased = self.leases.remove(sequence).is_some();
         match entry.lane {
-            Some(lane) if was_leased => self.release(tables, lane, sequence)?,
-            Some(_) if delayed.is_some() => self.end_retry_delay(tables, sequence, entry)?,
+            Some(_) if was_leased => self.release(tables, entry.lane, sequence)?,
+            Some(_) if is_delayed => self.end_retry_delay(tables, sequence, entry)?,
             Some(lane) => self.leave_lane(tables, lane, sequence)?,
             None => {
                 self.unlist_returned(sequence);

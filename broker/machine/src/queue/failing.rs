@@ -2,19 +2,20 @@
 //!
 //! A receive treats a failing entry as if it had been appended when it last became ready. It waits
 //! for the entries that were there by then, and for no later one, so neither side starves.
+//!
+//! A *lane* holds the ready entries of one key or priority. `None` stands for a queue without any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::{Fault, Lane, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
+use super::{Entry, Queue};
 
-/// A ready entry that was received this often is *failing*. Earlier retries go first.
+/// A ready entry that was received this often is *failing*. Before that, it keeps its place.
 const FAILING_RECEIVES: u32 = 3;
 
-/// The position of a failing entry among the others. The count rotates those that became ready in
-/// the same millisecond.
+/// The position of a failing entry among the others. The receive count rotates entries that
+/// became ready in the same millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     ready_at: Timestamp,
@@ -86,7 +87,8 @@ impl Queue {
         lane: Option<Lane>,
         from: u64,
     ) -> Result<Option<(u64, Entry)>, Fault> {
-        let other = loop {
+        // Find the first entry that is not failing, and cache the failing entries before it.
+        let healthy = loop {
             match self.first_other(tables, lane, from)? {
                 Some((sequence, entry)) if self.is_failing(&entry) => {
                     let position = Position {
@@ -96,24 +98,25 @@ impl Queue {
                     };
                     self.failing.add(lane, position);
                 }
-                other => break other,
+                healthy => break healthy,
             }
         };
         let receivable_end = self.receivable_end();
         let Some(front) = self.failing.0.get_mut(&lane) else {
-            return Ok(other);
+            return Ok(healthy);
         };
-        let (before, joined_at) = match &other {
+        let (healthy_sequence, healthy_since) = match &healthy {
             Some((sequence, entry)) => (*sequence, entry.enqueued_at),
             None => (receivable_end, Timestamp::MAX),
         };
-        front.until = front.until.max(before);
-        // Only the failing entries before `other` are sure to have been found.
-        let earlier = front.failing.iter();
-        let mut earlier = earlier.take_while(|it| it.ready_at < joined_at);
-        match earlier.find(|it| it.sequence < before).copied() {
-            Some(Position { sequence, .. }) => Ok(Some((sequence, self.read(tables, sequence)?))),
-            None => Ok(other),
+        front.until = front.until.max(healthy_sequence);
+        // A failing entry goes first if it was ready before the healthy one arrived. It must also
+        // have a lower sequence, because only those are sure to be cached on every replica.
+        let failing = front.failing.iter();
+        let mut ready_earlier = failing.take_while(|it| it.ready_at < healthy_since);
+        match ready_earlier.find(|it| it.sequence < healthy_sequence) {
+            Some(&Position { sequence, .. }) => Ok(Some((sequence, self.read(tables, sequence)?))),
+            None => Ok(healthy),
         }
     }
 
@@ -125,24 +128,26 @@ impl Queue {
         from: u64,
     ) -> Result<Option<(u64, Entry)>, Fault> {
         let front = self.failing.0.get(&lane);
-        let known = front.and_then(|it| it.others.first().copied());
-        let from = front.map_or(from, |it| it.until.max(from));
+        let first_cached = front.and_then(|it| it.others.first().copied());
+        let uncached_from = front.map_or(from, |it| it.until.max(from));
         let first = match lane {
-            Some(_) if known.is_some() => known,
+            Some(_) if first_cached.is_some() => first_cached,
             Some(lane) => {
-                let first = self.waiting(tables, lane, from, 1)?.pop();
+                let first = self.waiting(tables, lane, uncached_from, 1)?.pop();
                 first.filter(|it| *it < self.receivable_end())
             }
-            None => match self.next_ready(tables, from)? {
-                Some(next) if known.is_none_or(|it| next.0 < it) => return Ok(Some(next)),
-                _ => known,
+            None => match self.next_ready(tables, uncached_from)? {
+                Some((sequence, entry)) if first_cached.is_none_or(|it| sequence < it) => {
+                    return Ok(Some((sequence, entry)));
+                }
+                _ => first_cached,
             },
         };
-        let entry = first.map(|it| self.read(tables, it)).transpose()?;
-        Ok(first.zip(entry))
+        let Some(first) = first else { return Ok(None) };
+        Ok(Some((first, self.read(tables, first)?)))
     }
 
-    /// Adds a ready entry that the window has already passed, in a queue without lanes.
+    /// Adds a ready entry that the cache of fresh entries has passed, in a queue without lanes.
     pub(super) fn list_returned(&mut self, sequence: u64) {
         self.returned.insert(sequence);
         self.failing.note_ready(None, sequence);

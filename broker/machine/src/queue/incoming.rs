@@ -1,4 +1,7 @@
 //! Serves a queue in the target of a move, while its entries are still arriving.
+//!
+//! The source group sends the entries in one pass, or in two with the [`urgent`] ones first. The
+//! acked entries and the idempotency records follow.
 
 mod urgent;
 
@@ -8,10 +11,8 @@ use millrace_model::log::outcome::Taken;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Queue;
 use super::entry::{Entry, LeaseTerm};
-use super::row::QueueRow;
-use super::rules::Rules;
+use super::{Queue, QueueRow, Rules};
 use crate::storage::keys;
 use urgent::Positions;
 
@@ -50,7 +51,7 @@ pub(crate) struct Chunk<'a> {
 }
 
 impl Incoming {
-    /// Returns the number of entries in transit.
+    /// Counts the entries in transit.
     pub(super) fn entries(&self) -> u64 {
         self.ready + self.leased + self.delayed
     }
@@ -90,6 +91,7 @@ impl Incoming {
         self.bytes += u64::from(payload.len);
     }
 
+    /// Stops counting an entry as in transit.
     fn discount(&mut self, entry: &Entry) {
         let count = match (entry.lease, entry.due) {
             (Some(_), _) => &mut self.leased,
@@ -114,37 +116,37 @@ impl Incoming {
 impl Queue {
     /// Opens a queue with the cursors that it had in the source, and all entries in transit.
     pub(crate) fn from_departure(
-        leaving: &QueueDeparture,
+        departure: &QueueDeparture,
         rules: Rules,
         revision: Revision,
     ) -> Self {
         let row = QueueRow {
-            head: leaving.head,
-            fresh: leaving.fresh,
-            tail: leaving.tail,
-            latest: leaving.latest,
-            totals: leaving.totals,
-            purged_to: leaving.purged_to,
+            head: departure.head,
+            fresh: departure.fresh,
+            tail: departure.tail,
+            latest: departure.latest,
+            totals: departure.totals,
+            purged_to: departure.purged_to,
             ..QueueRow::default()
         };
         let has_two_passes = rules.format.has(Feature::TwoPassMoves)
-            && (rules.kind.has_lanes() || leaving.delayed > 0);
-        let mut queue = Self::with_row(leaving.queue, rules, row);
+            && (rules.kind.has_lanes() || departure.delayed > 0);
+        let mut queue = Self::with_row(departure.queue, rules, row);
         queue.incoming = Some(Box::new(Incoming {
             revision,
-            next: leaving.head,
-            until: leaving.tail,
-            ready: leaving.ready,
-            leased: leaving.leased,
-            delayed: leaving.delayed,
-            bytes: leaving.bytes,
+            next: departure.head,
+            until: departure.tail,
+            ready: departure.ready,
+            leased: departure.leased,
+            delayed: departure.delayed,
+            bytes: departure.bytes,
             keys_after: None,
             positions: Positions {
-                acked_from: leaving.history.as_ref().and_then(|it| it.acked_from),
-                urgent: has_two_passes.then_some(leaving.head),
+                acked_from: departure.history.as_ref().and_then(|it| it.acked_from),
+                urgent: has_two_passes.then_some(departure.head),
             },
         }));
-        queue.review_gap();
+        queue.end_finished_passes();
         queue
     }
 
@@ -154,27 +156,28 @@ impl Queue {
         // An older copy can bring back entries that had left.
         self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit());
         self.incoming = Some(Box::new(incoming));
-        self.review_gap();
+        self.end_finished_passes();
     }
 
     /// Ends the passes for which no more entries are expected.
-    fn review_gap(&mut self) {
-        let is_fifo = self.rules.is_fifo();
-        let has_lanes = self.rules.kind.has_lanes();
+    fn end_finished_passes(&mut self) {
         if let Some(incoming) = &mut self.incoming {
-            let may_be_urgent = if has_lanes {
-                u64::from(is_fifo) * incoming.delayed
+            // Leased entries are always urgent. Which others can be depends on the queue's kind.
+            let other_urgent_max = if self.rules.is_fifo() {
+                incoming.delayed
+            } else if self.rules.kind.has_lanes() {
+                0
             } else {
                 incoming.ready
             };
-            if incoming.leased + may_be_urgent == 0 {
-                incoming.positions.urgent = incoming.positions.urgent.map(|_| incoming.until);
+            if incoming.has_two_passes() && incoming.leased + other_urgent_max == 0 {
+                incoming.positions.urgent = Some(incoming.until);
             }
             if incoming.entries() == 0 {
                 incoming.drop_rest();
             }
         }
-        if self.barrier().is_none() {
+        if self.blocking_gap().is_none() {
             self.delayed_behind = 0;
         }
         if self.gap().is_none() {
@@ -206,49 +209,45 @@ impl Queue {
 
     /// Returns the queue's progress in the move that `revision` began.
     pub(crate) fn move_progress(&self, revision: Revision) -> Taken {
-        match &self.incoming {
-            Some(incoming) if incoming.revision == revision && incoming.next < incoming.until => {
-                match self.urgent_from() {
-                    Some(next) => Taken::Urgent { next },
-                    None if incoming.has_two_passes() => Taken::Rest {
-                        next: incoming.next,
-                    },
-                    None => Taken::Entries {
-                        next: incoming.next,
-                    },
-                }
+        let Some(incoming) = self.incoming().filter(|it| it.revision == revision) else {
+            return Taken::Done;
+        };
+        let next = incoming.next;
+        if next < incoming.until {
+            match self.urgent_from() {
+                Some(next) => Taken::Urgent { next },
+                None if incoming.has_two_passes() => Taken::Rest { next },
+                None => Taken::Entries { next },
             }
-            Some(incoming) if incoming.revision == revision => {
-                match incoming.positions.acked_from {
-                    Some(next) => Taken::Acked { next },
-                    None => Taken::Keys {
-                        after: incoming.keys_after,
-                    },
-                }
-            }
-            _ => Taken::Done,
+        } else if let Some(next) = incoming.positions.acked_from {
+            Taken::Acked { next }
+        } else {
+            let after = incoming.keys_after;
+            Taken::Keys { after }
         }
     }
 
     /// Returns the state of the move while entries are in transit.
     pub(super) fn gap(&self) -> Option<&Incoming> {
-        self.incoming()
-            .filter(|incoming| incoming.next < incoming.until)
+        self.incoming().filter(|it| it.next < it.until)
     }
 
     /// Returns the end of the sequences that may be received now.
     pub(super) fn receivable_end(&self) -> u64 {
-        let Some(incoming) = self.barrier() else {
+        let Some(incoming) = self.blocking_gap() else {
             return self.row.tail;
         };
-        let urgent = self.urgent_from().filter(|_| !self.rules.kind.has_lanes());
-        urgent.unwrap_or(incoming.next)
+        if self.rules.kind.has_lanes() {
+            return incoming.next;
+        }
+        self.urgent_from().unwrap_or(incoming.next)
     }
 
     /// Returns the gap while it blocks the entries that were appended here.
-    fn barrier(&self) -> Option<&Incoming> {
-        self.gap()
-            .filter(|_| self.rules.kind.has_lanes() || !self.is_in_second_pass())
+    fn blocking_gap(&self) -> Option<&Incoming> {
+        // Without lanes, the second pass brings only delayed entries, which block nothing.
+        let blocks = self.rules.kind.has_lanes() || !self.is_in_second_pass();
+        if blocks { self.gap() } else { None }
     }
 
     /// Raises the tail to `sequence`, unless entries were already appended behind a gap.
@@ -258,8 +257,10 @@ impl Queue {
             return;
         }
         if let Some(gap) = self.incoming.as_mut().filter(|it| it.next < it.until) {
-            let urgent = &mut gap.positions.urgent;
-            *urgent = urgent.map(|next| if next == tail { sequence } else { next });
+            // A first pass that has ended stays at the end of the gap.
+            if gap.positions.urgent == Some(tail) {
+                gap.positions.urgent = Some(sequence);
+            }
             gap.until = sequence;
         }
         self.row.tail = sequence;
@@ -267,7 +268,7 @@ impl Queue {
 
     /// Counts the ready entries that the gap blocks.
     pub(super) fn blocked(&self) -> u64 {
-        self.barrier().map_or(0, |incoming| {
+        self.blocking_gap().map_or(0, |incoming| {
             self.row.tail - incoming.until - self.delayed_behind
         })
     }
@@ -279,13 +280,12 @@ impl Queue {
     /// Whether the entry with this sequence may still be in transit.
     pub(super) fn may_be_in_transit(&self, sequence: u64) -> bool {
         self.gap()
-            .is_some_and(|incoming| (incoming.next..incoming.until).contains(&sequence))
+            .is_some_and(|it| (it.next..it.until).contains(&sequence))
     }
 
     /// Whether the gap blocks the entry with this sequence.
     pub(super) fn is_behind_gap(&self, sequence: u64) -> bool {
-        self.barrier()
-            .is_some_and(|incoming| sequence >= incoming.until)
+        self.blocking_gap().is_some_and(|it| sequence >= it.until)
     }
 
     /// Stores a chunk of entries. Skips duplicates, and ignores a chunk that starts after the next
@@ -296,24 +296,24 @@ impl Queue {
         at: Timestamp,
         chunk: &Chunk<'_>,
     ) -> Result<(), Fault> {
-        let Some((next, end)) = self.gap().map(|incoming| (incoming.next, incoming.until)) else {
+        let Some(&Incoming { next, until, .. }) = self.gap() else {
             return Ok(());
         };
         if chunk.from > next {
             return Ok(());
         }
-        assert!(chunk.until <= end, "a chunk ends within the gap");
+        assert!(chunk.until <= until, "a chunk ends within the gap");
         if let Some(incoming) = &mut self.incoming {
             incoming.next = next.max(chunk.until);
         }
-        // Wake the lanes first, or those of these entries would stay dormant.
+        // Wake the lanes first, or the lanes of this chunk's entries would stay dormant.
         self.wake_lanes(tables)?;
         for (moved, payload) in chunk.entries.iter().zip(chunk.payloads) {
             if moved.sequence >= next {
                 self.store_moved_entry(tables, at, moved, *payload)?;
             }
         }
-        self.review_gap();
+        self.end_finished_passes();
         if self.gap().is_none() {
             assert_eq!(self.in_transit(), 0, "all announced entries have arrived");
         }
@@ -328,18 +328,19 @@ impl Queue {
         payload: PayloadRef,
     ) -> Result<(), Fault> {
         let sequence = moved.sequence;
-        let letter = moved.dead_letter.clone();
-        let mut entry = Entry::new(payload, moved.enqueued_at, letter);
-        entry.receive_count = moved.receive_count;
-        entry.first_received_at = moved.first_received_at;
-        entry.lane = moved.marks.lane;
-        entry.expires_at = moved.marks.expires_at;
-        entry.stamp = moved.marks.stamp;
-        entry.lease = moved
-            .lease
-            .map(|(nonce, visible_at)| LeaseTerm { nonce, visible_at });
+        let mut entry = Entry {
+            receive_count: moved.receive_count,
+            first_received_at: moved.first_received_at,
+            lane: moved.marks.lane,
+            expires_at: moved.marks.expires_at,
+            stamp: moved.marks.stamp,
+            is_late: moved.is_late,
+            ..Entry::new(payload, moved.enqueued_at, moved.dead_letter.clone())
+        };
+        if let Some((nonce, visible_at)) = moved.lease {
+            entry.lease = Some(LeaseTerm { nonce, visible_at });
+        }
         if moved.is_late {
-            entry.is_late = true;
             self.list_late(tables, (entry.enqueued_at, sequence));
         }
         if let Some(due) = moved.due {
@@ -361,12 +362,10 @@ impl Queue {
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
         match entry.lane {
-            Some(lane) => self.list_in_lane(tables, lane, sequence, entry),
-            None => {
-                self.list_moved(sequence, entry);
-                Ok(())
-            }
+            Some(lane) => self.list_in_lane(tables, lane, sequence, entry)?,
+            None => self.list_moved(sequence, entry),
         }
+        Ok(())
     }
 
     /// Indexes a moved entry by its state, in a queue with lanes.
@@ -377,16 +376,15 @@ impl Queue {
         sequence: u64,
         entry: Entry,
     ) -> Result<(), Fault> {
-        let (is_leased, is_delayed) = (entry.lease.is_some(), self.is_delayed(sequence));
-        let is_in_retry_delay = is_delayed && entry.receive_count > 0 && self.rules.is_fifo();
-        if is_leased || is_in_retry_delay {
+        let is_delayed = self.is_delayed(sequence);
+        if self.is_out_of_lane(&entry, is_delayed) {
             self.hold(tables, lane, sequence);
             // Later entries of the lane may have been appended here.
-            self.review_lane(tables, lane)?;
+            self.refresh_lane(tables, lane)?;
         } else if !is_delayed {
             self.wait_in_lane(tables, lane, sequence)?;
         }
-        if is_leased {
+        if entry.lease.is_some() {
             self.leases.insert(sequence, entry);
         }
         Ok(())
@@ -398,7 +396,7 @@ impl Queue {
         if entry.lease.is_some() {
             self.leases.insert(sequence, entry);
         } else if sequence >= self.window.covered() {
-            self.window.appended(sequence, &entry, is_ready);
+            self.window.note_appended(sequence, &entry, is_ready);
         } else if is_ready {
             self.list_returned(sequence);
         }
@@ -421,52 +419,38 @@ impl Queue {
         }
     }
 
-    pub(super) fn has_incoming_row(&self, tables: &dyn Tables) -> Result<bool, Fault> {
-        let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
-        Ok(value.is_some())
-    }
-
     pub(super) fn open_incoming(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let value = tables.get(&keys::numbered(keys::INCOMING, self.id.0))?;
-        let incoming = value.map(|value| codec::decode("a queue that comes", &value));
+        let incoming = value.map(|value| codec::decode("an incoming queue", &value));
         self.incoming = incoming.transpose()?.map(Box::new);
-        let behind = self.barrier().map(|incoming| incoming.until);
-        self.delayed_behind = behind.map_or(0, |from| self.delays.sequences(from).count() as u64);
+        self.delayed_behind = match self.blocking_gap() {
+            Some(gap) => self.delays.sequences(gap.until).count() as u64,
+            None => 0,
+        };
         Ok(())
-    }
-
-    pub(super) fn write_incoming(&self, tables: &mut dyn Tables) {
-        if let Some(incoming) = &self.incoming {
-            let key = keys::numbered(keys::INCOMING, self.id.0);
-            tables.put(&key, codec::encode(&**incoming));
-        }
     }
 
     /// Gives up the entries in transit, and returns their number.
     pub(super) fn purge_incoming(&mut self) -> u64 {
-        let missing = self.in_transit();
+        let dropped = self.in_transit();
         if let Some(incoming) = &mut self.incoming {
             incoming.drop_rest();
             incoming.positions.acked_from = None;
         }
         self.delayed_behind = 0;
-        missing
+        dropped
     }
 
     /// Writes the queue for the last time before a move.
     pub(crate) fn freeze(&mut self, tables: &mut dyn Tables) -> Result<(), Fault> {
-        assert!(
-            self.incoming.is_none(),
-            "queue {} is frozen only when it is complete",
-            self.id
-        );
+        assert!(self.incoming.is_none(), "queue {} is incomplete", self.id);
         // The end of the batch no longer sees the queue, and earlier commands of the batch may have
         // taken the entry at its head.
         self.refill_indexes(tables)?;
         self.update_age(tables)?;
         self.write(tables);
-        self.touched = false;
-        self.listed = None;
+        self.is_touched = false;
+        self.listed_at = None;
         Ok(())
     }
 

@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 
 use millrace_model::{Fault, Tables};
 
-use super::entry::Entry;
 use super::time_index::{TimeIndex, TimeKey};
-use super::{END, Queue};
+use super::{END, Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
@@ -18,10 +17,9 @@ use crate::storage::scan::damaged;
 /// much. A delivery between groups takes milliseconds, or seconds during an election.
 pub(crate) const LATE_MS: u64 = 10_000;
 
-/// The rows per scan of an index.
-const SCAN: usize = 1_024;
+const SCAN_ROWS: usize = 1_024;
 
-const _: () = assert!(SCAN <= super::time_index::CACHED_KEYS_MAX);
+const _: () = assert!(SCAN_ROWS <= super::time_index::CACHED_KEYS_MAX);
 
 impl Queue {
     /// Updates the queue's age bounds for a new entry, or indexes it as a late arrival.
@@ -48,7 +46,7 @@ impl Queue {
         tables.remove(&keys::timed(keys::LATE, self.id, time_key));
     }
 
-    /// Refills the empty caches of the time indexes. In a queue with lanes, also finds the head.
+    /// Refills the empty caches of the time indexes. A queue with lanes also finds its head.
     pub(crate) fn refill_indexes(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if self.rules.kind.has_lanes() {
             self.find_head(tables)?;
@@ -59,13 +57,8 @@ impl Queue {
     }
 
     pub(super) fn refill_late(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let head = self.row.head;
-        self.refill_index(
-            tables,
-            keys::LATE,
-            |queue| &mut queue.late,
-            |_, at| at >= head,
-        )
+        let is_live = |queue: &Self, sequence| sequence >= queue.row.head;
+        self.refill_index(tables, keys::LATE, |queue| &mut queue.late, is_live)
     }
 
     /// Adds an entry to the expiry index. A leased entry is not indexed: if it has expired, it is
@@ -86,13 +79,8 @@ impl Queue {
     }
 
     pub(super) fn refill_expiring(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let head = self.row.head;
-        self.refill_index(
-            tables,
-            keys::EXPIRES,
-            |queue| &mut queue.expiring,
-            |_, at| at >= head,
-        )
+        let is_live = |queue: &Self, sequence| sequence >= queue.row.head;
+        self.refill_index(tables, keys::EXPIRES, |queue| &mut queue.expiring, is_live)
     }
 
     pub(super) fn refill_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
@@ -100,24 +88,31 @@ impl Queue {
         self.refill_index(tables, keys::DELAY, |queue| &mut queue.delays.ends, is_live)
     }
 
+    /// Reads rows with `tag` until the cache of `index` has a live key, or no rows are left.
     fn refill_index(
         &mut self,
         tables: &dyn Tables,
         tag: u8,
-        list: fn(&mut Self) -> &mut TimeIndex,
+        index: fn(&mut Self) -> &mut TimeIndex,
         is_live: impl Fn(&Self, u64) -> bool,
     ) -> Result<(), Fault> {
         let until = keys::timed(tag, self.id, END);
-        while let Some(from) = list(self).refill_from() {
-            let rows = tables.scan(&keys::timed(tag, self.id, from), &until, SCAN)?;
-            let ends = rows.iter().map(|(key, _)| keys::time_and_sequence(key));
-            let ends = ends.collect::<Option<BTreeSet<TimeKey>>>();
-            let mut ends = ends.ok_or_else(|| damaged("an entry by its time"))?;
-            let last = ends.last().filter(|_| rows.len() == SCAN);
-            let uncached_from = last.map(|(at, sequence)| (*at, sequence + 1));
-            // Entries that are not live were purged, and wait to be swept.
-            ends.retain(|(_, sequence)| is_live(self, *sequence));
-            list(self).refill(ends, uncached_from);
+        while let Some(from) = index(self).refill_from() {
+            let rows = tables.scan(&keys::timed(tag, self.id, from), &until, SCAN_ROWS)?;
+            let mut time_keys = BTreeSet::new();
+            let mut uncached_from = None;
+            for (key, _) in &rows {
+                let (at, sequence) =
+                    keys::time_and_sequence(key).ok_or_else(|| damaged("an entry by its time"))?;
+                // Entries that are not live were purged, and their rows wait to be deleted.
+                if is_live(self, sequence) {
+                    time_keys.insert((at, sequence));
+                }
+                if rows.len() == SCAN_ROWS {
+                    uncached_from = Some((at, sequence + 1));
+                }
+            }
+            index(self).refill(time_keys, uncached_from);
         }
         Ok(())
     }

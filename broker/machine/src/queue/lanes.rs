@@ -8,6 +8,8 @@
 //! lane: later entries wait, but earlier ones that were returned can be received. From format 2, an
 //! earlier entry that was never received, such as one whose delay has ended, waits too.
 //!
+//! A lane can also be *full*, *under review* (both in [`key_limit`]), or [`dormant`] during a move.
+//!
 //! The rows hold the waiting entries, the held entries and the turns. Memory has only a cache, and
 //! the lanes with held entries or, in a fair queue, with leases.
 
@@ -26,8 +28,7 @@ use millrace_model::base::row;
 use millrace_model::{Fault, Feature, Lane, Tables};
 use serde::{Deserialize, Serialize};
 
-use super::Queue;
-use super::entry::Entry;
+use super::{Entry, Queue, Window};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 use key_limit::LaneLeases;
@@ -38,11 +39,11 @@ pub(super) use key_limit::Review;
 
 /// The state of a queue's lanes in memory.
 ///
-/// Invariant: each lock has a held entry, and `held` counts them all.
+/// Invariant: each lock has a held entry, and `held` counts the held entries of all locks.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     locks: BTreeMap<Lane, Lock>,
-    held: u64,
+    pub(super) held: u64,
     /// In a fair queue, the lanes with leases.
     leased: BTreeMap<Lane, LaneLeases>,
     /// How many of the open lanes are dormant.
@@ -73,6 +74,12 @@ pub(crate) struct Turns {
     pub(super) open: u64,
 }
 
+impl Turns {
+    fn is_dormant(self, turn: u64) -> bool {
+        turn >= self.next
+    }
+}
+
 /// The row of an open lane.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct OpenLane {
@@ -88,10 +95,6 @@ impl OpenLane {
 }
 
 impl Lanes {
-    pub(super) fn held(&self) -> u64 {
-        self.held
-    }
-
     /// Returns the sequence of a lane's first held entry. Only earlier entries can be received.
     fn first_held(&self, lane: Lane) -> u64 {
         let lock = self.locks.get(&lane);
@@ -127,7 +130,7 @@ impl Lanes {
 }
 
 impl Queue {
-    /// Loads the held entries.
+    /// Loads the entries that are out of their lanes: leased, or in a FIFO retry delay.
     pub(super) fn open_lanes(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if !self.rules.kind.has_lanes() {
             return Ok(());
@@ -164,16 +167,18 @@ impl Queue {
         self.failing.note_ready(Some(lane), sequence);
         if self.row.timers.review.is_some() && self.is_full(lane) {
             // The lane may still be open, with a row that would skip this entry.
-            self.review_lane(tables, lane)?;
+            self.refresh_lane(tables, lane)?;
         }
-        let from = self.lanes.waiting_from(lane).map_or(sequence, |from| {
-            *from = sequence.min(*from);
-            *from
-        });
+        let mut from = sequence;
+        if let Some(waiting_from) = self.lanes.waiting_from(lane) {
+            from = sequence.min(*waiting_from);
+            *waiting_from = from;
+        }
         if sequence >= self.lanes.first_held(lane) || self.is_full(lane) {
             return Ok(());
         }
-        // A lane that awaits its review can be closed although earlier entries wait in it.
+        // Normally the new entry is receivable. In a locked lane it may have to wait, and a lane
+        // under review can be closed although earlier entries wait in it. Those need a scan.
         if !self.is_exclusive(lane) && self.row.timers.review.is_none() {
             return self.open_lane(tables, lane, sequence);
         }
@@ -195,6 +200,12 @@ impl Queue {
         self.lanes.locks.contains_key(&lane) && self.rules.format.has(Feature::ExclusiveKeys)
     }
 
+    /// Whether an entry is out of its lane: leased or, in a FIFO queue, in its retry delay.
+    pub(super) fn is_out_of_lane(&self, entry: &Entry, is_delayed: bool) -> bool {
+        let is_in_retry_delay = is_delayed && entry.receive_count > 0;
+        entry.lease.is_some() || (self.rules.is_fifo() && is_in_retry_delay)
+    }
+
     /// Marks an entry as out of its lane. In a FIFO queue, this locks the lane.
     pub(super) fn hold(&mut self, tables: &mut dyn Tables, lane: Lane, sequence: u64) {
         let key = keys::sequenced(keys::HELD, self.id.0, sequence);
@@ -205,13 +216,14 @@ impl Queue {
         self.count_lease(lane);
     }
 
-    /// Undoes [`Queue::hold`], and opens the lane if it has a receivable entry.
+    /// Undoes [`Queue::hold`] if the entry has a lane, and opens a lane with a receivable entry.
     pub(super) fn release(
         &mut self,
         tables: &mut dyn Tables,
-        lane: Lane,
+        lane: Option<Lane>,
         sequence: u64,
     ) -> Result<(), Fault> {
+        let Some(lane) = lane else { return Ok(()) };
         tables.remove(&keys::sequenced(keys::HELD, self.id.0, sequence));
         if !self.rules.is_fifo() {
             return self.uncount_lease(tables, lane);
@@ -261,9 +273,9 @@ impl Queue {
             sequences.ok_or_else(|| damaged("a waiting entry"))
         };
         let mut prefetch = self.lanes.prefetch.borrow_mut();
-        if let Some(known) = prefetch.get(lane, from, until, limit) {
-            debug_assert!(scan(limit).map_or(true, |it| it == known), "a stale cache");
-            return Ok(known);
+        if let Some(cached) = prefetch.get(lane, from, until, limit) {
+            debug_assert!(scan(limit).map_or(true, |it| it == cached), "a stale cache");
+            return Ok(cached);
         }
         let mut sequences = scan(prefetch.scan_limit(lane, limit))?;
         if sequences.len() > limit {
@@ -284,10 +296,13 @@ impl Queue {
         let mut open = self.read_open_lane(tables, lane)?;
         let first = open.map_or(first, |it| first.min(it.from));
         let dormant_turn = self.dormant_turn(first);
-        let is_outdated =
-            |it: &mut OpenLane| it.turn >= self.row.turns.next && Some(it.turn) != dormant_turn;
-        if let Some(outdated) = open.take_if(is_outdated) {
-            self.close_lane(tables, lane, outdated.turn);
+        // A dormant turn follows from the first entry, so the lane may now need another turn.
+        if let Some(OpenLane { turn, .. }) = open
+            && self.row.turns.is_dormant(turn)
+            && Some(turn) != dormant_turn
+        {
+            self.close_lane(tables, lane, turn);
+            open = None;
         }
         let turn = match open {
             Some(open) if open.from <= first => return Ok(()),
@@ -295,9 +310,11 @@ impl Queue {
             None => {
                 let turns = &mut self.row.turns;
                 let turn = dormant_turn.unwrap_or(turns.next);
-                turns.next += u64::from(dormant_turn.is_none());
+                match dormant_turn {
+                    Some(_) => self.lanes.dormant += 1,
+                    None => turns.next += 1,
+                }
                 turns.open += 1;
-                self.lanes.dormant += u64::from(dormant_turn.is_some());
                 let key = keys::sequenced(keys::TURN, self.id.0, turn);
                 tables.insert(&key, lane.0.to_be_bytes().to_vec());
                 turn
@@ -322,7 +339,7 @@ impl Queue {
         let turns = &mut self.row.turns;
         assert!(turns.open > 0, "queue {} counts its open lanes", self.id);
         turns.open -= 1;
-        self.lanes.dormant -= u64::from(turn >= turns.next);
+        self.lanes.dormant -= u64::from(turns.is_dormant(turn));
         if turns.first == turn {
             turns.first = turn + 1;
         }
@@ -336,11 +353,15 @@ impl Queue {
         sequence: u64,
     ) -> Result<(), Fault> {
         self.stop_waiting(tables, lane, sequence);
-        self.review_lane(tables, lane)
+        self.refresh_lane(tables, lane)
     }
 
     /// Closes a lane that has no receivable entry, or else updates its row.
-    pub(super) fn review_lane(&mut self, tables: &mut dyn Tables, lane: Lane) -> Result<(), Fault> {
+    pub(super) fn refresh_lane(
+        &mut self,
+        tables: &mut dyn Tables,
+        lane: Lane,
+    ) -> Result<(), Fault> {
         let Some(open) = self.read_open_lane(tables, lane)? else {
             return Ok(());
         };
@@ -388,11 +409,20 @@ impl Queue {
         let receivable_end = self.receivable_end();
         let from = keys::entry(self.id, self.row.head);
         let rows = tables.scan(&from, &keys::entry(self.id, receivable_end), 1)?;
-        let first = rows.first().map(|(key, _)| keys::sequence(key));
-        let first = first.unwrap_or(Some(receivable_end));
-        self.begin_at(first.ok_or_else(|| damaged("an entry"))?);
+        let head = match rows.first() {
+            Some((key, _)) => keys::sequence(key).ok_or_else(|| damaged("an entry"))?,
+            None => receivable_end,
+        };
+        (self.row.head, self.row.fresh) = (head, head);
+        self.window = Window::new(head);
         Ok(())
     }
+}
+
+/// Decodes the row of a turn, which names the lane that has the turn.
+fn decode_turn(value: &[u8]) -> Result<Lane, Fault> {
+    let bytes = value.try_into().map_err(|_| damaged("a turn"))?;
+    Ok(Lane(u64::from_be_bytes(bytes)))
 }
 
 fn lane_of(entry: &Entry) -> Lane {

@@ -22,9 +22,9 @@ pub(crate) struct Leases {
 
 impl Leases {
     pub(crate) fn insert(&mut self, sequence: u64, entry: Entry) {
-        let term = entry.lease.expect("only leased entries are put here");
-        let before = self.entries.insert(sequence, Box::new(entry));
-        assert!(before.is_none(), "an entry is leased once");
+        let term = entry.lease.expect("the entry is leased");
+        let replaced = self.entries.insert(sequence, Box::new(entry));
+        assert!(replaced.is_none(), "an entry is leased once");
         self.ends.insert((term.visible_at, sequence));
         if term.nonce & Receive::AGAIN != 0 {
             self.repeatable.insert((term.nonce, sequence));
@@ -33,9 +33,9 @@ impl Leases {
 
     pub(crate) fn remove(&mut self, sequence: u64) -> Option<Entry> {
         let entry = self.entries.remove(&sequence)?;
-        let term = entry.lease.expect("only leased entries are put here");
-        let listed = self.ends.remove(&(term.visible_at, sequence));
-        assert!(listed, "every lease has its end listed");
+        let term = entry.lease.expect("the entry is leased");
+        let was_listed = self.ends.remove(&(term.visible_at, sequence));
+        assert!(was_listed, "every lease has its end listed");
         self.repeatable.remove(&(term.nonce, sequence));
         Some(*entry)
     }
@@ -47,10 +47,7 @@ impl Leases {
     /// Sets the end of a lease, and returns the updated entry.
     pub(crate) fn extend(&mut self, sequence: u64, visible_at: Timestamp) -> Option<&Entry> {
         let entry = self.entries.get_mut(&sequence)?;
-        let term = entry
-            .lease
-            .as_mut()
-            .expect("only leased entries are put here");
+        let term = entry.lease.as_mut().expect("the entry is leased");
         self.ends.remove(&(term.visible_at, sequence));
         term.visible_at = visible_at;
         self.ends.insert((visible_at, sequence));
@@ -63,15 +60,13 @@ impl Leases {
     }
 
     pub(crate) fn first_sequence(&self) -> Option<u64> {
-        self.entries
-            .first_key_value()
-            .map(|(sequence, _)| *sequence)
+        self.entries.keys().next().copied()
     }
 
     /// Returns the leases of one repeatable receive, in order.
     pub(crate) fn leases_of(&self, nonce: u64) -> impl Iterator<Item = (u64, &Entry)> {
-        let own = self.repeatable.range((nonce, 0)..=(nonce, u64::MAX));
-        own.map(|(_, sequence)| (*sequence, &*self.entries[sequence]))
+        let leases = self.repeatable.range((nonce, 0)..=(nonce, u64::MAX));
+        leases.map(|(_, sequence)| (*sequence, &*self.entries[sequence]))
     }
 
     pub(crate) fn sequences(&self, from: u64) -> impl Iterator<Item = u64> {
@@ -83,14 +78,16 @@ impl Leases {
     }
 
     pub(crate) fn is_consistent(&self) -> bool {
-        let listed = self.entries.iter().all(|(sequence, entry)| {
-            entry
-                .lease
-                .is_some_and(|term| self.ends.contains(&(term.visible_at, *sequence)))
-        });
-        let nonces = self.entries.iter();
-        let nonces = nonces.filter_map(|(sequence, entry)| Some((entry.lease?.nonce, *sequence)));
-        let repeatable = nonces.filter(|(nonce, _)| nonce & Receive::AGAIN != 0);
-        listed && self.ends.len() == self.entries.len() && self.repeatable == repeatable.collect()
+        let (mut ends, mut repeatable) = (BTreeSet::new(), BTreeSet::new());
+        for (&sequence, entry) in &self.entries {
+            let Some(term) = entry.lease else {
+                return false;
+            };
+            ends.insert((term.visible_at, sequence));
+            if term.nonce & Receive::AGAIN != 0 {
+                repeatable.insert((term.nonce, sequence));
+            }
+        }
+        self.ends == ends && self.repeatable == repeatable
     }
 }

@@ -2,6 +2,13 @@
 //!
 //! Owns the rows of entries and their indexes. [`Queue`] lists the invariants. Uses only `storage`
 //! and `group`, so commands that involve anything else are in `messaging`, `jobs` and `moves`.
+//!
+//! Terms of this folder:
+//! - An *entry* is one event in one queue. Its *sequence* is its number there.
+//! - A *fresh* entry was never received. A *returned* entry is ready again after a lease or delay.
+//! - A *lane* holds the ready entries of one key or priority. See [`lanes`].
+//! - While a queue moves to this group, the *gap* is the range of sequences still in transit.
+//! - A purge leaves *dead* rows behind, which later ticks *sweep* (delete).
 
 mod acked;
 mod age;
@@ -100,7 +107,7 @@ pub(crate) struct Queue {
     delays: Delays,
     lanes: Lanes,
     delayed_keys: Option<Box<partition::DelayedKeys>>,
-    /// The late arrivals, by acceptance time.
+    /// The entries that were accepted long before those in front of them, by acceptance time.
     late: TimeIndex,
     /// The entries that expire and are not leased, by expiry time.
     expiring: TimeIndex,
@@ -110,17 +117,17 @@ pub(crate) struct Queue {
     delayed_behind: u64,
     /// When the longest-waiting entry became ready, as of the last batch.
     waiting_since: Option<Timestamp>,
-    /// Caches the sequence and acceptance time of a head entry that has always been ready.
-    untouched: Option<(u64, Timestamp)>,
+    /// Caches the acceptance time of a head entry that has always been ready.
+    ready_head: Option<age::ReadyHead>,
     /// Whether a command of this batch may have changed the queue.
-    pub(crate) touched: bool,
-    /// The time under which the queue is listed in the index of due work.
-    pub(crate) listed: Option<Timestamp>,
+    is_touched: bool,
+    /// The time under which the queue is listed in the collection's index of due work.
+    listed_at: Option<Timestamp>,
 }
 
 impl Queue {
     pub(crate) fn new(id: QueueId, rules: Rules) -> Self {
-        let row = partition::first_row(&rules);
+        let row = partition::initial_row(&rules);
         Self::with_row(id, rules, row)
     }
 
@@ -141,9 +148,9 @@ impl Queue {
             incoming: None,
             delayed_behind: 0,
             waiting_since: None,
-            untouched: None,
-            touched: false,
-            listed: None,
+            ready_head: None,
+            is_touched: false,
+            listed_at: None,
         }
     }
 
@@ -152,21 +159,14 @@ impl Queue {
         self.row == QueueRow::default() && self.incoming.is_none()
     }
 
-    pub(crate) fn unused_row() -> Vec<u8> {
-        codec::encode(&QueueRow::default())
-    }
-
-    pub(crate) fn into_rules(self) -> Rules {
-        self.rules
-    }
-
     /// Loads a queue: its cursors, its delays, and only those entries that were received.
     pub(crate) fn open(tables: &dyn Tables, id: QueueId, rules: Rules) -> Result<Self, Fault> {
         let value = tables.get(&keys::numbered(keys::QUEUE, id.0))?;
         let value = value.ok_or_else(|| damaged("a queue"))?;
         let mut queue = Self::with_row(id, rules, codec::decode("a queue", &value)?);
         // An empty queue has no other rows, unless it is incoming.
-        if queue.row.entries > 0 || queue.has_incoming_row(tables)? {
+        let incoming_key = keys::numbered(keys::INCOMING, id.0);
+        if queue.row.entries > 0 || tables.get(&incoming_key)?.is_some() {
             queue.open_entries(tables)?;
         }
         Ok(queue)
@@ -188,7 +188,7 @@ impl Queue {
         let until = keys::timed(keys::DELAY, self.id, END);
         each_row(tables, &from, &until, |key, _| {
             let (due, sequence) = keys::time_and_sequence(key).ok_or_else(|| damaged("a delay"))?;
-            // Those before the head were purged and wait to be swept.
+            // Entries before the head were purged and wait to be swept.
             if sequence >= self.row.head {
                 self.delays.insert(sequence, due);
             }
@@ -196,6 +196,7 @@ impl Queue {
         })
     }
 
+    /// Loads the leased and the returned entries.
     fn open_received(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let from = keys::entry(self.id, self.row.head);
         let until = keys::entry(self.id, self.row.fresh);
@@ -213,65 +214,44 @@ impl Queue {
 
     /// Writes the queue's row, once per batch.
     pub(crate) fn write(&mut self, tables: &mut dyn Tables) {
-        let head = self.lowest_received();
-        assert!(
-            head >= self.row.head,
-            "the head of queue {} went back",
-            self.id
-        );
+        let head = self.lowest_sequence();
+        assert!(head >= self.row.head, "queue {}: head decreased", self.id);
         self.row.head = head;
-        self.check();
+        self.assert_invariants();
         let key = keys::numbered(keys::QUEUE, self.id.0);
         tables.put(&key, codec::encode(&self.row));
-        self.write_incoming(tables);
-    }
-
-    /// Asserts the invariants that can be checked without reading entries.
-    fn check(&self) {
-        let (row, covered) = (&self.row, self.window.covered());
-        let listed = self.leases.len() + self.delays.len() + self.returned.len() as u64;
-        let checks = [
-            (row.head <= row.fresh, "its head is past the fresh entries"),
-            (
-                row.fresh <= row.tail,
-                "its fresh entries begin past the tail",
-            ),
-            (
-                row.fresh <= covered,
-                "its window covers less than was received",
-            ),
-            (covered <= row.tail, "its window covers more than there is"),
-            (
-                row.entries <= row.tail - row.head,
-                "it counts more than it has",
-            ),
-            (
-                listed + self.window.len() <= row.entries,
-                "it lists more than it counts",
-            ),
-            (
-                row.entries > 0 || row.bytes == 0,
-                "it has bytes and no entries",
-            ),
-            (
-                self.leased() <= limit::QUEUE_LEASED_MAX,
-                "more is leased than may be",
-            ),
-        ];
-        for (holds, violation) in checks {
-            assert!(holds, "queue {}: {violation}", self.id);
+        if let Some(incoming) = self.incoming() {
+            let key = keys::numbered(keys::INCOMING, self.id.0);
+            tables.put(&key, codec::encode(incoming));
         }
     }
 
+    /// Asserts the invariants that can be checked without reading entries.
+    fn assert_invariants(&self) {
+        let (row, covered) = (&self.row, self.window.covered());
+        let check = |holds: bool, violation: &str| assert!(holds, "queue {}: {violation}", self.id);
+        check(row.head <= row.fresh, "head > fresh");
+        check(row.fresh <= row.tail, "fresh > tail");
+        check(row.fresh <= covered, "the window ends before fresh");
+        check(covered <= row.tail, "the window ends after the tail");
+        let sequences = row.tail - row.head;
+        check(row.entries <= sequences, "more entries than sequences");
+        let returned = self.returned.len() as u64;
+        let in_memory = self.leases.len() + self.delays.len() + returned + self.window.len();
+        check(in_memory <= row.entries, "uncounted entries in memory");
+        check(row.entries > 0 || row.bytes == 0, "bytes without entries");
+        check(self.leased() <= limit::QUEUE_LEASED_MAX, "too many leases");
+    }
+
     /// Returns the lowest sequence that an entry can have: received, delayed, fresh or in transit.
-    fn lowest_received(&self) -> u64 {
-        let lists = [
+    fn lowest_sequence(&self) -> u64 {
+        let candidates = [
             self.leases.first_sequence(),
             self.returned.first().copied(),
             self.delays.first_sequence(),
             self.gap().map(|incoming| incoming.next),
         ];
-        let lowest = lists.into_iter().flatten().min();
+        let lowest = candidates.into_iter().flatten().min();
         lowest.map_or(self.row.fresh, |lowest| lowest.min(self.row.fresh))
     }
 
@@ -296,13 +276,9 @@ impl Queue {
 
     /// Counts the entries that are not leased, delayed, or blocked by the gap of a move.
     pub(crate) fn ready(&self) -> u64 {
-        let held = self.leases.len() + self.delays.len();
-        assert!(
-            held <= self.row.entries,
-            "queue {} holds more than it counts",
-            self.id
-        );
-        self.row.entries - held - self.blocked()
+        let unavailable = self.leases.len() + self.delays.len();
+        let available = self.row.entries.checked_sub(unavailable);
+        available.expect("leased and delayed entries are counted") - self.blocked()
     }
 
     /// Returns the remaining capacity. A closed queue has none.
@@ -316,23 +292,21 @@ impl Queue {
 
     pub(crate) fn vacancy_if_open(&self) -> Vacancy {
         let left = |max: Option<u64>, used| max.unwrap_or(u64::MAX).saturating_sub(used);
-        let incoming = self
-            .incoming()
-            .filter(|_| self.rules.format.has(Feature::SafeRepairs));
+        let bytes_in_transit = match self.incoming() {
+            Some(incoming) if self.rules.format.has(Feature::SafeRepairs) => incoming.bytes,
+            _ => 0,
+        };
         let entries = self.row.entries + self.in_transit();
         Vacancy {
             entries: left(self.rules.entries_max, entries),
-            bytes: left(
-                self.rules.bytes_max,
-                self.row.bytes + incoming.map_or(0, |it| it.bytes),
-            ),
+            bytes: left(self.rules.bytes_max, self.row.bytes + bytes_in_transit),
             is_empty: entries == 0,
             drops_oldest: self.rules.drops_oldest,
         }
     }
 
-    /// Whether ticks drop entries for their age. They do not during a hold, or while the oldest
-    /// entry may be in transit.
+    /// Whether ticks drop entries for their age. They do not while the cluster is on hold, or while
+    /// the oldest entry may be in transit.
     fn expires_entries(&self) -> bool {
         self.gap().is_none() && !self.rules.is_held
     }
@@ -343,39 +317,39 @@ impl Queue {
 
     /// Returns when a tick next has work in this queue.
     pub(crate) fn due(&self) -> Option<Timestamp> {
-        let has_oldest = self.row.entries > 0 && self.expires_entries();
-        let retention = self.rules.retention_ms.filter(|_| has_oldest);
-        let late = self.late.next_at().unwrap_or(Timestamp::MAX);
-        let oldest = self.row.oldest.min(late);
-        let lists = [
+        let (mut first_expiry, mut retention_end) = (None, None);
+        if self.expires_entries() {
+            first_expiry = self.expiring.next_at();
+            if self.row.entries > 0 {
+                let oldest_late = self.late.next_at().unwrap_or(Timestamp::MAX);
+                let oldest = self.row.oldest.min(oldest_late);
+                retention_end = self.rules.retention_ms.map(|ms| oldest.plus_ms(ms));
+            }
+        }
+        let candidates = [
             self.leases.first_end().map(|(at, _)| at),
             self.delays.ends.next_at(),
-            self.expiring.next_at().filter(|_| self.expires_entries()),
-            retention.map(|ms| oldest.plus_ms(ms)),
+            first_expiry,
+            retention_end,
             self.acked_until(),
             self.row.timers.trim_at,
             self.row.timers.review.map(|it| it.due),
             self.row.timers.closed.map(|(_, until)| until),
         ];
-        lists.into_iter().flatten().min()
+        candidates.into_iter().flatten().min()
     }
 
     /// Drops all entries at once. The caller must schedule the sweep of their rows.
     pub(crate) fn purge(&mut self) -> PurgeResult {
         self.wake_all_lanes();
-        let (turns, acked) = (self.row.turns, self.row.acked);
-        // See `deduplication/purged_ids.rs`.
+        let turns = self.row.turns;
+        // An exact purge releases deduplication ids one by one: see `deduplication/purged_ids.rs`.
         let is_exact = self.rules.format.has(Feature::ExactPurge) && self.incoming.is_none();
         if !is_exact {
             self.row.purged_to = self.row.tail;
         }
-        let first = if acked.count > 0 {
-            acked.from
-        } else {
-            self.row.tail
-        };
         let purged = PurgeResult {
-            acked: first..self.row.tail,
+            acked: self.first_acked().unwrap_or(self.row.tail)..self.row.tail,
             entries: self.row.entries + self.purge_incoming(),
             rows: self.row.head..self.row.tail,
             turns: turns.first..turns.next,
@@ -412,26 +386,16 @@ impl Queue {
         self.row.purged_to
     }
 
-    /// Moves the head of a queue with lanes to `sequence`. No entry is left before it.
-    fn begin_at(&mut self, sequence: u64) {
-        (self.row.head, self.row.fresh) = (sequence, sequence);
-        self.window = Window::new(sequence);
-    }
-
-    /// Deletes the row of a detached entry, and updates the counts. The caller then owns its
-    /// payload reference.
+    /// Deletes the row of an entry after [`Queue::detach`], and updates the counts. The caller then
+    /// owns the entry's payload reference.
     fn delete_row(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry, exit: Exit) {
         tables.remove(&keys::entry(self.id, sequence));
         self.unlist_expiry(tables, sequence, entry);
         if entry.is_late {
             self.unlist_late(tables, (entry.enqueued_at, sequence));
         }
-        assert!(self.row.entries > 0, "queue {} counts its entries", self.id);
-        assert!(
-            self.row.bytes >= entry.bytes(),
-            "queue {} sums its entries",
-            self.id
-        );
+        let is_counted = self.row.entries > 0 && self.row.bytes >= entry.bytes();
+        assert!(is_counted, "queue {} counts entry {sequence}", self.id);
         self.row.totals.leave(exit);
         self.row.entries -= 1;
         self.row.bytes -= entry.bytes();

@@ -11,7 +11,7 @@ const DROPS_WHILE_TRIMMING: usize = 2;
 
 impl Queue {
     /// Drops the oldest entries so that a new one of `bytes` fits, and leaves a large excess to
-    /// ticks. Drops nothing while the oldest entry may be in transit.
+    /// ticks. Drops nothing while a move may still bring older entries.
     pub(super) fn drop_to_fit(
         &mut self,
         tables: &mut dyn Tables,
@@ -63,6 +63,7 @@ impl Queue {
             || self.rules.bytes_max.is_some_and(|max| bytes > max)
     }
 
+    /// Drops up to `budget` of the oldest entries while `is_needed` holds, and returns how many.
     fn drop_oldest(
         &mut self,
         tables: &mut dyn Tables,
@@ -80,7 +81,7 @@ impl Queue {
 
     /// Deletes the entries up to the sequence `upto`, and returns how many.
     pub(crate) fn delete_upto(&mut self, tables: &mut dyn Tables, upto: u64) -> Result<u64, Fault> {
-        let before = self.row.entries;
+        let entries_before = self.row.entries;
         while self.row.entries > 0 {
             let (sequence, entry) = self.first_entry(tables)?;
             if sequence > upto {
@@ -88,6 +89,6 @@ impl Queue {
             }
             self.drop_first(tables, sequence, &entry, Exit::Deleted)?;
         }
-        Ok(before - self.row.entries)
+        Ok(entries_before - self.row.entries)
     }
 }

@@ -5,9 +5,8 @@ use millrace_model::limit::PAGE_ITEMS_MAX;
 use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{Fault, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
 use super::window::WINDOW_SCAN;
+use super::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
@@ -46,26 +45,22 @@ impl Queue {
     ) -> Result<Vec<Peeked>, Fault> {
         let limit = limit.min(PAGE_ITEMS_MAX) as usize;
         let from = after.map_or(0, |after| after.saturating_add(1));
-        let mut found = Vec::new();
+        let mut page = Vec::new();
         if states.ready {
             let ready = self.ready_from(tables, from, limit)?;
-            found.extend(
-                ready
-                    .into_iter()
-                    .map(|sequence| (sequence, EntryState::Ready)),
-            );
+            page.extend(ready.into_iter().map(|it| (it, EntryState::Ready)));
         }
         if states.delayed {
             let delayed = self.delays.sequences(from).take(limit);
-            found.extend(delayed.map(|sequence| (sequence, EntryState::Delayed)));
+            page.extend(delayed.map(|sequence| (sequence, EntryState::Delayed)));
         }
         if states.leased {
             let leased = self.leases.sequences(from).take(limit);
-            found.extend(leased.map(|sequence| (sequence, EntryState::Leased)));
+            page.extend(leased.map(|sequence| (sequence, EntryState::Leased)));
         }
-        found.sort_unstable();
-        found.truncate(limit);
-        let peeked = found.into_iter().map(|(sequence, state)| {
+        page.sort_unstable();
+        page.truncate(limit);
+        let peeked = page.into_iter().map(|(sequence, state)| {
             let entry = self.read(tables, sequence)?;
             Ok(self.to_peeked(sequence, state, entry))
         });
@@ -92,7 +87,7 @@ impl Queue {
     }
 
     /// Returns the sequences of the first `limit` ready entries from `from` on. Reads rows only
-    /// beyond the window.
+    /// for entries that are not cached in memory.
     pub(super) fn ready_from(
         &self,
         tables: &dyn Tables,
@@ -107,34 +102,22 @@ impl Queue {
         ready.truncate(limit);
         let mut next = from.max(self.window.covered());
         while ready.len() < limit && next < self.row.tail {
-            next = self.read_ready(tables, next, limit, &mut ready)?;
+            let from = keys::entry(self.id, self.delays.next_absent(next));
+            let page_size = limit.clamp(PEEK_SCAN_MIN, WINDOW_SCAN);
+            let rows = tables.scan(&from, &keys::entry(self.id, self.row.tail), page_size)?;
+            next = self.row.tail;
+            for (key, _) in &rows {
+                let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
+                let is_ready = !self.is_delayed(sequence) && self.leases.get(sequence).is_none();
+                if ready.len() < limit && is_ready {
+                    ready.push(sequence);
+                }
+                // After a full page, the next scan starts behind its last row.
+                if rows.len() == page_size {
+                    next = sequence + 1;
+                }
+            }
         }
         Ok(ready)
-    }
-
-    /// Adds the ready entries of one scan to `ready`, and returns where the next scan starts.
-    fn read_ready(
-        &self,
-        tables: &dyn Tables,
-        from: u64,
-        limit: usize,
-        ready: &mut Vec<u64>,
-    ) -> Result<u64, Fault> {
-        let from = keys::entry(self.id, self.delays.next_absent(from));
-        let until = keys::entry(self.id, self.row.tail);
-        let step = limit.clamp(PEEK_SCAN_MIN, WINDOW_SCAN);
-        let rows = tables.scan(&from, &until, step)?;
-        let mut next = self.row.tail;
-        for (key, _) in &rows {
-            let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
-            let is_ready = !self.delays.contains(sequence) && self.leases.get(sequence).is_none();
-            if ready.len() < limit && is_ready {
-                ready.push(sequence);
-            }
-            if rows.len() == step {
-                next = sequence + 1;
-            }
-        }
-        Ok(next)
     }
 }

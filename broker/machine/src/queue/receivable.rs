@@ -34,33 +34,36 @@ impl Queue {
             return Receivable::AtLimit;
         }
         let is_blocked = self.are_lanes_blocked() || self.awake_lanes() == 0;
-        let left = if self.rules.kind.has_lanes() && is_blocked {
+        let leases_left = if self.rules.kind.has_lanes() && is_blocked {
             0
         } else {
             self.leases_left()
         };
         if self.rules.is_fifo() || self.rules.key_leased_max.is_some() {
-            Receivable::Keys(self.awake_lanes().min(left))
+            Receivable::Keys(self.awake_lanes().min(leases_left))
         } else {
-            Receivable::Entries(self.ready().min(left))
+            Receivable::Entries(self.ready().min(leases_left))
         }
     }
 
     /// Returns how many more entries may be leased. Leases in transit count too, because nothing
     /// can end them before they arrive.
     pub(super) fn leases_left(&self) -> u64 {
+        // A FIFO entry is *held* while it is leased or in its retry delay, and then takes memory.
         let held_max = if self.rules.format.has(Feature::RestingLimit) {
             limit::QUEUE_HELD_MAX
         } else {
             limit::QUEUE_LEASED_MAX
         };
-        let held = self.lanes.held() + self.incoming().map_or(0, |incoming| incoming.leased);
-        let left = limit::QUEUE_LEASED_MAX.saturating_sub(self.leased());
-        left.min(held_max.saturating_sub(held))
+        let held = self.lanes.held + self.incoming().map_or(0, |incoming| incoming.leased);
+        let holds_left = held_max.saturating_sub(held);
+        let leases_left = limit::QUEUE_LEASED_MAX.saturating_sub(self.leased());
+        leases_left
+            .min(holds_left)
             .min(self.configured_leases_left())
     }
 
-    /// Saturates at 0, because lowering the limit ends no lease.
+    /// Returns the leases left under `max_leased`. A lowered limit can be exceeded, which gives 0.
     fn configured_leases_left(&self) -> u64 {
         let max = self.rules.leased_max.map_or(u64::MAX, u64::from);
         max.saturating_sub(self.leased())

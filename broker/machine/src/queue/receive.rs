@@ -1,4 +1,8 @@
 //! Leases ready entries, lowest sequence first.
+//!
+//! Entries that were never received are *fresh*, and the *window* caches the next ones. Other ready
+//! entries are in `returned`. An entry is *detached* once it has left both, to be leased or
+//! deleted. Queues with keys or priorities choose their entries in `lanes` instead.
 
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
@@ -6,10 +10,9 @@ use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
 
-use super::Queue;
 use super::entry::{Entry, LeaseTerm};
-use super::settle::DeadEntry;
 use super::window::WINDOW_SCAN;
+use super::{DeadEntry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
@@ -21,14 +24,14 @@ pub(super) struct ReceiveBatch {
     /// The total size of the leased events.
     bytes: u64,
     pub(super) leases: Vec<Lease>,
-    /// The number of expired entries removed, plus the number of full lanes closed.
+    /// The number of expired entries removed, plus that of keys skipped for their lease limit.
     pub(super) skipped: usize,
     /// The expired entries that become dead letters.
     dead: Vec<DeadEntry>,
 }
 
 impl ReceiveBatch {
-    /// Returns how many more leases the receive may take. That is 0 once it has skipped its limit.
+    /// Returns how many more leases the receive may take. Too much skipping ends the receive.
     pub(super) fn remaining(&self) -> usize {
         if self.skipped == limit::RECEIVE_EXPIRED_MAX {
             return 0;
@@ -38,7 +41,7 @@ impl ReceiveBatch {
 
     /// Adds the size of an entry, and returns whether the response stays within its byte limit. The
     /// first entry always fits.
-    fn fits(&mut self, entry: &Entry) -> bool {
+    fn add_bytes(&mut self, entry: &Entry) -> bool {
         self.bytes += entry.bytes();
         self.bytes <= limit::RECEIVE_BYTES_MAX || self.leases.is_empty()
     }
@@ -63,6 +66,7 @@ impl Queue {
             nonce: receive.nonce,
             visible_at: at.plus_ms(visibility_ms),
         };
+        // A retried receive gets the leases of its first attempt again.
         if receive.is_again() && self.extend_leases_of(tables, receive.nonce, term.visible_at) {
             return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
@@ -83,13 +87,15 @@ impl Queue {
         }
         // Fresh entries are never skipped: they are taken in order.
         let from = after.map(|after| after.saturating_add(1).min(self.row.fresh));
-        while batch.remaining() > 0
-            && let Some((sequence, entry)) = match from {
+        while batch.remaining() > 0 {
+            let next = match from {
                 Some(from) => self.next_ready(tables, from)?,
                 None => self.next_to_receive(tables, None, 0)?,
+            };
+            let Some((sequence, entry)) = next else { break };
+            if !self.can_take(&mut batch, &entry) {
+                break;
             }
-            && self.can_take(&mut batch, &entry)
-        {
             self.detach_next(sequence);
             self.lease_or_expire(tables, &mut batch, sequence, entry, term);
         }
@@ -105,7 +111,7 @@ impl Queue {
 
     /// Whether a receive has capacity for an entry. An overdue entry takes no bytes.
     pub(super) fn can_take(&self, batch: &mut ReceiveBatch, entry: &Entry) -> bool {
-        batch.remaining() > 0 && (self.is_overdue(batch.at, entry) || batch.fits(entry))
+        batch.remaining() > 0 && (self.is_overdue(batch.at, entry) || batch.add_bytes(entry))
     }
 
     /// Leases a detached entry, or expires it as a tick would.
@@ -114,17 +120,22 @@ impl Queue {
         tables: &mut dyn Tables,
         batch: &mut ReceiveBatch,
         sequence: u64,
-        entry: Entry,
+        mut entry: Entry,
         term: LeaseTerm,
     ) {
         let at = batch.at;
         if !self.is_overdue(at, &entry) {
-            let lease = self.lease(tables, at, sequence, entry, term);
-            return batch.leases.push(lease);
+            let is_first = entry.receive_count == 0;
+            self.row.totals.receive(is_first, entry.bytes());
+            let earlier_receives = entry.receive_count.max(entry.stamp.earlier_receives());
+            entry.receive_count = earlier_receives.saturating_add(1);
+            entry.first_received_at.get_or_insert(at);
+            batch.leases.push(self.to_lease(sequence, &entry, term));
+            self.begin_lease(tables, sequence, entry, term);
+            return;
         }
         batch.skipped += 1;
-        let rule = self.rules.dead_letter;
-        if entry.has_expired(at) && rule.is_some_and(|rule| rule.takes_expired) {
+        if entry.has_expired(at) && self.rules.dead_letters_expired() {
             self.delete_row(tables, sequence, &entry, Exit::DeadLettered);
             let dead = self.to_dead_letter(at, sequence, &entry, DeadLetterReason::Expired, None);
             batch.dead.extend(dead);
@@ -132,24 +143,6 @@ impl Queue {
             self.delete_row(tables, sequence, &entry, Exit::Expired);
             tables.release(entry.payload, 1);
         }
-    }
-
-    fn lease(
-        &mut self,
-        tables: &mut dyn Tables,
-        at: Timestamp,
-        sequence: u64,
-        mut entry: Entry,
-        term: LeaseTerm,
-    ) -> Lease {
-        let is_first = entry.receive_count == 0;
-        self.row.totals.receive(is_first, entry.bytes());
-        let before = entry.receive_count.max(entry.stamp.earlier_receives());
-        entry.receive_count = before.saturating_add(1);
-        entry.first_received_at.get_or_insert(at);
-        let lease = self.to_lease(sequence, &entry, term);
-        self.begin_lease(tables, sequence, entry, term);
-        lease
     }
 
     /// Marks a detached entry as leased, and writes its row.
@@ -161,7 +154,7 @@ impl Queue {
         term: LeaseTerm,
     ) {
         entry.due = None;
-        self.untouched.take_if(|(known, _)| *known == sequence);
+        self.ready_head.take_if(|head| head.sequence == sequence);
         self.unlist_expiry(tables, sequence, &entry);
         entry.lease = Some(term);
         tables.put(&keys::entry(self.id, sequence), entry.encode());
@@ -196,18 +189,18 @@ impl Queue {
         nonce: u64,
         visible_at: Timestamp,
     ) -> bool {
-        let own = self.leases.leases_of(nonce).map(|(sequence, _)| sequence);
-        let own: Vec<_> = own.collect();
-        for sequence in &own {
+        let leases = self.leases.leases_of(nonce);
+        let sequences: Vec<_> = leases.map(|(sequence, _)| sequence).collect();
+        for sequence in &sequences {
             self.extend(tables, *sequence, visible_at);
         }
-        !own.is_empty()
+        !sequences.is_empty()
     }
 
     /// Returns the leases of an earlier receive that are still valid at `at`.
     pub(crate) fn leases_of(&self, at: Timestamp, nonce: u64) -> Vec<Lease> {
-        let own = self.leases.leases_of(nonce);
-        let leases = own.filter_map(|(sequence, entry)| {
+        let entries = self.leases.leases_of(nonce);
+        let leases = entries.filter_map(|(sequence, entry)| {
             let term = entry.lease.filter(|term| at < term.visible_at)?;
             Some(self.to_lease(sequence, entry, term))
         });
@@ -224,15 +217,15 @@ impl Queue {
         if returned.is_none() {
             self.fill_window(tables)?;
         }
-        let fresh = self.window.front();
-        match (returned, fresh) {
-            (Some(sequence), Some(fresh)) if fresh.sequence < sequence => {
-                Ok(Some((fresh.sequence, fresh.clone().into())))
-            }
-            (Some(sequence), _) => Ok(Some((sequence, self.read(tables, sequence)?))),
-            (None, Some(fresh)) => Ok(Some((fresh.sequence, fresh.clone().into()))),
-            (None, None) => Ok(None),
+        if let Some(fresh) = self.window.front()
+            && returned.is_none_or(|sequence| fresh.sequence < sequence)
+        {
+            return Ok(Some((fresh.sequence, fresh.clone().into())));
         }
+        let Some(sequence) = returned else {
+            return Ok(None);
+        };
+        Ok(Some((sequence, self.read(tables, sequence)?)))
     }
 
     /// Detaches the next ready entry from the window or from `returned`.
@@ -240,12 +233,12 @@ impl Queue {
         if self
             .window
             .front()
-            .is_some_and(|fresh| fresh.sequence == sequence)
+            .is_some_and(|it| it.sequence == sequence)
         {
             self.window.pop();
         } else {
-            let returned = self.unlist_returned(sequence);
-            assert!(returned, "a ready entry is in the window or returned");
+            let was_returned = self.unlist_returned(sequence);
+            assert!(was_returned, "a ready entry is in the window or returned");
         }
         self.row.fresh = self.row.fresh.max(sequence + 1);
     }
@@ -295,13 +288,11 @@ impl Queue {
     pub(super) fn fill_window(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let receivable_end = self.receivable_end();
         while self.window.is_empty() && self.window.covered() < receivable_end {
-            let from = self
-                .delays
-                .next_absent(self.window.covered())
-                .min(receivable_end);
-            let from = keys::entry(self.id, from);
+            let first_undelayed = self.delays.next_absent(self.window.covered());
+            let from = keys::entry(self.id, first_undelayed.min(receivable_end));
             let until = keys::entry(self.id, receivable_end);
             let rows = tables.scan(&from, &until, WINDOW_SCAN)?;
+            // A full page covers only the sequences up to its last row.
             let mut covered = receivable_end;
             for (key, value) in &rows {
                 let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
@@ -315,6 +306,18 @@ impl Queue {
             self.window.cover(covered);
         }
         Ok(())
+    }
+
+    /// Reads the row of an entry, if it exists. Rows before the head were purged, and do not count.
+    pub(super) fn entry_row(
+        &self,
+        tables: &dyn Tables,
+        sequence: u64,
+    ) -> Result<Option<Vec<u8>>, Fault> {
+        if !(self.row.head..self.row.tail).contains(&sequence) {
+            return Ok(None);
+        }
+        tables.get(&keys::entry(self.id, sequence))
     }
 
     /// Reads an entry that must exist.

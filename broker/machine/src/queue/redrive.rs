@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use millrace_model::{Fault, Tables, Timestamp};
 
-use super::Queue;
-use super::entry::Entry;
+use super::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
@@ -22,17 +21,16 @@ pub(crate) enum Availability {
 }
 
 impl Queue {
-    /// Returns the first `limit` entries in a range, in any state. Stops at the gap of a move.
+    /// Returns the first `limit` entries in a range, in any state. While the queue moves here,
+    /// stops before the entries in transit.
     pub(crate) fn entries_in(
         &self,
         tables: &dyn Tables,
         range: Range<u64>,
         limit: usize,
     ) -> Result<Vec<(u64, Entry)>, Fault> {
-        let (from, until) = (
-            range.start.max(self.row.head),
-            range.end.min(self.receivable_end()),
-        );
+        let from = range.start.max(self.row.head);
+        let until = range.end.min(self.receivable_end());
         if from >= until {
             return Ok(Vec::new());
         }
@@ -55,11 +53,15 @@ impl Queue {
         entry: &Entry,
         retry_from: Option<u64>,
     ) -> Result<Availability, Fault> {
-        let lane = entry.lane.filter(|_| self.rules.is_fifo());
-        let is_out = entry.lease.is_some() || self.delays.contains(sequence);
-        Ok(match lane {
-            Some(_) if is_out && entry.receive_count > 0 => Availability::Held,
-            _ if is_out || self.is_overdue(at, entry) => Availability::Unavailable,
+        let fifo_lane = if self.rules.is_fifo() {
+            entry.lane
+        } else {
+            None
+        };
+        let is_ready = entry.lease.is_none() && !self.delays.contains(sequence);
+        Ok(match fifo_lane {
+            Some(_) if !is_ready && entry.receive_count > 0 => Availability::Held,
+            _ if !is_ready || self.is_overdue(at, entry) => Availability::Unavailable,
             Some(lane) if self.has_predecessor(tables, lane, sequence, retry_from)? => {
                 Availability::Blocked
             }
@@ -67,8 +69,8 @@ impl Queue {
         })
     }
 
-    /// Advances the start of the fresh entries past those that have left, so that later scans do
-    /// not cross their tombstones.
+    /// Advances `row.fresh`, the first sequence that was never received, past removed entries, so
+    /// that later scans do not cross their tombstones.
     pub(crate) fn skip_removed(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         let (fresh, receivable_end) = (self.row.fresh, self.receivable_end());
         if !self.rules.kind.has_lanes() && fresh < receivable_end {

@@ -14,7 +14,7 @@ use super::lanes::{Review, Turns};
 /// with lanes does not track its fresh entries, and has `fresh == head`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueRow {
-    /// No entry has a lower sequence. Rows below it are dead.
+    /// No entry has a lower sequence. Rows below it were purged, and wait to be deleted.
     pub(crate) head: u64,
     /// Entries from this sequence on were never received, and are not read at startup.
     pub(crate) fresh: u64,
@@ -29,6 +29,7 @@ pub(crate) struct QueueRow {
     pub(crate) delayed_from: Timestamp,
     /// The latest acceptance time of any entry.
     pub(crate) latest: Timestamp,
+    /// The order in which the lanes (keys or priorities) are served.
     pub(crate) turns: Turns,
     pub(crate) acked: AckedRange,
     /// Whether a rewind has appended entries behind others that were accepted later.
@@ -51,7 +52,7 @@ pub(crate) struct Timers {
     pub(crate) trim_at: Option<Timestamp>,
     /// Set while the queue is being deleted on a condition: when it opens again.
     pub(crate) closed: Option<(CloseIf, Timestamp)>,
-    /// Set while ticks apply a changed limit to the keys. Not written when unset.
+    /// Set while ticks apply a changed `max_leased_per_key`. Not written when unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) review: Option<Review>,
 }

@@ -87,6 +87,15 @@ pub(crate) struct Rules {
     pub(crate) partition: Option<Box<Partition>>,
 }
 
+/// When entries become dead letters, and their target queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DeadLetterRule {
+    pub(crate) queue: QueueId,
+    pub(crate) receives_max: u32,
+    /// Whether expired entries are moved as well.
+    pub(crate) takes_expired: bool,
+}
+
 impl Rules {
     pub(crate) fn set_conditions(&mut self, Conditions { format, recovery }: Conditions) {
         self.format = format;
@@ -98,6 +107,10 @@ impl Rules {
         self.kind == QueueKind::Fifo
     }
 
+    pub(crate) fn dead_letters_expired(&self) -> bool {
+        self.dead_letter.is_some_and(|rule| rule.takes_expired)
+    }
+
     /// Whether entries that keep failing let others pass. A push queue's sender rotates them
     /// itself.
     pub(crate) fn reorders_failing(&self) -> bool {
@@ -106,10 +119,12 @@ impl Rules {
 
     /// Returns the backoff for a nack without a delay, unless the queue has `retry_seconds`.
     pub(crate) fn backoff_ms(&self, receive_count: u32) -> Option<u64> {
+        if !self.retry_ms.is_empty() || !self.format.has(Feature::FailingMessages) {
+            return None;
+        }
         let doublings = receive_count.checked_sub(BACKOFF_FROM_RECEIVE)?;
         let ms = BACKOFF_FIRST_MS.saturating_mul(2_u64.saturating_pow(doublings));
-        let applies = self.retry_ms.is_empty() && self.format.has(Feature::FailingMessages);
-        applies.then_some(ms.min(BACKOFF_MAX_MS))
+        Some(ms.min(BACKOFF_MAX_MS))
     }
 
     /// Returns the configured retry delay after `receive_count` receives.
@@ -118,23 +133,12 @@ impl Rules {
         let delay = self.retry_ms.get(index).or(self.retry_ms.last());
         delay.copied().unwrap_or(0)
     }
-}
 
-/// When entries become dead letters, and their target queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DeadLetterRule {
-    pub(crate) queue: QueueId,
-    pub(crate) receives_max: u32,
-    /// Whether expired entries are moved as well.
-    pub(crate) takes_expired: bool,
-}
-
-impl Rules {
     pub(crate) fn new(settings: &Settings, Conditions { format, recovery }: Conditions) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
         let partitions = settings.partition.as_ref().map_or(1, |it| it.count());
-        let share = |limit: u64| limit.div_ceil(partitions.into());
+        let per_partition = |limit: u64| limit.div_ceil(partitions.into());
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
         Self {
             format,
@@ -148,14 +152,18 @@ impl Rules {
             delay_ms: ms(config.delay_seconds),
             retention_ms: config.retention_seconds.map(ms),
             partition: settings.partition.clone(),
-            entries_max: config.max_entries.map(share),
-            bytes_max: config.max_bytes.map(share),
+            entries_max: config.max_entries.map(per_partition),
+            bytes_max: config.max_bytes.map(per_partition),
             drops_oldest: config.overflow == Overflow::DropOldest,
             ttl_ms: config.ttl_seconds.map(ms),
             is_temporary: config.idle_seconds.is_some(),
             retry_ms: config.retry_seconds.iter().copied().map(ms).collect(),
             is_pushed: config.push.is_some(),
-            leased_max: config.paused.then_some(0).or(config.max_leased),
+            leased_max: if config.paused {
+                Some(0)
+            } else {
+                config.max_leased
+            },
             key_leased_max: config.max_leased_per_key,
             dead_letter: dead_letter.map(|(config, queue)| DeadLetterRule {
                 queue,

@@ -18,7 +18,7 @@ impl Runs {
         assert!(!self.contains(sequence), "{sequence} is added once");
         let end = self.runs.remove(&(sequence + 1)).unwrap_or(sequence + 1);
         match self.runs.range_mut(..sequence).next_back() {
-            Some((_, before)) if *before == sequence => *before = end,
+            Some((_, previous_end)) if *previous_end == sequence => *previous_end = end,
             _ => {
                 self.runs.insert(sequence, end);
             }
@@ -61,14 +61,14 @@ impl Runs {
     }
 
     pub(crate) fn iter_from(&self, from: u64) -> impl Iterator<Item = u64> {
-        let open = self.run(from).map(|(_, end)| from..end);
-        let rest = self.runs.range(from..).map(|(first, end)| *first..*end);
-        // A run that starts at `from` is already in `open`.
-        let rest = rest.filter(move |run| run.start > from);
-        open.into_iter().chain(rest).flatten()
+        let current_run = self.run(from).map(|(_, end)| from..end);
+        let later_runs = self.runs.range(from..).map(|(first, end)| *first..*end);
+        // A run that starts at `from` is already in `current_run`.
+        let later_runs = later_runs.filter(move |run| run.start > from);
+        current_run.into_iter().chain(later_runs).flatten()
     }
 
-    /// Returns the run that contains a sequence.
+    /// Returns the first sequence and the exclusive end of the run that contains a sequence.
     fn run(&self, sequence: u64) -> Option<(u64, u64)> {
         let (first, end) = self.runs.range(..=sequence).next_back()?;
         (sequence < *end).then_some((*first, *end))
@@ -98,8 +98,8 @@ mod tests {
                 prop_assert_eq!(runs.first(), set.first().copied());
                 prop_assert_eq!(runs.contains(from), set.contains(&from));
                 prop_assert!(runs.iter_from(from).eq(set.range(from..).copied()));
-                let past = (from..).find(|sequence| !set.contains(sequence));
-                prop_assert_eq!(Some(runs.next_absent(from)), past);
+                let next_absent = (from..).find(|sequence| !set.contains(sequence));
+                prop_assert_eq!(Some(runs.next_absent(from)), next_absent);
                 let mut ends = runs.runs.values().zip(runs.runs.keys().skip(1));
                 prop_assert!(ends.all(|(end, next)| end < next), "{:?}", runs);
             }

@@ -9,13 +9,14 @@ use millrace_model::{
     Fault, Feature, Marks, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
 };
 
-use super::Queue;
-use super::entry::Entry;
 use super::settle_late::LateResult;
+use super::{Entry, Queue};
 use crate::storage::keys;
 
 /// The delay of a transaction that stays undecided: practically forever.
-const PARKED_MS: u64 = limit::DURATION_SECONDS_MAX * 1_000;
+const UNDECIDED_DELAY_MS: u64 = limit::DURATION_SECONDS_MAX * 1_000;
+
+const RECEIPT_CHECKED: &str = "the receipt was checked against its lease";
 
 /// An entry on its way to the dead-letter queue. It still holds its payload reference.
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub(crate) struct DeadEntry {
     pub(crate) to: QueueId,
     pub(crate) letter: Box<DeadLetterOrigin>,
     pub(crate) payload: PayloadRef,
-    /// The entry's marks, without its expiry time.
+    /// The entry's lane and stamp. Its expiry time is cleared.
     pub(crate) marks: Marks,
     /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
     pub(crate) nonce: Option<u64>,
@@ -32,13 +33,12 @@ pub(crate) struct DeadEntry {
     pub(crate) from: QueueId,
 }
 
-/// The result of settling the leases of one command.
 #[derive(Debug, Default)]
 pub(crate) struct SettleResult {
     pub(crate) settled: Settled,
     /// The dead letters, which the caller must move.
     pub(crate) dead: Vec<DeadEntry>,
-    /// Late acks of entries that have left the queue, with their ordinals. They count as done.
+    /// Late acks of removed entries, each with its index in the command. They count as done.
     pub(crate) gone: Vec<(u32, Receipt)>,
 }
 
@@ -68,23 +68,27 @@ impl Queue {
     ) -> Result<SettleResult, Fault> {
         let mut result = SettleResult::default();
         let settled = &mut result.settled;
-        // Without a limit, the last failure of a push is a nack instead of a rejection.
-        let receives_max = self.rules.dead_letter.map(|rule| rule.receives_max);
-        let receives_max =
-            receives_max.filter(|_| !self.rules.format.has(Feature::FailingMessages));
-        let mut acks = false;
+        // With `receives_max`, the last failure of a push resolves to a rejection. Newer formats
+        // resolve it to a nack, which then makes the dead letter.
+        let receives_max = if self.rules.format.has(Feature::FailingMessages) {
+            None
+        } else {
+            self.rules.dead_letter.map(|rule| rule.receives_max)
+        };
+        let mut has_ack = false;
         for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
             let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
             let item = &Settlement { receipt, verb };
-            acks |= verb == SettleVerb::Ack;
+            has_ack |= verb == SettleVerb::Ack;
             let mut validity = self.check_receipt(at, &item.receipt);
             if settle.is_late && validity == Err(Refusal::ReceiptExpired) {
                 match self.settle_late(tables, at, item)? {
                     LateResult::Refused => {}
                     LateResult::Leased => validity = Ok(()),
                     late @ (LateResult::Acked | LateResult::Gone) => {
-                        let is_gone = late == LateResult::Gone;
-                        result.gone.extend(is_gone.then_some((ordinal, receipt)));
+                        if late == LateResult::Gone {
+                            result.gone.push((ordinal, receipt));
+                        }
                         settled.done += 1;
                         continue;
                     }
@@ -99,7 +103,7 @@ impl Queue {
                 Err(refusal) => settled.failed.push((ordinal, refusal)),
             }
         }
-        if acks && settled.done > 0 {
+        if has_ack && settled.done > 0 {
             self.row.totals.ack(settle.items.len() > 1);
         }
         Ok(result)
@@ -121,22 +125,15 @@ impl Queue {
             }
             SettleVerb::Extend { .. } => return self.end_lease(tables, at, sequence, Retry::NOW),
             SettleVerb::Nack { delay_ms } => {
-                let reason = reason.filter(|_| self.rules.format.has(Feature::FlowControl));
+                let keeps_reason = self.rules.format.has(Feature::FlowControl);
+                let reason = if keeps_reason { reason } else { None };
                 let delay_ms = delay_ms.or(self.rules.backoff_ms(item.receipt.receive_count));
                 return self.end_lease(tables, at, sequence, Retry { delay_ms, reason });
             }
             SettleVerb::Reject if self.rules.dead_letter.is_some() => {
-                let entry = self.leases.remove(sequence);
-                let entry = entry.expect("the receipt was checked against its lease");
-                let reason = reason.map(str::to_owned);
-                return self.remove_as_dead_letter(
-                    tables,
-                    at,
-                    sequence,
-                    &entry,
-                    DeadLetterReason::Rejected,
-                    reason,
-                );
+                let entry = self.leases.remove(sequence).expect(RECEIPT_CHECKED);
+                let cause = DeadLetterReason::Rejected;
+                return self.remove_as_dead_letter(tables, at, sequence, &entry, cause, reason);
             }
             SettleVerb::Reject => self.ack(tables, sequence)?,
             SettleVerb::Return => self.undo_lease(tables, sequence)?,
@@ -147,8 +144,7 @@ impl Queue {
 
     /// Makes a leased entry ready again, with the receive count that it had before.
     fn undo_lease(&mut self, tables: &mut dyn Tables, sequence: u64) -> Result<(), Fault> {
-        let entry = self.leases.remove(sequence);
-        let mut entry = entry.expect("the receipt was checked against its lease");
+        let mut entry = self.leases.remove(sequence).expect(RECEIPT_CHECKED);
         entry.lease = None;
         entry.receive_count -= 1;
         if entry.receive_count == 0 {
@@ -159,21 +155,17 @@ impl Queue {
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         self.list_expiry(tables, sequence, &entry);
         self.make_ready(tables, sequence, entry.lane)?;
-        match entry.lane {
-            Some(lane) => self.release(tables, lane, sequence),
-            None => Ok(()),
-        }
+        self.release(tables, entry.lane, sequence)
     }
 
     fn ack(&mut self, tables: &mut dyn Tables, sequence: u64) -> Result<(), Fault> {
-        let entry = self.leases.remove(sequence);
-        let entry = entry.expect("the receipt was checked against its lease");
+        let entry = self.leases.remove(sequence).expect(RECEIPT_CHECKED);
         self.keep_acked(tables, sequence, &entry);
-        self.finish(tables, sequence, &entry, Exit::Acked)
+        self.delete_leased(tables, sequence, &entry, Exit::Acked)
     }
 
     /// Deletes an entry whose lease ended.
-    fn finish(
+    fn delete_leased(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,
@@ -182,33 +174,29 @@ impl Queue {
     ) -> Result<(), Fault> {
         self.delete_row(tables, sequence, entry, exit);
         tables.release(entry.payload, 1);
-        match entry.lane {
-            Some(lane) => self.release(tables, lane, sequence),
-            None => Ok(()),
-        }
+        self.release(tables, entry.lane, sequence)
     }
 
     pub(super) fn extend(&mut self, tables: &mut dyn Tables, sequence: u64, visible_at: Timestamp) {
-        let entry = self.leases.extend(sequence, visible_at);
-        let entry = entry.expect("the receipt was checked against its lease");
+        let extended = self.leases.extend(sequence, visible_at);
+        let entry = extended.expect(RECEIPT_CHECKED);
         tables.put(&keys::entry(self.id, sequence), entry.encode());
     }
 
     /// Checks that a receipt names a current lease.
     pub(crate) fn check_receipt(&self, at: Timestamp, receipt: &Receipt) -> Result<(), Refusal> {
         // Clients can make receipts by hand, and no receive gives a count of 0. With such a count a
-        // late ack would take an entry that was never received, even from behind the gap of a move.
+        // late ack would take an entry that was never received, even one that a move blocks.
         if receipt.queue != self.id || receipt.receive_count == 0 {
             return Err(Refusal::ReceiptInvalid);
         }
         let entry = self.leases.get(receipt.sequence);
-        let holds = entry.is_some_and(|entry| {
+        let is_current = entry.is_some_and(|entry| {
+            let term = entry.lease.filter(|term| term.nonce == receipt.nonce);
             entry.receive_count == receipt.receive_count
-                && entry
-                    .lease
-                    .is_some_and(|term| term.nonce == receipt.nonce && at < term.visible_at)
+                && term.is_some_and(|it| at < it.visible_at)
         });
-        if holds {
+        if is_current {
             Ok(())
         } else if self.may_be_in_transit(receipt.sequence) {
             Err(Refusal::QueueMoving(self.id.into()))
@@ -225,83 +213,68 @@ impl Queue {
         tables: &mut dyn Tables,
         at: Timestamp,
         sequence: u64,
-        Retry { delay_ms, reason }: Retry<'_>,
+        retry: Retry<'_>,
     ) -> Result<Option<DeadEntry>, Fault> {
+        let (mut delay_ms, reason) = (retry.delay_ms, retry.reason);
         let entry = self.leases.remove(sequence);
         let mut entry = entry.expect("a lease that ends is listed");
         let rule = self.rules.dead_letter;
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
-            return self.remove_as_dead_letter(
-                tables,
-                at,
-                sequence,
-                &entry,
-                DeadLetterReason::Receives,
-                reason.map(str::to_owned),
-            );
+            let cause = DeadLetterReason::Receives;
+            return self.remove_as_dead_letter(tables, at, sequence, &entry, cause, reason);
         }
         if entry.has_expired(at) && !self.rules.is_held {
-            if rule.is_some_and(|rule| rule.takes_expired) {
-                return self.remove_as_dead_letter(
-                    tables,
-                    at,
-                    sequence,
-                    &entry,
-                    DeadLetterReason::Expired,
-                    None,
-                );
+            if self.rules.dead_letters_expired() {
+                let cause = DeadLetterReason::Expired;
+                return self.remove_as_dead_letter(tables, at, sequence, &entry, cause, None);
             }
-            self.finish(tables, sequence, &entry, Exit::Expired)?;
+            self.delete_leased(tables, sequence, &entry, Exit::Expired)?;
             return Ok(None);
         }
-        let undecided = self.rules.transactions;
-        let undecided = undecided.filter(|rule| entry.receive_count >= rule.max_queries);
-        if undecided.is_some_and(|rule| rule.on_silence == OnSilence::RollBack) {
-            self.finish(tables, sequence, &entry, Exit::Deleted)?;
-            return Ok(None);
+        // In a queue of transactions, a receive asks the producer for its decision.
+        if let Some(transactions) = self.rules.transactions
+            && entry.receive_count >= transactions.max_queries
+        {
+            if transactions.on_silence == OnSilence::RollBack {
+                self.delete_leased(tables, sequence, &entry, Exit::Deleted)?;
+                return Ok(None);
+            }
+            delay_ms = Some(UNDECIDED_DELAY_MS);
         }
-        let delay_ms = undecided.map(|_| PARKED_MS).or(delay_ms);
         // A lease can end long before this command, such as while its entry moves.
         let ended_at = entry.lease.take().map_or(at, |it| it.visible_at.min(at));
         self.list_expiry(tables, sequence, &entry);
         let retry_delay_ms =
             delay_ms.unwrap_or_else(|| self.rules.retry_delay_ms(entry.receive_count));
         // A FIFO lane stays locked during the retry delay.
-        let is_held = retry_delay_ms > 0 && self.rules.is_fifo();
-        if let Some(lane) = entry.lane.filter(|_| !is_held) {
-            self.release(tables, lane, sequence)?;
+        if retry_delay_ms == 0 || !self.rules.is_fifo() {
+            self.release(tables, entry.lane, sequence)?;
         }
-        match retry_delay_ms {
-            0 => {
-                let is_kept = self.rules.format.has(Feature::FailingMessages);
-                entry.due = is_kept.then_some(ended_at);
-                self.make_ready(tables, sequence, entry.lane)?;
-            }
-            _ => self.delay(tables, sequence, &mut entry, at.plus_ms(retry_delay_ms)),
+        if retry_delay_ms == 0 {
+            let records_ready_time = self.rules.format.has(Feature::FailingMessages);
+            entry.due = records_ready_time.then_some(ended_at);
+            self.make_ready(tables, sequence, entry.lane)?;
+        } else {
+            self.delay(tables, sequence, &mut entry, at.plus_ms(retry_delay_ms));
         }
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         Ok(None)
     }
 
-    /// Removes an entry whose lease has ended, and returns it as a dead letter. Does nothing
-    /// without a dead-letter queue.
+    /// Removes an entry whose lease has ended, and returns it as a dead letter. The queue must have
+    /// a dead-letter queue.
     fn remove_as_dead_letter(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         sequence: u64,
         entry: &Entry,
-        death: DeadLetterReason,
-        reason: Option<String>,
+        cause: DeadLetterReason,
+        reason: Option<&str>,
     ) -> Result<Option<DeadEntry>, Fault> {
-        if self.rules.dead_letter.is_none() {
-            return Ok(None);
-        }
         self.delete_row(tables, sequence, entry, Exit::DeadLettered);
-        if let Some(lane) = entry.lane {
-            self.release(tables, lane, sequence)?;
-        }
-        Ok(self.to_dead_letter(at, sequence, entry, death, reason))
+        self.release(tables, entry.lane, sequence)?;
+        Ok(self.to_dead_letter(at, sequence, entry, cause, reason.map(str::to_owned)))
     }
 
     /// Builds the dead letter of a removed entry, if the queue has a dead-letter queue.
@@ -310,24 +283,24 @@ impl Queue {
         at: Timestamp,
         sequence: u64,
         entry: &Entry,
-        death: DeadLetterReason,
+        cause: DeadLetterReason,
         reason: Option<String>,
     ) -> Option<DeadEntry> {
         let to = self.rules.dead_letter?.queue;
-        let lease = entry.lease.filter(|_| death != DeadLetterReason::Rejected);
+        let nonce = match entry.lease {
+            Some(term) if cause != DeadLetterReason::Rejected => Some(term.nonce),
+            _ => None,
+        };
+        // A redrive returns the entry to the first partition, in the dead-letter queue's group.
+        let first_partition = self.rules.partition.as_ref().map(|it| it.all[0]);
         let letter = DeadLetterOrigin {
-            // Redrives return it to the first partition, in the dead-letter queue's group.
-            queue: self
-                .rules
-                .partition
-                .as_ref()
-                .map_or(self.id, |it| it.all[0].0),
+            queue: first_partition.map_or(self.id, |(id, _group)| id),
             name: self.rules.name.to_string(),
             sequence,
             receive_count: entry.receive_count,
             first_received_at: entry.first_received_at,
             dead_at: at,
-            death,
+            death: cause,
             reason,
         };
         Some(DeadEntry {
@@ -336,7 +309,7 @@ impl Queue {
             letter: Box::new(letter),
             payload: entry.payload,
             marks: entry.marks().without_expiry(),
-            nonce: lease.map(|term| term.nonce),
+            nonce,
         })
     }
 }

@@ -6,7 +6,6 @@ use millrace_model::{Fault, Feature, Tables, Timestamp};
 
 use super::Queue;
 use super::entry::{Entry, LeaseTerm};
-use crate::storage::keys;
 
 /// The effect of a late ack or extend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,24 +29,17 @@ impl Queue {
         &Settlement { receipt, verb }: &Settlement,
     ) -> Result<LateResult, Fault> {
         let (sequence, is_fifo) = (receipt.sequence, self.rules.is_fifo());
-        let is_revised = self.rules.format.has(Feature::LateSettlement);
-        if !matches!(verb, SettleVerb::Ack | SettleVerb::Extend { .. }) || (is_fifo && !is_revised)
-        {
+        // Older formats refuse all late settlements in FIFO queues, and renew no ended lease.
+        let has_new_rules = self.rules.format.has(Feature::LateSettlement);
+        let may_be_late = matches!(verb, SettleVerb::Ack | SettleVerb::Extend { .. });
+        if !may_be_late || (is_fifo && !has_new_rules) {
             return Ok(LateResult::Refused);
         }
-        // Rows before the head were purged, and wait to be swept.
-        let value = if (self.row.head..self.row.tail).contains(&sequence) {
-            tables.get(&keys::entry(self.id, sequence))?
-        } else {
-            None
-        };
-        let Some(value) = value else {
-            let is_gone = verb == SettleVerb::Ack && sequence < self.row.tail;
-            return Ok(if is_gone {
-                LateResult::Gone
-            } else {
-                LateResult::Refused
-            });
+        let Some(value) = self.entry_row(tables, sequence)? else {
+            if verb == SettleVerb::Ack && sequence < self.row.tail {
+                return Ok(LateResult::Gone);
+            }
+            return Ok(LateResult::Refused);
         };
         let entry = Entry::decode(&value)?;
         if is_fifo || entry.receive_count < receipt.receive_count {
@@ -62,7 +54,7 @@ impl Queue {
             return Ok(LateResult::Acked);
         }
         let is_at_limit = self.leases_left() == 0 || entry.lane.is_some_and(|it| self.is_full(it));
-        if !is_revised || is_at_limit || self.is_overdue(at, &entry) {
+        if !has_new_rules || is_at_limit || self.is_overdue(at, &entry) {
             return Ok(LateResult::Refused);
         }
         // A renewal does not count as a receive. The caller's extend sets the end of the lease.
@@ -73,8 +65,9 @@ impl Queue {
         self.detach(tables, sequence, &entry)?;
         let lane = entry.lane;
         self.begin_lease(tables, sequence, entry, term);
+        // The lease may have brought the entry's key to its limit.
         if let Some(lane) = lane.filter(|it| self.is_full(*it)) {
-            self.review_lane(tables, lane)?;
+            self.refresh_lane(tables, lane)?;
         }
         Ok(LateResult::Leased)
     }

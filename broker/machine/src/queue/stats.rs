@@ -8,7 +8,7 @@ use super::Queue;
 const FULL: u64 = 1_000_000;
 
 impl Queue {
-    /// Returns the statistics as of the last batch, including the entries in transit.
+    /// Returns the statistics as of the last batch, including entries that a move has yet to bring.
     pub(crate) fn stats(&self) -> QueueFigures {
         let incoming = self.incoming();
         let total = |counted: u64, incoming: Option<u64>| counted + incoming.unwrap_or(0);

@@ -43,11 +43,7 @@ impl TimeIndex {
     /// Removes an existing key. The caller must remove its row.
     pub(crate) fn remove(&mut self, key: TimeKey) {
         let was_cached = self.cached.remove(&key);
-        assert_eq!(
-            was_cached,
-            self.is_cached(key),
-            "{key:?} is listed, or in rows alone"
-        );
+        assert_eq!(was_cached, self.is_cached(key), "caching of {key:?}");
     }
 
     fn is_cached(&self, key: TimeKey) -> bool {
@@ -68,15 +64,20 @@ impl TimeIndex {
 
     /// Returns the key to read from, if the cache needs a refill.
     pub(crate) fn refill_from(&self) -> Option<TimeKey> {
-        self.uncached_from.filter(|_| self.cached.is_empty())
+        if self.cached.is_empty() {
+            self.uncached_from
+        } else {
+            None
+        }
     }
 
     /// Refills the cache with the rows from [`TimeIndex::refill_from`] to `uncached_from`.
     pub(crate) fn refill(&mut self, cached: BTreeSet<TimeKey>, uncached_from: Option<TimeKey>) {
-        assert!(self.cached.is_empty(), "rows are read when nothing is left");
+        assert!(self.cached.is_empty(), "only an empty cache is refilled");
         (self.cached, self.uncached_from) = (cached, uncached_from);
     }
 
+    /// Whether the cache matches the start of `rows`, and is empty only if they are.
     pub(crate) fn is_consistent(&self, rows: &BTreeSet<TimeKey>) -> bool {
         let cached = rows.iter().filter(|key| self.is_cached(**key));
         cached.eq(&self.cached) && (rows.is_empty() || !self.cached.is_empty())

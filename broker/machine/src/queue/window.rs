@@ -1,4 +1,4 @@
-//! The window, which caches a queue's next fresh entries.
+//! The window, which caches a queue's next *fresh* entries: those that were never received.
 
 use std::collections::VecDeque;
 
@@ -35,7 +35,7 @@ pub(crate) struct FreshEntry {
 /// - Each ready entry below `covered` is either here or in the queue's `returned`. Later ready
 ///   entries are only in rows.
 /// - There are at most [`WINDOW_ENTRIES_MAX`] entries.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Window {
     entries: VecDeque<FreshEntry>,
     covered: u64,
@@ -56,11 +56,11 @@ impl Window {
     }
 
     /// Caches a newly appended entry, if the window reaches the tail and is not full.
-    pub(crate) fn appended(&mut self, sequence: u64, entry: &Entry, ready: bool) {
+    pub(crate) fn note_appended(&mut self, sequence: u64, entry: &Entry, is_ready: bool) {
         if self.covered != sequence {
             return;
         }
-        if !ready {
+        if !is_ready {
             self.covered = sequence + 1;
         } else if self.entries.len() < WINDOW_ENTRIES_MAX {
             self.push(sequence, entry);
@@ -100,12 +100,15 @@ impl Window {
 
     /// Removes an entry from any position, if it is cached.
     pub(crate) fn remove(&mut self, sequence: u64) {
-        let at = self
-            .entries
-            .binary_search_by_key(&sequence, |fresh| fresh.sequence);
-        if let Ok(at) = at {
-            self.entries.remove(at);
+        if let Some(index) = self.index_of(sequence) {
+            self.entries.remove(index);
         }
+    }
+
+    fn index_of(&self, sequence: u64) -> Option<usize> {
+        let sequence_of = |fresh: &FreshEntry| fresh.sequence;
+        let search = self.entries.binary_search_by_key(&sequence, sequence_of);
+        search.ok()
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -117,10 +120,7 @@ impl Window {
     }
 
     pub(crate) fn holds(&self, sequence: u64) -> bool {
-        let at = self
-            .entries
-            .binary_search_by_key(&sequence, |fresh| fresh.sequence);
-        at.is_ok()
+        self.index_of(sequence).is_some()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &FreshEntry> {

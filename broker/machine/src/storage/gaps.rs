@@ -16,6 +16,8 @@ use super::scan::after;
 /// The maximum number of gaps. Beyond it, the least recently scanned half is dropped.
 const GAPS_MAX: usize = 8_192;
 
+const NEVER_SCANNED: u64 = 0;
+
 /// A cache of empty key ranges. A scan returns the same rows without it.
 ///
 /// Invariants: no row is in a gap, so the owner must report each write with [`Gaps::note_written`].
@@ -29,6 +31,7 @@ pub(crate) struct Gaps(
 #[derive(Debug, Default)]
 struct GapMap {
     by_start: BTreeMap<Vec<u8>, Gap>,
+    /// Counts the scans, to number them.
     scans: u64,
 }
 
@@ -36,7 +39,7 @@ struct GapMap {
 struct Gap {
     /// The first key after the gap.
     end: Vec<u8>,
-    /// The number of the last scan that crossed it; 0 if none has.
+    /// The number of the last scan that crossed the gap, or [`NEVER_SCANNED`].
     scan: u64,
 }
 
@@ -54,54 +57,59 @@ impl Gaps {
         map.scans += 1;
         let scan = map.scans;
         let mut rows: Vec<Row> = Vec::new();
-        let mut at = from.to_vec();
+        let mut position = from.to_vec();
         while rows.len() < limit {
-            let empty_from = rows.last().map_or_else(|| from.to_vec(), |it| after(&it.0));
-            if let Some((_, gap)) = map.containing(&at) {
-                at.clone_from(&gap.end);
+            let empty_from = match rows.last() {
+                Some((key, _)) => after(key),
+                None => from.to_vec(),
+            };
+            if let Some((_, gap)) = map.containing(&position) {
+                position.clone_from(&gap.end);
             }
-            if at.as_slice() >= until {
+            if position.as_slice() >= until {
                 map.add(empty_from, until.to_vec(), scan);
                 break;
             }
-            let stop = map.next_start(&at).map_or(until, |next| next.min(until));
-            let stop = stop.to_vec();
-            let found = tables.scan(&at, &stop, limit - rows.len())?;
-            if let Some((first, _)) = found.first() {
+            let next_gap = map.next_start(&position);
+            let stop = next_gap.map_or(until, |start| start.min(until)).to_vec();
+            let page = tables.scan(&position, &stop, limit - rows.len())?;
+            if let Some((first, _)) = page.first() {
                 map.add(empty_from, first.clone(), scan);
             }
-            rows.extend(found);
-            at = stop;
+            rows.extend(page);
+            position = stop;
         }
         Ok(rows)
     }
 
+    /// Splits the gap that contains `key`, if there is one.
     pub(crate) fn note_written(&mut self, key: &[u8]) {
         let map = self.0.get_mut();
         let start = map.containing(key).map(|(start, _)| start.clone());
         if let Some((start, gap)) = start.and_then(|start| map.by_start.remove_entry(&start)) {
             map.add(start, key.to_vec(), gap.scan);
-            map.add(after(key), gap.end, 0);
+            map.add(after(key), gap.end, NEVER_SCANNED);
         }
     }
 
     pub(crate) fn note_removed(&mut self, key: &[u8]) {
-        self.0.get_mut().add(key.to_vec(), after(key), 0);
+        let map = self.0.get_mut();
+        map.add(key.to_vec(), after(key), NEVER_SCANNED);
     }
 }
 
 impl GapMap {
     /// Returns the gap that contains a key, with its start.
     fn containing(&self, key: &[u8]) -> Option<(&Vec<u8>, &Gap)> {
-        let mut before = self.by_start.range::<[u8], _>((Unbounded, Included(key)));
-        let last = before.next_back();
+        let mut earlier_gaps = self.by_start.range::<[u8], _>((Unbounded, Included(key)));
+        let last = earlier_gaps.next_back();
         last.filter(|(_, gap)| key < gap.end.as_slice())
     }
 
     /// Returns the start of the first gap after a key.
     fn next_start(&self, key: &[u8]) -> Option<&[u8]> {
-        let mut behind = self.by_start.range::<[u8], _>((Excluded(key), Unbounded));
-        behind.next().map(|(start, _)| start.as_slice())
+        let mut later_gaps = self.by_start.range::<[u8], _>((Excluded(key), Unbounded));
+        later_gaps.next().map(|(start, _)| start.as_slice())
     }
 
     /// Adds a gap, and merges it with those that it overlaps or touches.
@@ -109,24 +117,25 @@ impl GapMap {
         if start >= end {
             return;
         }
-        while let Some((other, gap)) = self.take_touching(&start, &end) {
-            start = start.min(other);
+        while let Some((other_start, gap)) = self.take_touching(&start, &end) {
+            start = start.min(other_start);
             end = end.max(gap.end);
             scan = scan.max(gap.scan);
         }
         self.by_start.insert(start, Gap { end, scan });
         if self.by_start.len() > GAPS_MAX {
             let mut scans: Vec<_> = self.by_start.values().map(|gap| gap.scan).collect();
-            let median = *scans.select_nth_unstable(GAPS_MAX / 2).1;
+            let (_, &mut median, _) = scans.select_nth_unstable(GAPS_MAX / 2);
             self.by_start.retain(|_, gap| gap.scan > median);
         }
     }
 
+    /// Removes and returns the last gap that overlaps or touches `start..end`, with its start.
     fn take_touching(&mut self, start: &[u8], end: &[u8]) -> Option<(Vec<u8>, Gap)> {
-        let mut before = self.by_start.range::<[u8], _>((Unbounded, Included(end)));
-        let last = before.next_back();
-        let (other, _) = last.filter(|(_, gap)| gap.end.as_slice() >= start)?;
-        let other = other.clone();
-        self.by_start.remove_entry(&other)
+        let mut earlier_gaps = self.by_start.range::<[u8], _>((Unbounded, Included(end)));
+        let last = earlier_gaps.next_back();
+        let (other_start, _) = last.filter(|(_, gap)| gap.end.as_slice() >= start)?;
+        let other_start = other_start.clone();
+        self.by_start.remove_entry(&other_start)
     }
 }

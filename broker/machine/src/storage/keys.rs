@@ -1,4 +1,4 @@
-//! The keys of all rows. The first byte gives the kind of the row ([`kinds`]). Numbers follow
+//! The keys of all rows. The first byte gives the kind of the row ([`kinds`]). Numbers are
 //! big-endian, so that rows are in the order of their numbers.
 
 mod kinds;
@@ -51,10 +51,10 @@ pub(crate) fn number(key: &[u8]) -> Option<u32> {
 /// tables store neighbouring rows together.
 pub(crate) fn sequenced(tag: u8, id: u32, sequence: u64) -> [u8; SEQUENCE_KEY_BYTES] {
     debug_assert!(SEQUENCES.contains(&tag), "the tag is listed in SEQUENCES");
-    pair(tag, id, sequence)
+    id_and_number(tag, id, sequence)
 }
 
-fn pair(tag: u8, id: u32, number: u64) -> [u8; SEQUENCE_KEY_BYTES] {
+fn id_and_number(tag: u8, id: u32, number: u64) -> [u8; SEQUENCE_KEY_BYTES] {
     let mut key = [tag; SEQUENCE_KEY_BYTES];
     key[1..5].copy_from_slice(&id.to_be_bytes());
     key[5..].copy_from_slice(&number.to_be_bytes());
@@ -79,18 +79,18 @@ pub(crate) fn named(tag: u8, name: &Name) -> Vec<u8> {
 }
 
 pub(crate) fn key(id: KeyId) -> [u8; 9] {
-    wide(KEY, id.0)
+    numbered_u64(KEY, id.0)
 }
 
 pub(crate) fn audit_record(sequence: u64) -> [u8; 9] {
-    wide(AUDIT_RECORD, sequence)
+    numbered_u64(AUDIT_RECORD, sequence)
 }
 
 pub(crate) fn alarm_record(number: u64) -> [u8; 9] {
-    wide(ALARM_RECORD, number)
+    numbered_u64(ALARM_RECORD, number)
 }
 
-fn wide(tag: u8, number: u64) -> [u8; 9] {
+fn numbered_u64(tag: u8, number: u64) -> [u8; 9] {
     let mut key = [tag; 9];
     key[1..].copy_from_slice(&number.to_be_bytes());
     key
@@ -104,22 +104,22 @@ pub(crate) fn retained(topic: TopicId, sequence: u64) -> [u8; 13] {
 /// Builds a key in one of a queue's time indexes: [`DELAY`], [`LATE`] or [`EXPIRES`].
 pub(crate) fn timed(tag: u8, queue: QueueId, time_key: TimeKey) -> [u8; 21] {
     let (at, sequence) = time_key;
-    triple(tag, queue, at.0, sequence)
+    id_and_two_numbers(tag, queue, at.0, sequence)
 }
 
-fn triple(tag: u8, queue: QueueId, number: u64, sequence: u64) -> [u8; 21] {
+fn id_and_two_numbers(tag: u8, queue: QueueId, number: u64, sequence: u64) -> [u8; 21] {
     let mut key = [tag; 21];
-    key[..13].copy_from_slice(&pair(tag, queue.0, number));
+    key[..13].copy_from_slice(&id_and_number(tag, queue.0, number));
     key[13..].copy_from_slice(&sequence.to_be_bytes());
     key
 }
 
 pub(crate) fn waiting(queue: QueueId, lane: Lane, sequence: u64) -> [u8; 21] {
-    triple(WAITING, queue, lane.0, sequence)
+    id_and_two_numbers(WAITING, queue, lane.0, sequence)
 }
 
 pub(crate) fn open_lane(queue: QueueId, lane: Lane) -> [u8; 13] {
-    pair(OPEN_LANE, queue.0, lane.0)
+    id_and_number(OPEN_LANE, queue.0, lane.0)
 }
 
 /// Reads the time and the sequence from a key of [`timed`].
@@ -140,8 +140,9 @@ pub(crate) fn subscription_topic(key: &[u8]) -> Option<TopicId> {
     number(key).map(TopicId)
 }
 
+/// Builds the key of an earlier version of a subscription.
 pub(crate) fn former(number: u64) -> [u8; 9] {
-    wide(FORMER, number)
+    numbered_u64(FORMER, number)
 }
 
 pub(crate) fn plugin(name: &str, version: &str) -> Vec<u8> {
@@ -159,6 +160,7 @@ pub(crate) fn component(digest: &str, ordinal: u32) -> Vec<u8> {
 }
 
 pub(crate) fn component_digest(key: &[u8]) -> Option<&str> {
+    // The digest is between the tag and five bytes: the separator and the ordinal.
     let digest = key.get(1..key.len().checked_sub(5)?)?;
     std::str::from_utf8(digest).ok()
 }
@@ -175,6 +177,7 @@ pub(crate) fn update_revision(key: &[u8]) -> Option<Revision> {
     Some(Revision(u64::from_be_bytes(*bytes)))
 }
 
+/// Builds the key of a value in a *space*, which holds the state of one plugin.
 pub(crate) fn value(space: u32, key: &str) -> Vec<u8> {
     [&numbered(VALUE, space), key.as_bytes()].concat()
 }
@@ -185,7 +188,7 @@ pub(crate) fn value_key(key: &[u8]) -> Option<&str> {
 }
 
 pub(crate) fn value_expires(space: u32, at: Timestamp, key: &str) -> Vec<u8> {
-    let prefix = pair(VALUE_EXPIRES, space, at.0);
+    let prefix = id_and_number(VALUE_EXPIRES, space, at.0);
     [&prefix, key.as_bytes()].concat()
 }
 
@@ -194,6 +197,7 @@ pub(crate) fn expiring_key(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(SEQUENCE_KEY_BYTES..)?).ok()
 }
 
+/// Builds the key of a pending deletion of the rows with the tag `kind` and this `id`.
 pub(crate) fn sweep(kind: u8, id: u32) -> [u8; 6] {
     let mut key = [SWEEP; 6];
     key[1] = kind;

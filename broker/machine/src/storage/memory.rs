@@ -50,8 +50,8 @@ impl Tables for MemoryTables {
     }
 
     fn insert(&mut self, key: &[u8], value: Vec<u8>) {
-        let before = self.rows.insert(checked(key).to_vec(), value);
-        assert!(before.is_none(), "the row {key:?} was inserted twice");
+        let replaced = self.rows.insert(checked(key).to_vec(), value);
+        assert!(replaced.is_none(), "the row {key:?} was inserted twice");
     }
 
     fn put(&mut self, key: &[u8], value: Vec<u8>) {
@@ -67,11 +67,11 @@ impl Tables for MemoryTables {
     }
 
     fn release(&mut self, payload: PayloadRef, count: u32) {
-        let left = self.references.get_mut(&payload.index);
-        let left = left.expect("a reference is dropped that was never taken");
-        let rest = left.checked_sub(u64::from(count));
-        *left = rest.expect("more references are dropped than were taken");
-        if *left == 0 {
+        let references = self.references.get_mut(&payload.index);
+        let references = references.expect("a released payload was retained");
+        let remaining = references.checked_sub(u64::from(count));
+        *references = remaining.expect("only retained references are released");
+        if *references == 0 {
             self.references.remove(&payload.index);
         }
     }

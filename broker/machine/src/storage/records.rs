@@ -99,18 +99,17 @@ impl<R: Record> Records<R> {
         tables: &dyn Tables,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
-        let (rows, own) = (Self::open(tables)?.records, &self.records);
-        if rows != *own {
-            violations.push(format!(
-                "{}: memory has {own:?}, the rows {rows:?}",
-                R::NAME
-            ));
+        let (name, records) = (R::NAME, &self.records);
+        let rows = Self::open(tables)?.records;
+        if rows != *records {
+            violations.push(format!("{name}: memory has {records:?}, the rows {rows:?}"));
         }
         if !self.touched.is_empty() {
-            violations.push(format!("{} is touched between two batches", R::NAME));
+            violations.push(format!("{name} is touched between two batches"));
         }
-        let found = own.values().filter_map(Record::violation);
-        violations.extend(found.map(|found| format!("{}: {found}", R::NAME)));
+        for violation in records.values().filter_map(Record::violation) {
+            violations.push(format!("{name}: {violation}"));
+        }
         Ok(())
     }
 }

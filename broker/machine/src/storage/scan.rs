@@ -22,7 +22,7 @@ pub(crate) fn each_row(
     until: &[u8],
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    walk(tables, from, until, STEP, each)
+    scan_in_steps(tables, from, until, STEP, each)
 }
 
 /// Calls `each` with every row whose key begins with `tag`, in order.
@@ -42,13 +42,13 @@ pub(crate) fn json_rows<K: Ord + Clone, V: DeserializeOwned>(
     what: &str,
     key_of: impl Fn(&V) -> K,
 ) -> Result<SharedMap<K, Arc<V>>, Fault> {
-    let mut all = SharedMap::new();
+    let mut map = SharedMap::new();
     each_tagged(tables, tag, |_, value| {
         let value = row::decode_json(what, value)?;
-        all.insert(key_of(&value), Arc::new(value));
+        map.insert(key_of(&value), Arc::new(value));
         Ok(())
     })?;
-    Ok(all)
+    Ok(map)
 }
 
 /// Like [`each_row`], for large rows.
@@ -58,10 +58,10 @@ pub(crate) fn each_large_row(
     until: &[u8],
     each: impl FnMut(&[u8], &[u8]) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    walk(tables, from, until, LARGE_STEP, each)
+    scan_in_steps(tables, from, until, LARGE_STEP, each)
 }
 
-fn walk(
+fn scan_in_steps(
     tables: &dyn Tables,
     from: &[u8],
     until: &[u8],
@@ -72,7 +72,7 @@ fn walk(
     loop {
         let rows = tables.scan(&from, until, step)?;
         rows.iter().try_for_each(|(key, value)| each(key, value))?;
-        // A short read was the last. Another one would only walk over tombstones.
+        // A short read is the last. Another read would only walk over tombstones.
         if rows.len() < step {
             return Ok(());
         }
@@ -87,8 +87,6 @@ pub(crate) fn after(key: &[u8]) -> Vec<u8> {
 
 /// Builds the fault for a damaged or missing row.
 pub(crate) fn damaged(what: &str) -> Fault {
-    Fault::new(
-        &format!("read the row of {what}"),
-        "it is damaged or missing",
-    )
+    let action = format!("read the row of {what}");
+    Fault::new(&action, "it is damaged or missing")
 }

@@ -2,8 +2,9 @@
 //! rest in order.
 //!
 //! In a standard queue, all entries except the delayed ones are urgent, so that receives do not
-//! wait for those. In a queue with lanes, the held entries are urgent: once the target knows which
-//! lanes are locked, it can deliver entries as the second pass brings them.
+//! wait for those. In a queue with lanes (keys or priorities), the entries that are leased or in a
+//! FIFO retry delay are urgent: once the target knows which lanes they lock, it can deliver entries
+//! as the second pass brings them.
 
 use millrace_model::{Fault, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use crate::storage::keys;
 use crate::storage::scan::damaged;
 
 /// The fields that later formats added to [`super::Incoming`]. Only a row's last field may be
-/// omitted, so they share one. Its first two variants are encoded like the `Option` of format 2.
+/// omitted, so they share one field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Encoded", into = "Encoded")]
 pub(in crate::queue) struct Positions {
@@ -24,6 +25,7 @@ pub(in crate::queue) struct Positions {
     pub(super) urgent: Option<u64>,
 }
 
+/// The stored form of [`Positions`]. The first two variants match the `Option` of format 2.
 #[derive(Serialize, Deserialize)]
 enum Encoded {
     Unset,
@@ -65,7 +67,7 @@ impl Queue {
         if !self.rules.kind.has_lanes() {
             return !is_delayed;
         }
-        entry.lease.is_some() || (self.rules.is_fifo() && is_delayed && entry.receive_count > 0)
+        self.is_out_of_lane(entry, is_delayed)
     }
 
     /// Returns the first sequence from `from` on that may belong to the given pass.
@@ -75,19 +77,21 @@ impl Queue {
         from: u64,
         is_urgent: bool,
     ) -> Result<u64, Fault> {
-        let next = match (self.rules.kind.has_lanes(), is_urgent) {
-            (false, true) => Some(self.delays.next_absent(from)),
-            (false, false) => self.delays.sequences(from).next(),
-            (true, false) => Some(from),
-            (true, true) => {
-                let key = |sequence| keys::sequenced(keys::HELD, self.id.0, sequence);
-                let first = tables.scan(&key(from), &key(u64::MAX), 1)?.pop();
-                let first = first.map(|(key, _)| keys::sequence(&key));
-                let first = first.map(|it| it.ok_or_else(|| damaged("a held entry")));
-                first.transpose()?
-            }
+        let has_lanes = self.rules.kind.has_lanes();
+        let next = if has_lanes && is_urgent {
+            let key = |sequence| keys::sequenced(keys::HELD, self.id.0, sequence);
+            let Some((key, _)) = tables.scan(&key(from), &key(u64::MAX), 1)?.pop() else {
+                return Ok(self.row.tail);
+            };
+            keys::sequence(&key).ok_or_else(|| damaged("a held entry"))?
+        } else if has_lanes {
+            from
+        } else if is_urgent {
+            self.delays.next_absent(from)
+        } else {
+            self.delays.sequences(from).next().unwrap_or(self.row.tail)
         };
-        Ok(next.map_or(self.row.tail, |it| it.min(self.row.tail)))
+        Ok(next.min(self.row.tail))
     }
 
     /// Returns where the first pass continues, unless it has ended.
@@ -118,7 +122,7 @@ impl Queue {
         if let Some(incoming) = &mut self.incoming {
             incoming.positions.urgent = Some(chunk.until.min(incoming.until));
         }
-        self.review_gap();
+        self.end_finished_passes();
         Ok(())
     }
 }

@@ -8,29 +8,34 @@ use crate::storage::keys;
 use crate::storage::scan::damaged;
 
 impl Queue {
-    /// Returns the first entries of the lane `oldest`, which may be blocked, and of the lane whose
-    /// turn it is.
+    /// Returns the first waiting entries of two lanes: `oldest_lane`, which has the queue's oldest
+    /// entry and may be blocked, and the lane that is next to be served.
     pub(in crate::queue) fn longest_waiting(
         &self,
         tables: &dyn Tables,
-        oldest: Lane,
+        oldest_lane: Lane,
     ) -> Result<Vec<u64>, Fault> {
-        let locked = self.lanes.locks.get(&oldest).map(|it| it.waiting_from);
-        let leased = self.lanes.leased.get(&oldest).map(|it| it.waiting_from);
-        let open = self.read_open_lane(tables, oldest)?.map(|it| it.from);
-        // In a FIFO lane, the second entry waits through all retries of the first.
-        let count = if self.rules.is_fifo() { 2 } else { 1 };
-        let own = open.or(locked).or(leased).map(|from| (oldest, from, count));
-        let next = self.next_lane(tables, &mut TurnsAhead::default())?;
-        let next = next.filter(|(lane, _)| *lane != oldest);
-        let next = next.map(|(lane, open)| (lane, open.from, 1));
         let mut sequences = Vec::new();
-        for (lane, from, count) in own.into_iter().chain(next) {
-            let range = [from.max(self.row.head), u64::MAX];
-            let [from, until] = range.map(|it| keys::waiting(self.id, lane, it));
-            for (key, _) in tables.scan(&from, &until, count)? {
+        let mut scan_lane = |lane, from: u64, count| -> Result<(), Fault> {
+            let from = keys::waiting(self.id, lane, from.max(self.row.head));
+            for (key, _) in tables.scan(&from, &keys::waiting(self.id, lane, u64::MAX), count)? {
                 sequences.push(keys::sequence(&key).ok_or_else(|| damaged("a waiting entry"))?);
             }
+            Ok(())
+        };
+        // The lane's row, its lock or its leases tell where its waiting entries start.
+        let row_from = self.read_open_lane(tables, oldest_lane)?.map(|it| it.from);
+        let lock_from = self.lanes.locks.get(&oldest_lane).map(|it| it.waiting_from);
+        let leases = self.lanes.leased.get(&oldest_lane);
+        let next_lane = self.next_lane(tables, &mut TurnsAhead::default())?;
+        if let Some(from) = row_from.or(lock_from).or(leases.map(|it| it.waiting_from)) {
+            // In a FIFO lane, the second entry waits through all retries of the first.
+            scan_lane(oldest_lane, from, if self.rules.is_fifo() { 2 } else { 1 })?;
+        }
+        if let Some((lane, open)) = next_lane
+            && lane != oldest_lane
+        {
+            scan_lane(lane, open.from, 1)?;
         }
         Ok(sequences)
     }

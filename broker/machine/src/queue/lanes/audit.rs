@@ -1,10 +1,13 @@
-//! Checks the invariants of lanes.
+//! Checks the rows and the memory of a queue's lanes against its entries.
+//!
+//! A *lane* holds the ready entries of one key or priority. A lane with a receivable entry is
+//! *open*, and has a *turn*: its place in the order in which lanes are served.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::{Fault, Lane, QueueKind, Tables};
 
-use super::{Lanes, Queue, lane_of};
+use super::{Lanes, Queue, decode_turn, lane_of};
 use crate::queue::entry::Entry;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
@@ -12,161 +15,165 @@ use crate::storage::scan::{damaged, each_row};
 /// The expected state of the lanes, derived from the rows of the entries.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct ExpectedLanes {
-    /// The held entries of each lane, only in FIFO queues.
-    held: BTreeMap<Lane, BTreeSet<u64>>,
-    /// The number of leases of each lane.
-    leased: BTreeMap<Lane, u32>,
-    /// Entries that were taken out of their lanes.
-    out: BTreeSet<u64>,
+    /// The entries that are leased or in a FIFO retry delay. Each has a [`keys::HELD`] row.
+    held: BTreeSet<u64>,
+    /// In a FIFO queue, the held entries by the lane that they lock.
+    locks: BTreeMap<Lane, BTreeSet<u64>>,
+    lease_counts: BTreeMap<Lane, u32>,
+    /// The ready entries of each lane. Each has a [`keys::WAITING`] row.
     waiting: BTreeMap<Lane, BTreeSet<u64>>,
-    /// Entries that were never received.
-    unreceived: BTreeSet<u64>,
+    never_received: BTreeSet<u64>,
 }
 
 impl ExpectedLanes {
     /// Adds an entry of a queue with lanes.
-    pub(in crate::queue) fn add(
-        &mut self,
-        sequence: u64,
-        entry: &Entry,
-        is_delayed: bool,
-        is_fifo: bool,
-    ) {
-        let is_in_retry_delay = is_fifo && is_delayed && entry.receive_count > 0;
-        let is_out = entry.lease.is_some() || is_in_retry_delay;
-        if is_out {
-            self.out.insert(sequence);
+    pub(in crate::queue) fn add(&mut self, queue: &Queue, sequence: u64, entry: &Entry) {
+        let lane = lane_of(entry);
+        let is_delayed = queue.is_delayed(sequence);
+        if queue.is_out_of_lane(entry, is_delayed) {
+            self.held.insert(sequence);
+            if queue.rules.is_fifo() {
+                self.locks.entry(lane).or_default().insert(sequence);
+            }
+        } else if !is_delayed {
+            self.waiting.entry(lane).or_default().insert(sequence);
         }
         if entry.lease.is_some() {
-            *self.leased.entry(lane_of(entry)).or_default() += 1;
+            *self.lease_counts.entry(lane).or_default() += 1;
         }
         if entry.receive_count == 0 {
-            self.unreceived.insert(sequence);
+            self.never_received.insert(sequence);
         }
-        let lanes = match (is_out, is_delayed) {
-            (true, _) if is_fifo => &mut self.held,
-            (false, false) => &mut self.waiting,
-            _ => return,
-        };
-        lanes.entry(lane_of(entry)).or_default().insert(sequence);
     }
 
-    /// Returns the first receivable entry of each lane.
-    fn open(&self) -> BTreeMap<Lane, u64> {
-        let first = self.waiting.iter().filter_map(|(lane, waiting)| {
-            let first = *waiting.first()?;
-            let held = self.held.get(lane).and_then(BTreeSet::first);
-            held.is_none_or(|held| first < *held)
-                .then_some((*lane, first))
-        });
-        first.collect()
-    }
-}
-
-impl Lanes {
-    fn has_consistent_leases(&self, found: &ExpectedLanes) -> bool {
-        let counts = self.leased.iter().map(|(lane, it)| (lane, &it.count));
-        counts.eq(&found.leased)
-            && self.leased.iter().all(|(lane, leases)| {
-                let waiting = found.waiting.get(lane).and_then(BTreeSet::first);
-                waiting.is_none_or(|first| leases.waiting_from <= *first)
-            })
+    /// Whether a scan of `lane` that starts at `from` finds all of its waiting entries.
+    fn is_valid_scan_start(&self, lane: Lane, from: u64) -> bool {
+        let first_waiting = self.waiting.get(&lane).and_then(BTreeSet::first);
+        first_waiting.is_none_or(|first| from <= *first)
     }
 
-    fn is_consistent(&self, found: &ExpectedLanes) -> bool {
-        let held = self.locks.iter().map(|(lane, lock)| (lane, &lock.held));
-        let has_valid_hint = |(lane, lock): (&Lane, &super::Lock)| {
-            let waiting = found.waiting.get(lane).and_then(BTreeSet::first);
-            waiting.is_none_or(|first| lock.waiting_from <= *first)
-        };
-        let count: usize = found.held.values().map(BTreeSet::len).sum();
-        held.eq(&found.held) && self.held == count as u64 && self.locks.iter().all(has_valid_hint)
+    fn matches_leases(&self, lanes: &Lanes) -> bool {
+        let mut leased = lanes.leased.iter();
+        let counts = leased.clone().map(|(lane, it)| (lane, &it.count));
+        counts.eq(&self.lease_counts)
+            && leased.all(|(lane, it)| self.is_valid_scan_start(*lane, it.waiting_from))
+    }
+
+    fn matches_locks(&self, lanes: &Lanes) -> bool {
+        let mut locks = lanes.locks.iter();
+        let held_by_lane = locks.clone().map(|(lane, lock)| (lane, &lock.held));
+        let held_count: usize = self.locks.values().map(BTreeSet::len).sum();
+        held_by_lane.eq(&self.locks)
+            && lanes.held == held_count as u64
+            && locks.all(|(lane, it)| self.is_valid_scan_start(*lane, it.waiting_from))
     }
 }
 
 impl Queue {
-    /// Compares the rows and the memory of lanes with the entries.
+    /// Compares the rows and the memory of the lanes with `expected`, and returns the violations.
     pub(in crate::queue) fn audit_lanes(
         &self,
         tables: &dyn Tables,
-        found: &ExpectedLanes,
+        expected: &ExpectedLanes,
     ) -> Result<Vec<String>, Fault> {
         let mut violations = Vec::new();
-        let is_fair = self.rules.kind == QueueKind::Fair;
-        if !self.lanes.is_consistent(found) || is_fair && !self.lanes.has_consistent_leases(found) {
-            violations.push(format!("{:?} are held, and not {found:?}", self.lanes));
+        let lanes = &self.lanes;
+        // Only fair queues count the leases of each lane.
+        let leases_match = self.rules.kind != QueueKind::Fair || expected.matches_leases(lanes);
+        if !expected.matches_locks(lanes) || !leases_match {
+            violations.push(format!("memory has {lanes:?}, expected {expected:?}"));
         }
-        let from = keys::sequenced(keys::HELD, self.id.0, self.row.head);
-        let out = sequences(
-            tables,
-            &from,
-            &keys::sequenced(keys::HELD, self.id.0, u64::MAX),
-        )?;
-        if out != found.out {
-            violations.push(format!("{:?} were taken out, and not {out:?}", found.out));
+        let key = |sequence| keys::sequenced(keys::HELD, self.id.0, sequence);
+        let rows = sequences(tables, &key(self.row.head), &key(u64::MAX))?;
+        if rows != expected.held {
+            violations.push(format!(
+                "held rows are {rows:?}, expected {:?}",
+                expected.held
+            ));
         }
-        for (lane, waiting) in &found.waiting {
-            let from = keys::waiting(self.id, *lane, self.row.head);
-            let rows = sequences(tables, &from, &keys::waiting(self.id, *lane, u64::MAX))?;
+        for (lane, waiting) in &expected.waiting {
+            let key = |sequence| keys::waiting(self.id, *lane, sequence);
+            let rows = sequences(tables, &key(self.row.head), &key(u64::MAX))?;
             if rows != *waiting {
-                violations.push(format!("in lane {lane} {waiting:?} wait, and not {rows:?}"));
+                violations.push(format!("lane {lane} lists {rows:?}, expected {waiting:?}"));
             }
         }
-        let mut open = found.open();
-        for (lane, first) in found.open() {
-            // Such a lane is open only if it was opened at format 1.
-            let must_wait = self.is_exclusive(lane) && found.unreceived.contains(&first);
-            let review = self.row.timers.review;
-            let awaits_review =
-                review.is_some_and(|it| it.from <= lane) && found.leased.contains_key(&lane);
-            let is_closed = if must_wait || awaits_review {
-                self.read_open_lane(tables, lane)?.is_none()
-            } else {
-                self.is_full(lane)
-            };
-            if is_closed {
-                open.remove(&lane);
-            }
-        }
-        self.audit_turns(tables, &open, &mut violations)?;
+        let open_lanes = self.expected_open_lanes(tables, expected)?;
+        self.audit_turns(tables, &open_lanes, &mut violations)?;
         Ok(violations)
     }
 
+    /// Returns the lanes that must be open, each with its first receivable entry.
+    fn expected_open_lanes(
+        &self,
+        tables: &dyn Tables,
+        expected: &ExpectedLanes,
+    ) -> Result<BTreeMap<Lane, u64>, Fault> {
+        let mut open_lanes = BTreeMap::new();
+        for (&lane, waiting) in &expected.waiting {
+            let first = *waiting.first().expect("a listed lane has an entry");
+            let first_held = expected.locks.get(&lane).and_then(BTreeSet::first);
+            if first_held.is_some_and(|held| *held < first) {
+                continue;
+            }
+            // Two kinds of lanes may be open or closed, so their row decides. A locked lane whose
+            // first entry was never received is closed, unless it was opened at format 1. And a
+            // changed limit on the leases of each key may not have been applied to the lane yet.
+            let is_locked = self.is_exclusive(lane) && expected.never_received.contains(&first);
+            let awaits_new_limit = self.row.timers.review.is_some_and(|it| it.from <= lane)
+                && expected.lease_counts.contains_key(&lane);
+            let is_open = if is_locked || awaits_new_limit {
+                self.read_open_lane(tables, lane)?.is_some()
+            } else {
+                !self.is_full(lane)
+            };
+            if is_open {
+                open_lanes.insert(lane, first);
+            }
+        }
+        Ok(open_lanes)
+    }
+
+    /// Checks that exactly `open_lanes` have turns, and that each lane's row names its turn. A lane
+    /// must have a *dormant* turn, which receives skip, while a move may bring earlier entries.
     fn audit_turns(
         &self,
         tables: &dyn Tables,
-        open: &BTreeMap<Lane, u64>,
+        open_lanes: &BTreeMap<Lane, u64>,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let turns = self.row.turns;
-        let from = keys::sequenced(keys::TURN, self.id.0, turns.first);
-        let until = keys::sequenced(keys::TURN, self.id.0, u64::MAX);
-        let mut listed = BTreeMap::new();
-        each_row(tables, &from, &until, |key, value| {
-            let lane = value.try_into().map_err(|_| damaged("a turn"))?;
-            listed.insert(Lane(u64::from_be_bytes(lane)), keys::sequence(key));
+        let key = |turn| keys::sequenced(keys::TURN, self.id.0, turn);
+        let mut turn_by_lane = BTreeMap::new();
+        each_row(tables, &key(turns.first), &key(u64::MAX), |key, value| {
+            let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
+            turn_by_lane.insert(decode_turn(value)?, turn);
             Ok(())
         })?;
-        if !listed.keys().eq(open.keys()) || listed.len() as u64 != turns.open {
+        if !turn_by_lane.keys().eq(open_lanes.keys()) || turn_by_lane.len() as u64 != turns.open {
             violations.push(format!(
-                "lanes {open:?} are open, {turns:?} and {listed:?} are listed"
+                "the open lanes are {open_lanes:?}, but the turns are {turn_by_lane:?} in {turns:?}"
             ));
         }
-        let dormant = listed
-            .values()
-            .flatten()
-            .filter(|turn| **turn >= turns.next);
-        if dormant.count() as u64 != self.lanes.dormant {
+        let dormant_turns = turn_by_lane.values().filter(|it| turns.is_dormant(**it));
+        if dormant_turns.count() as u64 != self.lanes.dormant {
             violations.push("the count of dormant lanes is wrong".to_owned());
         }
-        for (lane, turn) in listed {
+        for (lane, turn) in turn_by_lane {
             let row = self.read_open_lane(tables, lane)?;
-            let first = open.get(&lane).copied().unwrap_or(0);
-            if self.dormant_turn(first) != turn.filter(|it| *it >= turns.next) {
-                violations.push(format!("the dormancy of lane {lane} contradicts the move"));
+            // A lane that should be closed was reported above.
+            let first = open_lanes.get(&lane).copied().unwrap_or(0);
+            let is_valid_turn = match self.dormant_turn(first) {
+                Some(dormant_turn) => turn == dormant_turn && turns.is_dormant(turn),
+                None => !turns.is_dormant(turn),
+            };
+            if !is_valid_turn {
+                violations.push(format!(
+                    "lane {lane} is wrongly dormant or awake at turn {turn}"
+                ));
             }
-            if !row.is_some_and(|row| Some(row.turn) == turn && row.from <= first) {
-                violations.push(format!("lane {lane} has the turn {turn:?}, and {row:?}"));
+            if !row.is_some_and(|row| row.turn == turn && row.from <= first) {
+                violations.push(format!("lane {lane} has turn {turn}, but the row {row:?}"));
             }
         }
         Ok(())

@@ -1,16 +1,18 @@
 //! Lanes of a moving queue that must wait, because earlier entries may still be in transit.
 //!
-//! A *dormant* lane is open, but its turn lies beyond `Turns::next`, where receives do not look.
-//! The turn follows from the lane's first sequence. So lanes wake in the order in which the move
-//! passes them, and its end wakes all others in one step.
+//! A lane holds the ready entries of one key or priority, and its *turn* is its place in the order
+//! of service. The turn of a *dormant* lane lies beyond `Turns::next`, where receives do not look,
+//! and is computed from the lane's first sequence. So lanes wake in the order in which the move
+//! reaches their first entries, and the end of the move wakes all others by raising `Turns::next`.
 
 use millrace_model::{Fault, Lane, Tables};
 
-use super::Queue;
+use super::{Queue, decode_turn};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 
-/// Above every sequence. A queue counts its turns from 0 in each group.
+/// The first dormant turn. It exceeds every sequence, and normal turns, which start at 0 in each
+/// group, never reach it.
 const DORMANT_TURNS: u64 = 1 << 54;
 
 impl Queue {
@@ -20,7 +22,7 @@ impl Queue {
         (first >= gap.next).then_some(DORMANT_TURNS + first)
     }
 
-    /// Returns the dormant lanes whose first entries are below `end`, with these sequences.
+    /// Returns the dormant lanes whose first entries are below `end`, each with its first entry.
     pub(super) fn dormant_lanes(
         &self,
         tables: &dyn Tables,
@@ -29,25 +31,23 @@ impl Queue {
         let key = |first| keys::sequenced(keys::TURN, self.id.0, DORMANT_TURNS + first);
         let mut lanes = Vec::new();
         each_row(tables, &key(self.row.head), &key(end), |key, value| {
-            let lane = value.try_into().ok().map(u64::from_be_bytes);
-            let found = lane.zip(keys::sequence(key));
-            let (lane, turn) = found.ok_or_else(|| damaged("a turn"))?;
-            lanes.push((Lane(lane), turn - DORMANT_TURNS));
+            let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
+            lanes.push((decode_turn(value)?, turn - DORMANT_TURNS));
             Ok(())
         })?;
         Ok(lanes)
     }
 
-    /// Wakes the lanes that the move has passed.
+    /// Wakes the lanes for which no earlier entry is in transit any more.
     pub(in crate::queue) fn wake_lanes(&mut self, tables: &mut dyn Tables) -> Result<(), Fault> {
-        match self.gap().map(|it| it.next) {
-            Some(next) if self.lanes.dormant > 0 => {
-                for (lane, first) in self.dormant_lanes(tables, next)? {
-                    self.open_lane(tables, lane, first)?;
-                }
+        let Some(gap) = self.gap() else {
+            self.wake_all_lanes();
+            return Ok(());
+        };
+        if self.lanes.dormant > 0 {
+            for (lane, first) in self.dormant_lanes(tables, gap.next)? {
+                self.open_lane(tables, lane, first)?;
             }
-            Some(_) => {}
-            None => self.wake_all_lanes(),
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! The limit on the leases of each key of a fair queue.
 //!
-//! A lane that has reached the limit is *full*. It stays closed, so receives never visit it, and
-//! its backlog costs them nothing. After a change of the limit, a *review* opens and closes the
-//! lanes that have leases, in bounded steps. Until it is done, a lane from [`Review::from`] on may
-//! be in the wrong state.
+//! A *lane* holds the ready entries of one key, and receives visit only *open* lanes. A lane that
+//! has reached the limit is *full*. It stays closed, so its backlog costs receives nothing. After a
+//! change of the limit, a *review* opens and closes the lanes that have leases, in bounded steps.
+//! Until the review is done, a lane from [`Review::from`] on may be in the wrong state.
 
 use millrace_model::{Fault, Lane, QueueKind, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,7 @@ pub(super) struct LaneLeases {
 pub(crate) struct Review {
     /// When its next step is due.
     pub(crate) due: Timestamp,
+    /// The first lane that has not been reviewed.
     pub(super) from: Lane,
 }
 
@@ -94,15 +95,15 @@ impl Queue {
         };
         let lanes = self.lanes.leased.range(from..);
         let mut lanes = lanes.map(|(lane, leases)| (*lane, leases.waiting_from));
-        let step = Vec::from_iter(lanes.by_ref().take(budget));
+        let step_lanes = Vec::from_iter(lanes.by_ref().take(budget));
         // The new time puts the queue behind others whose work is due.
         self.row.timers.review = lanes.next().map(|(from, _)| Review { due: at, from });
-        for &(lane, waiting_from) in &step {
+        for &(lane, waiting_from) in &step_lanes {
             match self.first_waiting(tables, lane, waiting_from)? {
                 Some(first) => self.open_lane(tables, lane, first)?,
-                None => self.review_lane(tables, lane)?,
+                None => self.refresh_lane(tables, lane)?,
             }
         }
-        Ok(step.len())
+        Ok(step_lanes.len())
     }
 }

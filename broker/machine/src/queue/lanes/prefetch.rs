@@ -1,4 +1,4 @@
-//! A cache of the next waiting entries of lanes with a backlog.
+//! A cache of the next waiting entries of each lane (key or priority) with a backlog.
 //!
 //! Without it, a consumer that takes one entry of each key costs two scans per entry, a third of
 //! all its work. No outcome depends on the cache.
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use millrace_model::Lane;
 
 /// The entries of a lane that one scan reads.
-const ENTRIES: usize = 16;
+const READ_AHEAD: usize = 16;
 
 /// Bounds the memory to about 400 KiB. Further lanes are scanned each time.
 const LANES_MAX: usize = 2_048;
@@ -28,15 +28,20 @@ impl Prefetch {
     pub(super) fn get(&self, lane: Lane, from: u64, until: u64, limit: usize) -> Option<Vec<u64>> {
         let run = self.0.get(&lane).filter(|it| it.from <= from)?;
         let sequences = run.sequences.iter().copied();
-        let within = sequences.filter(|it| (from..until).contains(it));
-        let found: Vec<_> = within.take(limit).collect();
-        (found.len() == limit || run.sequences.back() >= Some(&until)).then_some(found)
+        let in_range = sequences.filter(|it| (from..until).contains(it));
+        let page: Vec<_> = in_range.take(limit).collect();
+        let covers_range = run.sequences.back().is_some_and(|last| *last >= until);
+        (page.len() == limit || covers_range).then_some(page)
     }
 
     /// Returns how many entries to scan when `limit` are needed.
     pub(super) fn scan_limit(&self, lane: Lane, limit: usize) -> usize {
         let has_space = self.0.len() < LANES_MAX || self.0.contains_key(&lane);
-        if has_space { limit.max(ENTRIES) } else { limit }
+        if has_space {
+            limit.max(READ_AHEAD)
+        } else {
+            limit
+        }
     }
 
     /// Keeps the result of a scan that began at `from`.
@@ -45,9 +50,10 @@ impl Prefetch {
         self.0.insert(lane, Run { from, sequences });
     }
 
+    /// Drops the lane's run if the new entry would be missing from it.
     pub(super) fn note_insert(&mut self, lane: Lane, sequence: u64) {
-        let run = self.0.get(&lane);
-        if run.is_some_and(|it| it.sequences.back() > Some(&sequence)) {
+        let last_cached = self.0.get(&lane).and_then(|run| run.sequences.back());
+        if last_cached.is_some_and(|last| sequence < *last) {
             self.0.remove(&lane);
         }
     }
@@ -89,8 +95,8 @@ mod tests {
         let mut prefetch = Prefetch::default();
         (0..LANES_MAX as u64).for_each(|it| prefetch.set(Lane(it), 0, &[it]));
         let limits = |it: &Prefetch| [1, u64::MAX].map(|lane| it.scan_limit(Lane(lane), 1));
-        assert_eq!(limits(&prefetch), [ENTRIES, 1]);
+        assert_eq!(limits(&prefetch), [READ_AHEAD, 1]);
         prefetch.note_remove(Lane(0), 0);
-        assert_eq!(limits(&prefetch), [ENTRIES, ENTRIES]);
+        assert_eq!(limits(&prefetch), [READ_AHEAD, READ_AHEAD]);
     }
 }

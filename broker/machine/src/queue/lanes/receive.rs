@@ -1,10 +1,12 @@
-//! Receives from lanes in turns.
+//! Receives from a queue with lanes, each of which holds the ready entries of one key or priority.
+//!
+//! The *open* lanes, which have a receivable entry, take turns. A lane that was served goes last.
 
 use millrace_model::log::command::Receive;
 use millrace_model::tables::Row;
 use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit};
 
-use super::{OpenLane, Queue, Turns};
+use super::{OpenLane, Queue, Turns, decode_turn};
 use crate::queue::entry::{Entry, LeaseTerm};
 use crate::queue::receive::ReceiveBatch;
 use crate::storage::keys;
@@ -16,12 +18,13 @@ const PICKS_BY_TURN: u64 = 16;
 
 const TURNS_AHEAD_MAX: usize = 64;
 
-/// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
-/// it has served, and new turns come last.
+/// The turns that a receive has read ahead. They stay valid, because a receive closes only the
+/// lane that it has served, and new turns come last.
 #[derive(Default)]
 pub(super) struct TurnsAhead {
     turns: std::vec::IntoIter<Row>,
-    count: usize,
+    /// Doubles with each scan, up to [`TURNS_AHEAD_MAX`].
+    scan_limit: usize,
 }
 
 /// The limits of one lane's turn in a receive.
@@ -34,10 +37,9 @@ struct Turn {
     term: LeaseTerm,
 }
 
-/// The result of a turn.
 enum TurnResult {
     Empty,
-    /// `next` is the lane's first receivable entry afterwards.
+    /// `next` is the lane's first receivable entry after the turn.
     Leased {
         next: Option<u64>,
     },
@@ -59,19 +61,16 @@ impl Queue {
             && let Some((lane, open)) = self.lane_to_serve(tables, term.nonce, &mut ahead)?
         {
             if self.is_full(lane) {
-                // The limit was lowered, and the review has not reached this lane.
-                self.review_lane(tables, lane)?;
+                // The limit was lowered, and has not been applied to this lane yet.
+                self.refresh_lane(tables, lane)?;
                 batch.skipped += 1;
                 continue;
             }
-            let max = batch
-                .remaining()
-                .min(share)
-                .min(self.lane_leases_left(lane));
+            let max = batch.remaining().min(share);
             let turn = Turn {
                 lane,
                 from: open.from,
-                max,
+                max: max.min(self.lane_leases_left(lane)),
                 term,
             };
             let TurnResult::Leased { next } = self.serve_lane(tables, batch, turn)? else {
@@ -96,9 +95,10 @@ impl Queue {
         if self.failing.has(lane) {
             return self.serve_failing_lane(tables, batch, turn, 0);
         }
-        let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
-        let (receivable_end, was_locked) =
-            (self.receivable_end(), self.lanes.locks.contains_key(&lane));
+        let is_exclusive = self.is_exclusive(lane);
+        let was_locked = self.lanes.locks.contains_key(&lane);
+        let receivable_end = self.receivable_end();
+        let mut last_leased = None;
         // One extra entry shows whether the lane has more, without a second scan.
         let waiting = self.waiting(tables, lane, turn.from, max + 1)?;
         for (leased, &sequence) in waiting.iter().take(max).enumerate() {
@@ -107,28 +107,30 @@ impl Queue {
                 return self.serve_failing_lane(tables, batch, turn, leased);
             }
             // The first entry is always allowed, since its lane may have been opened at format 1.
-            let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
+            let must_wait = is_exclusive && last_leased.is_some() && entry.receive_count == 0;
             if must_wait || sequence >= receivable_end || !self.can_take(batch, &entry) {
                 break;
             }
             self.stop_waiting(tables, lane, sequence);
             self.lease_or_expire(tables, batch, sequence, entry, turn.term);
-            last = Some(sequence);
+            last_leased = Some(sequence);
         }
-        let Some(last) = last else {
+        let Some(last) = last_leased else {
             return Ok(TurnResult::Empty);
         };
-        let next = waiting.iter().copied().find(|it| *it > last);
+        let next_waiting = waiting.iter().copied().find(|it| *it > last);
         // An emptied lane needs no further scan, now or at its release.
-        let is_emptied = !was_locked && next.is_none();
+        let is_emptied = !was_locked && next_waiting.is_none();
         let from = if is_emptied { u64::MAX } else { last + 1 };
         if let Some(waiting_from) = self.lanes.waiting_from(lane) {
             *waiting_from = from;
         }
         let next = if self.rules.is_fifo() {
             self.first_waiting(tables, lane, from)?
+        } else if self.is_full(lane) {
+            None
         } else {
-            next.filter(|_| !self.is_full(lane))
+            next_waiting
         };
         Ok(TurnResult::Leased { next })
     }
@@ -138,20 +140,16 @@ impl Queue {
         &mut self,
         tables: &mut dyn Tables,
         batch: &mut ReceiveBatch,
-        Turn {
-            lane,
-            from,
-            max,
-            term,
-        }: Turn,
+        turn: Turn,
         mut leased: usize,
     ) -> Result<TurnResult, Fault> {
-        while leased < max
+        let Turn { lane, from, .. } = turn;
+        while leased < turn.max
             && let Some((sequence, entry)) = self.next_to_receive(tables, Some(lane), from)?
             && self.can_take(batch, &entry)
         {
             self.stop_waiting(tables, lane, sequence);
-            self.lease_or_expire(tables, batch, sequence, entry, term);
+            self.lease_or_expire(tables, batch, sequence, entry, turn.term);
             leased += 1;
         }
         if leased == 0 {
@@ -164,8 +162,8 @@ impl Queue {
         Ok(TurnResult::Leased { next })
     }
 
-    /// Returns the maximum entries of one turn. A lease locks a FIFO lane, so it gets only one turn
-    /// in a receive.
+    /// Returns the maximum entries of one turn. A lease locks a FIFO lane, so such a lane gets only
+    /// one turn in a receive. A fair queue divides the receive among its lanes.
     fn share_of_turn(&self, batch: &ReceiveBatch, receive: &Receive) -> usize {
         let share = match self.rules.kind {
             QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |it| it as usize),
@@ -188,9 +186,9 @@ impl Queue {
         if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
             return self.next_lane(tables, ahead);
         }
-        let (from, until) = (Lane(0), Lane(limit::PRIORITY_MAX + 1));
-        let from = keys::open_lane(self.id, from);
-        let until = keys::open_lane(self.id, until);
+        // The lanes of a priority queue are sorted by urgency.
+        let from = keys::open_lane(self.id, Lane(0));
+        let until = keys::open_lane(self.id, Lane(limit::PRIORITY_MAX + 1));
         for (key, value) in tables.scan(&from, &until, usize::MAX)? {
             let lane = keys::sequence(&key).ok_or_else(|| damaged("an open lane"))?;
             let open = OpenLane::decode(&value)?;
@@ -212,8 +210,8 @@ impl Queue {
         let from = keys::sequenced(keys::TURN, self.id.0, first);
         let until = keys::sequenced(keys::TURN, self.id.0, next);
         if ahead.turns.len() == 0 {
-            ahead.count = (ahead.count * 2).clamp(1, TURNS_AHEAD_MAX);
-            ahead.turns = tables.scan(&from, &until, ahead.count)?.into_iter();
+            ahead.scan_limit = (ahead.scan_limit * 2).clamp(1, TURNS_AHEAD_MAX);
+            ahead.turns = tables.scan(&from, &until, ahead.scan_limit)?.into_iter();
         }
         let Some((key, value)) = &ahead.turns.next() else {
             self.lanes.turns_from.set(next);
@@ -221,8 +219,7 @@ impl Queue {
         };
         let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
         self.lanes.turns_from.set(turn);
-        let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
-        let lane = Lane(u64::from_be_bytes(lane));
+        let lane = decode_turn(value)?;
         let open = self.read_open_lane(tables, lane)?;
         Ok(Some((lane, open.ok_or_else(|| damaged("an open lane"))?)))
     }

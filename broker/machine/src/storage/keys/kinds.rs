@@ -6,7 +6,7 @@ use millrace_model::{NamedConfig, for_each_named};
 /// Invokes the macro `$with` on the table of row kinds.
 ///
 /// A row gives the constant, the first byte of the keys, and the type of the values if they refer
-/// to payloads, which snapshots and backups then copy. The comment gives the rest of the key.
+/// to payloads, which snapshots and backups then copy. Its comment starts with the rest of the key.
 /// The section says what happens when the row's owner moves to another group:
 ///
 /// - `local` rows stay in their group.
@@ -20,7 +20,7 @@ macro_rules! row_kinds {
                 GROUP_STATE = b'a', NoPayload;
                 /// `queue`: a queue's configuration (JSON). Each group gets it from the catalog.
                 QUEUE_CONFIG = b'c', NoPayload;
-                /// `kind id`: rows to be swept.
+                /// `kind id`: the rows of a deleted or purged owner, which ticks delete.
                 SWEEP = b'z', NoPayload;
                 /// `group`: the cursors of the outbox for a group.
                 OUTBOX = b'w', NoPayload;
@@ -28,7 +28,7 @@ macro_rules! row_kinds {
                 OUTGOING = b'o', OutboxRow;
                 /// `group`: the last delivery that was applied from that group.
                 INBOX = b'i', NoPayload;
-                /// `subscription`: marks it as deleted, so that late parks for it are dropped.
+                /// `subscription`: marks it as deleted, so that no more events are parked for it.
                 DELETED_SUBSCRIPTION = b'y', NoPayload;
                 /// `queue`: the group to which a queue has moved, and its deliveries are forwarded.
                 DEPARTED = b'f', NoPayload;
@@ -52,7 +52,8 @@ macro_rules! row_kinds {
                 CATALOG_QUEUE = b'Q', NoPayload;
                 /// `name 0 version`: a plugin version (JSON).
                 PLUGIN = b'P', NoPayload;
-                /// `digest 0 ordinal`: bytes of a component. Alone: the incomplete uploads (JSON).
+                /// `digest 0 ordinal`: bytes of a component. The tag alone is the key of the list
+                /// of incomplete uploads (JSON).
                 COMPONENT = b'B', NoPayload;
                 /// `revision ordinal`: a catalog change for the data groups (JSON).
                 UPDATE = b'N', NoPayload;
@@ -80,12 +81,11 @@ macro_rules! row_kinds {
                 LATE = b'r', NoPayload, Entries;
                 /// `queue expires sequence`: an entry that expires then.
                 EXPIRES = b'b', NoPayload, Entries;
-                /// `queue sequence`: an entry that is out of its lane, for a lease or a retry
-                /// delay.
+                /// `queue sequence`: an entry that left its lane for a lease or a retry delay.
                 HELD = b'h', NoPayload, Entries;
-                /// `queue lane sequence`: an entry that waits in its lane.
+                /// `queue lane sequence`: a ready entry in its lane (its key or priority).
                 WAITING = b'j', NoPayload, Entries;
-                /// `queue turn`: the lane whose turn this is.
+                /// `queue turn`: the lane that is served at this position.
                 TURN = b's', NoPayload, Entries;
                 /// `queue lane`: the turn of a lane.
                 OPEN_LANE = b'u', NoPayload, Entries;
@@ -111,7 +111,7 @@ macro_rules! row_kinds {
                 REDO = b'_', NoPayload, Redo;
                 /// `subscription`: the space that holds its timers as values, and their number.
                 TIMERS = b'[', NoPayload, Timers;
-                /// `space key`: a value of a plugin's state.
+                /// `space key`: a value in a plugin's state, which the number `space` identifies.
                 VALUE = b'Y', NoPayload, Value;
                 /// `space expires key`: the expiry index of those values.
                 VALUE_EXPIRES = b'Z', NoPayload, ValueExpiry;
@@ -122,6 +122,7 @@ macro_rules! row_kinds {
 
 pub(crate) use row_kinds;
 
+/// Declares the tag constants and [`TopicRow`], and checks the table at compile time.
 macro_rules! declare {
     (
         local { $($(#[$l_doc:meta])* $local:ident = $l_tag:literal, $_l:ident;)* }
@@ -132,6 +133,7 @@ macro_rules! declare {
         $($(#[$q_doc])* pub(crate) const $queue: u8 = $q_tag;)*
         $($(#[$t_doc])* pub(crate) const $topic: u8 = $t_tag;)*
 
+        // Fails to compile if a `queue` row names a variant that `Part` does not have.
         $(const _: fn(&Part) -> bool = |part| matches!(part, Part::$part { .. });)*
 
         const _: () = check_tags(&[
