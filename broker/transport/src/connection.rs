@@ -1,4 +1,5 @@
-//! The client side of a connection: sends the hello, then multiplexes requests and their responses.
+//! The client side of a connection: sends the *hello*, a first frame that identifies this node, and
+//! then multiplexes requests and their responses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::frame::{
-    self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, OutgoingFrame, WriteBuffer,
+    self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, OutgoingFrame, WriteBuffer, invalid,
 };
 use crate::guard::{Encryption, Guard, SecureStream, SplitStream};
 use crate::liveness::{Liveness, PING_INTERVAL};
@@ -78,23 +79,20 @@ pub async fn greet(
     hello: Bytes,
     encryption: &Encryption,
 ) -> Result<GreetedStream, ConnectError> {
-    let greeted = async {
+    let handshake = async {
         match &encryption.guard {
             None => greet_plain(address, hello).await,
             Some(guard) if encryption.allow_plaintext => {
                 greet_with_fallback(address, to, hello, &**guard).await
             }
-            Some(guard) => {
-                let greeted = greet_encrypted(address, to, hello, &**guard).await;
-                greeted.map_err(|error| match error {
-                    ConnectError::Io(error) => classify_error(&**guard, error),
-                    refused => refused,
-                })
-            }
+            Some(guard) => match greet_encrypted(address, to, hello, &**guard).await {
+                Err(ConnectError::Io(error)) => Err(classify_error(&**guard, error)),
+                outcome => outcome,
+            },
         }
     };
-    let greeted = tokio::time::timeout(HANDSHAKE_TIMEOUT, greeted).await;
-    greeted.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+    let outcome = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    outcome.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
 /// Converts `error` to a refusal if it means that one side does not trust the other.
@@ -142,7 +140,7 @@ async fn greet_with_fallback(
 ) -> Result<GreetedStream, ConnectError> {
     let error = match greet_encrypted(address, to, hello.clone(), guard).await {
         Err(ConnectError::Io(error)) => error,
-        done => return done,
+        outcome => return outcome,
     };
     match greet_plain(address, hello).await {
         Ok(greeted) => Ok(GreetedStream {
@@ -160,9 +158,9 @@ async fn greet_with_fallback(
 async fn exchange<S: SplitStream>(stream: &mut S, hello: Bytes) -> Result<Bytes, ConnectError> {
     frame::write(stream, OutgoingFrame::new(Kind::Hello, 0, hello)).await?;
     let response = frame::read(stream, HELLO_BYTES_MAX).await?;
-    let Frame { kind, body, .. } = response
-        .ok_or(io::ErrorKind::UnexpectedEof)
-        .map_err(io::Error::from)?;
+    let Some(Frame { kind, body, .. }) = response else {
+        return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+    };
     match kind {
         Kind::Welcome => Ok(body),
         Kind::Refused => {
@@ -172,10 +170,6 @@ async fn exchange<S: SplitStream>(stream: &mut S, hello: Bytes) -> Result<Bytes,
         }
         other => Err(invalid(format!("unexpected response to a hello: {other:?}")).into()),
     }
-}
-
-fn invalid(reason: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 /// The reason why a request got no response.
@@ -282,13 +276,13 @@ impl Connection {
             next_id: AtomicU64::new(1),
         });
         tokio::spawn(async move {
-            let ended = match greeted.stream {
+            let outcome = match greeted.stream {
                 Stream::Plain(stream) => run(stream, outgoing, &in_flight, greeted.may_idle).await,
                 Stream::Encrypted(stream) => {
                     run(stream, outgoing, &in_flight, greeted.may_idle).await
                 }
             };
-            if let Err(error) = ended {
+            if let Err(error) = outcome {
                 tracing::debug!(%error, "a peer connection closed");
             }
             in_flight.close();
@@ -342,6 +336,7 @@ impl Connection {
     }
 }
 
+/// Reads and writes frames until the connection closes or the peer falls silent.
 async fn run(
     stream: impl SplitStream,
     outgoing: mpsc::Receiver<OutgoingFrame>,
@@ -353,9 +348,9 @@ async fn run(
     let is_idle = || may_idle && in_flight.lock().as_ref().is_some_and(BTreeMap::is_empty);
     let reader = BufReader::with_capacity(READ_BYTES, reader);
     tokio::select! {
-        ended = write_all(writer, outgoing, &liveness, is_idle) => ended,
-        ended = read_all(reader, in_flight, &liveness) => ended,
-        silent = liveness.silence() => silent,
+        outcome = write_all(writer, outgoing, &liveness, is_idle) => outcome,
+        outcome = read_all(reader, in_flight, &liveness) => outcome,
+        timeout = liveness.silence() => timeout,
     }
 }
 
@@ -375,15 +370,15 @@ async fn read_all<R: AsyncRead + Unpin>(
                 }
             }
             other => {
-                return Err(invalid(format!(
-                    "unexpected response from a peer: {other:?}"
-                )));
+                let reason = format!("unexpected response from a peer: {other:?}");
+                return Err(invalid(reason));
             }
         }
     }
     Ok(())
 }
 
+/// Writes the queued frames, and periodic pings.
 async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut outgoing: mpsc::Receiver<OutgoingFrame>,
@@ -414,7 +409,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
         loop {
             match buffer.write_some(&mut writer).await? {
                 0 => break,
-                left if left > PROGRESS_BYTES => liveness.record_alive(),
+                remaining if remaining > PROGRESS_BYTES => liveness.record_alive(),
                 _ => {}
             }
         }
@@ -433,8 +428,8 @@ mod tests {
         let ((_frames, outgoing), liveness, began) =
             (mpsc::channel(1), Liveness::new(), Instant::now());
         tokio::select! {
-            ended = write_all(writer, outgoing, &liveness, || true) => panic!("{ended:?}"),
-            silent = liveness.silence() => assert!(silent.is_err()),
+            outcome = write_all(writer, outgoing, &liveness, || true) => panic!("{outcome:?}"),
+            timeout = liveness.silence() => assert!(timeout.is_err()),
         }
         assert!((5..=6).contains(&began.elapsed().as_secs()));
         let mut pings = 0;

@@ -19,6 +19,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 const HEADER_BYTES: usize = 17;
 
+/// The offset of the checksum, which is the last field of the header.
+const SUM_OFFSET: usize = HEADER_BYTES - 4;
+
 /// The size limit of a frame's body: 65 MiB, which fits the largest plugin component and its
 /// envelope.
 pub const BODY_BYTES_MAX: usize = 65 << 20;
@@ -140,15 +143,16 @@ impl OutgoingFrame {
         fields.put_u32(length);
         fields.put_u8(self.kind.number());
         fields.put_u64(self.id);
-        let sum = crc32c::crc32c(&header[..HEADER_BYTES - 4]);
-        let add = |sum, part: &Bytes| crc32c::crc32c_append(sum, part);
-        let sum = self.parts.iter().fold(sum, add);
-        header[HEADER_BYTES - 4..].copy_from_slice(&sum.to_be_bytes());
+        let mut sum = crc32c::crc32c(&header[..SUM_OFFSET]);
+        for part in &self.parts {
+            sum = crc32c::crc32c_append(sum, part);
+        }
+        header[SUM_OFFSET..].copy_from_slice(&sum.to_be_bytes());
         header
     }
 }
 
-fn invalid(reason: impl Into<String>) -> io::Error {
+pub(crate) fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
@@ -167,17 +171,20 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(
     }
     reader.read_exact(&mut header[1..]).await?;
     let mut fields = &header[..];
-    let (length, kind) = (fields.get_u32() as usize, fields.get_u8());
-    let (id, sum) = (fields.get_u64(), fields.get_u32());
-    let kind =
-        Kind::from_byte(kind).ok_or_else(|| invalid(format!("unknown frame kind {kind}")))?;
+    let length = fields.get_u32() as usize;
+    let kind_byte = fields.get_u8();
+    let id = fields.get_u64();
+    let sum = fields.get_u32();
+    let Some(kind) = Kind::from_byte(kind_byte) else {
+        return Err(invalid(format!("unknown frame kind {kind_byte}")));
+    };
     if length > bytes_max {
         let reason = format!("a frame of {length} bytes exceeds the limit of {bytes_max}");
         return Err(invalid(reason));
     }
     let body = read_body(reader, length).await?;
-    let found = crc32c::crc32c_append(crc32c::crc32c(&header[..HEADER_BYTES - 4]), &body);
-    if found != sum {
+    let actual_sum = crc32c::crc32c_append(crc32c::crc32c(&header[..SUM_OFFSET]), &body);
+    if actual_sum != sum {
         return Err(invalid("the checksum of a frame does not match"));
     }
     Ok(Some(Frame { kind, id, body }))
@@ -205,19 +212,19 @@ impl WriteBuffer {
     /// Adds a frame at the end.
     pub(crate) fn push(&mut self, frame: OutgoingFrame) {
         let is_small = |part: &Bytes| part.len() <= COPIED_BYTES_MAX;
-        let small = frame.parts.iter().filter(|part| is_small(part));
-        let mut copied =
-            BytesMut::with_capacity(HEADER_BYTES + small.map(Bytes::len).sum::<usize>());
-        copied.put_slice(&frame.header());
+        let small_parts = frame.parts.iter().filter(|part| is_small(part));
+        let mut shared_buffer =
+            BytesMut::with_capacity(HEADER_BYTES + small_parts.map(Bytes::len).sum::<usize>());
+        shared_buffer.put_slice(&frame.header());
         for part in frame.parts {
             if is_small(&part) {
-                copied.put_slice(&part);
+                shared_buffer.put_slice(&part);
             } else {
-                self.add(copied.split().freeze());
+                self.add(shared_buffer.split().freeze());
                 self.add(part);
             }
         }
-        self.add(copied.freeze());
+        self.add(shared_buffer.freeze());
     }
 
     fn add(&mut self, part: Bytes) {
@@ -249,9 +256,9 @@ impl Buf for WriteBuffer {
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let most = slices.len().min(SLICES_MAX);
+        let count_max = slices.len().min(SLICES_MAX);
         let mut count = 0;
-        for (slice, part) in slices[..most].iter_mut().zip(&self.parts) {
+        for (slice, part) in slices[..count_max].iter_mut().zip(&self.parts) {
             *slice = IoSlice::new(part);
             count += 1;
         }
@@ -259,7 +266,7 @@ impl Buf for WriteBuffer {
     }
 
     fn advance(&mut self, mut count: usize) {
-        assert!(count <= self.bytes, "no more is written than there was");
+        assert!(count <= self.bytes, "advanced beyond the buffered bytes");
         self.bytes -= count;
         while let Some(part) = self.parts.front_mut() {
             if count < part.len() {

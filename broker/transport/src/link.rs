@@ -40,8 +40,8 @@ impl Link {
     where
         F: Future<Output = Result<GreetedStream, ConnectError>> + Send + 'static,
     {
-        let (connected, connection) = watch::channel(None);
-        let task = tokio::spawn(keep_connected(peer, connect, connected)).abort_handle();
+        let (current_connection, connection) = watch::channel(None);
+        let task = tokio::spawn(keep_connected(peer, connect, current_connection)).abort_handle();
         Self { connection, task }
     }
 
@@ -69,28 +69,28 @@ impl Link {
 async fn keep_connected<F>(
     peer: String,
     connect: impl Fn() -> F,
-    connected: watch::Sender<Option<Arc<Connection>>>,
+    current_connection: watch::Sender<Option<Arc<Connection>>>,
 ) where
     F: Future<Output = Result<GreetedStream, ConnectError>>,
 {
-    let mut retry = RETRY_MIN;
+    let mut retry_delay = RETRY_MIN;
     loop {
         match connect().await {
             Ok(greeted) => {
                 let connection = Connection::start(greeted);
-                connected.send_replace(Some(Arc::clone(&connection)));
+                current_connection.send_replace(Some(Arc::clone(&connection)));
                 tracing::info!(peer, "connected to a peer");
                 connection.closed().await;
-                connected.send_replace(None);
+                current_connection.send_replace(None);
                 tracing::warn!(peer, "lost the connection to a peer");
-                retry = RETRY_MIN;
+                retry_delay = RETRY_MIN;
             }
             Err(ConnectError::Io(error)) => {
                 tracing::trace!(peer, %error, "no connection");
-                retry = (retry * 2).min(RETRY_MAX);
+                retry_delay = (retry_delay * 2).min(RETRY_MAX);
             }
-            Err(ConnectError::Refused(_)) => retry = RETRY_REFUSED,
+            Err(ConnectError::Refused(_)) => retry_delay = RETRY_REFUSED,
         }
-        tokio::time::sleep(retry).await;
+        tokio::time::sleep(retry_delay).await;
     }
 }

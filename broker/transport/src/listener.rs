@@ -159,15 +159,17 @@ async fn accept_connection(
     encryption: &Encryption,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let plain = Caller { from, nodes: None };
+    let plaintext_caller = Caller { from, nodes: None };
     let Some(guard) = &encryption.guard else {
-        return serve(stream, plain, admission).await;
+        return serve(stream, plaintext_caller, admission).await;
     };
-    let mut first = [0];
-    let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await?;
-    if peeked? == 1 && first[0] != TLS_HANDSHAKE {
+    let mut first_byte = [0];
+    let peek = stream.peek(&mut first_byte);
+    let peeked_len = tokio::time::timeout(HANDSHAKE_TIMEOUT, peek).await??;
+    let is_plaintext = peeked_len == 1 && first_byte[0] != TLS_HANDSHAKE;
+    if is_plaintext {
         if encryption.allow_plaintext {
-            return serve(stream, plain, admission).await;
+            return serve(stream, plaintext_caller, admission).await;
         }
         admission.on_rejected(from, "it does not use encryption");
         let refusal = OutgoingFrame::new(Kind::Refused, 0, NOT_ENCRYPTED);
@@ -188,6 +190,7 @@ async fn accept_connection(
     }
 }
 
+/// Reads the peer's hello, the frame that identifies it. Handles its requests if it is admitted.
 async fn serve(
     mut stream: impl SplitStream,
     caller: Caller,
@@ -211,12 +214,12 @@ async fn serve(
 /// Closes a connection after the last response. Reads the peer's remaining bytes first, because
 /// otherwise the kernel resets the connection before the peer can read the response.
 async fn close_gracefully(mut stream: impl SplitStream) -> io::Result<()> {
-    let ended = async {
+    let shutdown = async {
         stream.shutdown().await?;
         let mut rest = stream.take(HELLO_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, ended).await??;
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, shutdown).await??;
     Ok(())
 }
 
@@ -235,8 +238,8 @@ async fn handle_requests(stream: impl SplitStream, mut handler: impl Handler) ->
     let mut requests = Requests::new(responder);
     let mut reader = BufReader::with_capacity(READ_BYTES, reader);
     tokio::select! {
-            ended = write_all(writer, outgoing) => ended,
-            ended = async {
+            result = write_all(writer, outgoing) => result,
+            result = async {
                 loop {
                     let frame = frame::read(&mut reader, BODY_BYTES_MAX);
                     let Some(frame) = tokio::time::timeout(IDLE_TIMEOUT, frame).await?? else {
@@ -245,7 +248,7 @@ async fn handle_requests(stream: impl SplitStream, mut handler: impl Handler) ->
                     requests.reap_finished();
     dispatch(frame, &mut handler, &mut requests).await?;
                 }
-            } => ended,
+            } => result,
         }
 }
 
@@ -264,7 +267,7 @@ async fn dispatch(
         }
         other => {
             let reason = format!("unexpected request from a peer: {other:?}");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+            return Err(frame::invalid(reason));
         }
     }
     Ok(())

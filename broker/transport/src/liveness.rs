@@ -14,6 +14,7 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_PING_MS: u64 = 4_000;
 /// The silence after which the connection is closed.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The check for silence is aligned to multiples of this period, so that connections wake together.
 const SILENCE_PRECISION: Duration = Duration::from_millis(100);
 
 /// Tracks the traffic on one connection. Times are in milliseconds since `start`.
@@ -63,10 +64,10 @@ impl Liveness {
 
     /// Fails once the peer has been silent for too long.
     pub(crate) async fn silence(&self) -> io::Result<()> {
-        let limit =
+        let deadline =
             || self.start + Duration::from_millis(self.last_alive.load(Relaxed)) + SILENCE_MAX;
-        while limit() > Instant::now() {
-            sleep_until(tick_after(limit(), SILENCE_PRECISION)).await;
+        while deadline() > Instant::now() {
+            sleep_until(tick_after(deadline(), SILENCE_PRECISION)).await;
         }
         Err(io::Error::new(
             io::ErrorKind::TimedOut,

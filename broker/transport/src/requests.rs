@@ -41,9 +41,10 @@ impl Responder {
 #[derive(Debug)]
 pub struct Requests {
     responder: Responder,
+    /// Each task returns the id of its request.
     tasks: JoinSet<u64>,
     /// The requests that the peer may cancel. Dropping a sender cancels one.
-    handles: BTreeMap<u64, oneshot::Sender<()>>,
+    cancel_senders: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl Requests {
@@ -51,7 +52,7 @@ impl Requests {
         Self {
             responder: Responder(responder),
             tasks: JoinSet::new(),
-            handles: BTreeMap::new(),
+            cancel_senders: BTreeMap::new(),
         }
     }
 
@@ -63,7 +64,7 @@ impl Requests {
             return;
         }
         let responder = self.responder.clone();
-        let (handle, cancelled) = oneshot::channel();
+        let (cancel_sender, cancelled) = oneshot::channel();
         self.tasks.spawn(async move {
             // A finished request gets its response even if cancelled: it may hold leases.
             let response = tokio::select! {
@@ -75,7 +76,7 @@ impl Requests {
             responder.send(id, response).await;
             id
         });
-        self.handles.insert(id, handle);
+        self.cancel_senders.insert(id, cancel_sender);
     }
 
     /// Runs a task that responds to many requests, until the connection ends.
@@ -93,15 +94,15 @@ impl Requests {
 
     /// Removes the finished tasks.
     pub(crate) fn reap_finished(&mut self) {
-        while let Some(done) = self.tasks.try_join_next() {
-            if let Ok(id) = done {
-                self.handles.remove(&id);
+        while let Some(task_result) = self.tasks.try_join_next() {
+            if let Ok(id) = task_result {
+                self.cancel_senders.remove(&id);
             }
         }
     }
 
     pub(crate) fn cancel(&mut self, id: u64) {
-        self.handles.remove(&id);
+        self.cancel_senders.remove(&id);
     }
 
     pub(crate) fn pong(&self) {

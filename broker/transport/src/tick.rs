@@ -13,8 +13,9 @@ pub fn tick_after(at: Instant, period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     // Simulated nodes share a process, but no clock.
     let origin = if cfg!(simulation) { at } else { *ORIGIN };
-    let past = at.saturating_duration_since(origin).as_nanos() % period.as_nanos().max(1);
-    at + (period - Duration::from_nanos(past as u64))
+    let nanos_since_tick =
+        at.saturating_duration_since(origin).as_nanos() % period.as_nanos().max(1);
+    at + (period - Duration::from_nanos(nanos_since_tick as u64))
 }
 
 /// Returns the next multiple of `period`.

@@ -13,7 +13,7 @@ use millrace_model::observe::metric::{Figures, Object, QueueFigures, TopicFigure
 use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_figures};
 
 use crate::history::{History, Period};
-use crate::series::{SavedParts, Series};
+use crate::series::Series;
 use crate::sums::{Sums, to_values};
 use crate::tier::Tier;
 use crate::varint;
@@ -36,42 +36,42 @@ impl Writer {
     }
 }
 
-/// Saves the history. `with` locks it for one short step at a time, so readers wait only
+/// Saves the history. `with_history` locks it for one short step at a time, so readers wait only
 /// milliseconds.
 ///
 /// # Errors
 /// A write failed. The old file stays, and the temporary file is removed, because the log may need
 /// the space.
-pub(crate) fn save(path: &Path, with: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
+pub(crate) fn save(path: &Path, with_history: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    let saved = write(&temporary, with).and_then(|()| fs::rename(&temporary, path));
-    if saved.is_err() {
+    let result = write(&temporary, with_history).and_then(|()| fs::rename(&temporary, path));
+    if result.is_err() {
         let _ = fs::remove_file(&temporary);
     }
-    saved
+    result
 }
 
-fn write(path: &Path, with: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
+fn write(path: &Path, with_history: impl Fn(&mut dyn FnMut(&History))) -> io::Result<()> {
     let mut writer = Writer {
         file: BufWriter::new(File::create(path)?),
         sum: 0,
     };
     let (mut head, mut keys) = (MAGIC.to_vec(), Vec::new());
-    with(&mut |history| {
+    with_history(&mut |history| {
         put_head(&mut head, history);
         keys = history.by_resource.keys().copied().collect();
     });
     writer.write(&head)?;
     for chunk in keys.chunks(SERIES_PER_LOCK) {
-        let mut part = Vec::new();
-        with(&mut |history| {
+        let mut chunk_bytes = Vec::new();
+        with_history(&mut |history| {
             for key in chunk {
                 if let Some(series) = history.by_resource.get(key) {
-                    put_series(&mut part, *key, series);
+                    put_series(&mut chunk_bytes, *key, series);
                 }
             }
         });
-        writer.write(&part)?;
+        writer.write(&chunk_bytes)?;
     }
     let sum = writer.sum.to_le_bytes();
     writer.file.write_all(&sum)?;
@@ -105,33 +105,35 @@ pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<History> {
     history.ok_or_else(|| invalid("it was written by a broker that records different metrics"))
 }
 
+/// Encodes everything but the series: the numbers of stats, the periods in which the node sampled,
+/// and the totals of deleted resources.
 fn put_head(bytes: &mut Vec<u8>, history: &History) {
     let mut put = |value: u64| varint::put(bytes, value);
-    counts().for_each(|(_, count)| put(count));
+    for (_, count) in stat_counts() {
+        put(count);
+    }
     put(history.periods.len() as u64);
     for period in &history.periods {
         put(period.first);
         put(period.last);
     }
-    to_values(&history.deleted.queues)
-        .into_iter()
-        .for_each(&mut put);
-    to_values(&history.deleted.topics).into_iter().for_each(put);
+    let Sums { queues, topics } = &history.deleted;
+    for value in [to_values(queues), to_values(topics)].concat() {
+        put(value);
+    }
 }
 
 /// Returns the number of stats for each kind of resource. The header of released files omits links.
-fn counts() -> impl Iterator<Item = (Object, u64)> {
-    Object::ALL
-        .into_iter()
-        .filter(|it| *it != Object::Link)
-        .map(|object| {
-            (
-                object,
-                with_figures!(object, F => <F as Figures>::COUNT as u64),
-            )
-        })
+fn stat_counts() -> impl Iterator<Item = (Object, u64)> {
+    let objects = Object::ALL.into_iter().filter(|it| *it != Object::Link);
+    objects.map(|object| {
+        let count = with_figures!(object, F => <F as Figures>::COUNT as u64);
+        (object, count)
+    })
 }
 
+/// Encodes one resource: its key, its latest stats, and for each resolution (tier) the recorded
+/// changes and the stats that they start from (baseline).
 fn put_series(bytes: &mut Vec<u8>, key: StatsKey, series: &Series) {
     let (kind, id) = match key {
         StatsKey::Queue(QueueId(id)) => (0, id.into()),
@@ -147,17 +149,15 @@ fn put_series(bytes: &mut Vec<u8>, key: StatsKey, series: &Series) {
     varint::put(bytes, kind);
     varint::put(bytes, id);
     varint::put(bytes, series.seen_at);
-    let SavedParts {
-        now,
-        tiers,
-        baselines,
-    } = series.parts();
-    now.iter().for_each(|value| varint::put(bytes, *value));
-    for (tier, baseline) in tiers.iter().zip(baselines) {
+    for value in &series.now {
+        varint::put(bytes, *value);
+    }
+    for (tier, baseline) in series.tiers.iter().zip(&series.baselines) {
         tier.encode(bytes);
         varint::put(bytes, baseline.is_some().into());
-        let baseline = baseline.iter().flat_map(|baseline| baseline.iter());
-        baseline.for_each(|value| varint::put(bytes, *value));
+        for value in baseline.iter().flatten() {
+            varint::put(bytes, *value);
+        }
     }
 }
 
@@ -176,29 +176,25 @@ impl Reader<'_> {
     }
 
     fn tier(&mut self) -> Option<Tier> {
-        let (first, last) = (self.number()?, self.number()?);
+        let first = u32::try_from(self.number()?).ok()?;
+        let last = u32::try_from(self.number()?).ok()?;
         let len = usize::try_from(self.number()?).ok()?;
-        let records = self.0.split_off(..len)?;
-        Tier::restored(
-            u32::try_from(first).ok()?,
-            u32::try_from(last).ok()?,
-            records,
-        )
+        Tier::restored(first, last, self.0.split_off(..len)?)
     }
 
     /// Reads one series. `subscription_count` is the number of stats that the file has per
     /// subscription. Stats that were added since are set to 0.
     fn series(&mut self, subscription_count: usize) -> Option<(StatsKey, Series)> {
         let (kind, id) = (self.number()?, self.number()?);
-        let short = || u32::try_from(id).ok();
+        let id_u32 = || u32::try_from(id).ok();
         let key = match kind {
-            0 => StatsKey::Queue(QueueId(short()?)),
-            1 => StatsKey::Topic(TopicId(short()?)),
+            0 => StatsKey::Queue(QueueId(id_u32()?)),
+            1 => StatsKey::Topic(TopicId(id_u32()?)),
             2 => StatsKey::Queues,
             3 => StatsKey::Topics,
-            4 => StatsKey::Subscription(SubscriptionId(short()?)),
+            4 => StatsKey::Subscription(SubscriptionId(id_u32()?)),
             5 => StatsKey::Plugin(id),
-            6 => StatsKey::Group(GroupId(short()?)),
+            6 => StatsKey::Group(GroupId(id_u32()?)),
             7 => StatsKey::Node(id),
             8 => StatsKey::Link(id),
             _ => return None,
@@ -207,32 +203,40 @@ impl Reader<'_> {
             StatsKey::Subscription(_) => subscription_count,
             _ => key.count(),
         };
-        let padded = |mut numbers: Vec<u64>| {
+        let pad = |mut numbers: Vec<u64>| {
             numbers.resize(key.count(), 0);
             numbers
         };
         let seen_at = self.number()?;
-        let now = padded(self.numbers(count)?);
+        let now = pad(self.numbers(count)?);
         let (mut tiers, mut baselines) = (Vec::new(), [None, None, None]);
         for baseline in &mut baselines {
             tiers.push(self.tier()?);
-            if self.number()? == 1 {
-                *baseline = Some(padded(self.numbers(count)?).into());
+            let has_baseline = self.number()? == 1;
+            if has_baseline {
+                *baseline = Some(pad(self.numbers(count)?).into());
             }
         }
-        let tiers = tiers.try_into().ok()?;
-        Some((key, Series::restored(seen_at, now.into(), tiers, baselines)))
+        let series = Series {
+            now: now.into(),
+            seen_at,
+            viewed_at: 0,
+            tiers: tiers.try_into().ok()?,
+            baselines,
+        };
+        Some((key, series))
     }
 }
 
+/// Decodes a file's contents into the empty `history`. Returns `None` if they have another layout.
 fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
     let mut subscription_count = 0;
-    for (object, count) in counts() {
+    for (object, count) in stat_counts() {
         match (object, reader.number()?) {
-            (Object::Subscription, stored) if stored <= count => {
-                subscription_count = usize::try_from(stored).ok()?;
+            (Object::Subscription, stored_count) if stored_count <= count => {
+                subscription_count = usize::try_from(stored_count).ok()?;
             }
-            (_, stored) if stored == count => {}
+            (_, stored_count) if stored_count == count => {}
             _ => return None,
         }
     }
@@ -263,7 +267,7 @@ mod tests {
     fn a_file_from_before_the_series_of_timers_opens() {
         let (key, old) = (StatsKey::Subscription(SubscriptionId(1)), [7; 8]);
         let mut file = Vec::new();
-        for (object, count) in counts() {
+        for (object, count) in stat_counts() {
             let is_shorter = object == Object::Subscription;
             varint::put(&mut file, if is_shorter { 8 } else { count });
         }

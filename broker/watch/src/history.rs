@@ -1,4 +1,7 @@
 //! The metric history of all resources, within a memory limit.
+//!
+//! Samples come from *boards*, on which the groups publish their current stats. Each resource has a
+//! *series* with three *tiers* of resolution. A *tick* is one step of a tier.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,6 +22,11 @@ const GAP: u64 = 60;
 /// If the clock goes back by at most this many seconds, samples are skipped and no history is
 /// dropped.
 const CLOCK_TOLERANCE: u64 = 60;
+
+/// Indexes into [`TIERS`].
+const FINEST: usize = 0;
+const MIDDLE: usize = 1;
+const COARSEST: usize = 2;
 
 /// A time during which the node sampled without a gap, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -65,7 +73,7 @@ impl History {
         let last = self.last();
         if at + CLOCK_TOLERANCE < last {
             self.rewind(at);
-        } else if tick(0, at) <= tick(0, last) {
+        } else if tick(FINEST, at) <= tick(FINEST, last) {
             return false;
         }
         match self.periods.back_mut() {
@@ -85,11 +93,11 @@ impl History {
         self.record(at, key, stats);
     }
 
-    /// Samples a block of queues that has not changed since the sample at `before`.
-    pub(crate) fn repeat(&mut self, before: u64, at: u64, block: Block, sums: Sums) {
+    /// Samples a block of queues that has not changed since the sample at `previous_at`.
+    pub(crate) fn repeat(&mut self, previous_at: u64, at: u64, block: Block, sums: Sums) {
         self.sum = self.sum.with(sums);
         for (_, series) in self.by_resource.range_mut(block.queues()) {
-            if series.seen_at == before {
+            if series.seen_at == previous_at {
                 series.repeat(at);
             }
         }
@@ -129,21 +137,24 @@ impl History {
     /// admitted.
     fn has_capacity(&self, key: StatsKey, stats: &[u64]) -> bool {
         let is_blank = stats.iter().all(|value| *value == 0);
-        let quarters = if is_blank { 1 } else { 3 };
+        let allowed_quarters = if is_blank { 1 } else { 3 };
         match key {
             StatsKey::Queues | StatsKey::Topics | StatsKey::Group(_) | StatsKey::Node(_) => true,
-            _ => self.bytes < self.bytes_max / 4 * quarters,
+            _ => self.bytes < self.bytes_max / 4 * allowed_quarters,
         }
     }
 
     /// Ends a sample: records the overall sums, drops expired data, and enforces the memory limit.
     pub(crate) fn end(&mut self, at: u64) {
         self.absent = self.deleted;
-        let absent = self.by_resource.iter().filter(|(key, series)| {
-            !matches!(key, StatsKey::Queues | StatsKey::Topics) && series.seen_at < at
-        });
-        let absent: Vec<_> = absent.map(|(key, series)| (*key, series.seen_at)).collect();
-        for (key, seen_at) in absent {
+        let mut absent_resources = Vec::new();
+        for (key, series) in &self.by_resource {
+            let is_sum = matches!(key, StatsKey::Queues | StatsKey::Topics);
+            if !is_sum && series.seen_at < at {
+                absent_resources.push((*key, series.seen_at));
+            }
+        }
+        for (key, seen_at) in absent_resources {
             self.absent.add_ended(key, &self.by_resource[&key].now);
             if seen_at + DELETED_AFTER < at
                 && let Some(series) = self.by_resource.remove(&key)
@@ -151,14 +162,15 @@ impl History {
                 self.deleted.add_ended(key, &series.now);
             }
         }
-        let all = self.sum.with(self.absent);
-        self.record(at, StatsKey::Queues, &to_values(&all.queues));
-        self.record(at, StatsKey::Topics, &to_values(&all.topics));
-        if at % TIERS[1].step < TIERS[0].step {
-            self.by_resource
-                .values_mut()
-                .for_each(|series| series.drop_expired(at));
-            let oldest = at.saturating_sub(TIERS[2].span);
+        let totals = self.sum.with(self.absent);
+        self.record(at, StatsKey::Queues, &to_values(&totals.queues));
+        self.record(at, StatsKey::Topics, &to_values(&totals.topics));
+        // Expired data is dropped only once per tick of the middle tier.
+        if at % TIERS[MIDDLE].step < TIERS[FINEST].step {
+            for series in self.by_resource.values_mut() {
+                series.drop_expired(at);
+            }
+            let oldest = at.saturating_sub(TIERS[COARSEST].span);
             self.periods.retain(|period| period.last >= oldest);
         }
         self.bytes = self.by_resource.values().map(|series| series.size()).sum();
@@ -171,15 +183,16 @@ impl History {
         if self.bytes <= self.bytes_max {
             return;
         }
-        let enough = self.bytes_max / 10 * 9;
+        // Go down to 90 % of the limit, so that the next sample does not evict again.
+        let target_bytes = self.bytes_max / 10 * 9;
         for tier in 0..TIERS.len() {
             let mut by_resource: Vec<_> = self.by_resource.values_mut().collect();
             by_resource.sort_by_key(|series| series.viewed_at);
             for series in by_resource {
-                let before = series.size();
+                let old_size = series.size();
                 series.clear(tier, at);
-                self.bytes = self.bytes + series.size() - before;
-                if self.bytes <= enough {
+                self.bytes = self.bytes + series.size() - old_size;
+                if self.bytes <= target_bytes {
                     return;
                 }
             }
@@ -192,9 +205,9 @@ impl History {
             seconds = self.last() - at,
             "the clock moved backwards; dropping newer history samples"
         );
-        self.by_resource
-            .values_mut()
-            .for_each(|series| series.rewind(at));
+        for series in self.by_resource.values_mut() {
+            series.rewind(at);
+        }
         self.periods.retain(|period| period.first < at);
         if let Some(period) = self.periods.back_mut() {
             period.last = at.min(period.last);
@@ -203,22 +216,23 @@ impl History {
 
     /// Returns whether the node was sampling at the time `at`.
     fn was_sampling(&self, at: u64) -> bool {
-        let step = TIERS[0].step;
+        let step = TIERS[FINEST].step;
         let mut periods = self.periods.iter().rev();
         periods.any(|period| (period.first / step * step..=period.last).contains(&at))
     }
 
-    /// Returns whether a resource's first sample is later than `at`, and follows a sample without
-    /// it.
+    /// Returns whether a resource is known to have been unused at `at`: its series starts later,
+    /// and the node was already sampling just before that start.
     pub(crate) fn was_unused(&self, key: StatsKey, at: u64) -> bool {
         let first_tick = |tier| Some(self.by_resource.get(&key)?.intervals(tier).last()?.from);
-        first_tick(0).is_some_and(|first| {
-            let first = u64::from(first) * TIERS[0].step;
-            // The finest tier also restarts when it is evicted, so check the coarsest too.
-            first > at
-                && first_tick(2) == Some(tick(2, first))
-                && self.was_sampling(first.saturating_sub(TIERS[0].step))
-        })
+        let Some(finest_tick) = first_tick(FINEST) else {
+            return false;
+        };
+        let started_at = u64::from(finest_tick) * TIERS[FINEST].step;
+        // The finest tier also restarts when it is evicted, so check the coarsest too.
+        started_at > at
+            && first_tick(COARSEST) == Some(tick(COARSEST, started_at))
+            && self.was_sampling(started_at.saturating_sub(TIERS[FINEST].step))
     }
 
     /// Like [`Self::glance`], but also marks the resource as viewed at `now`, which delays its
@@ -239,12 +253,10 @@ impl History {
     /// Times at which the node was not running have no point.
     pub(crate) fn glance(&self, key: StatsKey, range: watch::Range, now: u64) -> watch::TimeSeries {
         let age = now.saturating_sub(range.from);
-        let fits = TIERS.iter().position(|tier| age <= tier.span);
-        let tier = fits.unwrap_or(TIERS.len() - 1);
-        let step = range
-            .step
-            .next_multiple_of(TIERS[tier].step)
-            .max(TIERS[tier].step);
+        let covering_tier = TIERS.iter().position(|tier| age <= tier.span);
+        let tier = covering_tier.unwrap_or(COARSEST);
+        let tier_step = TIERS[tier].step;
+        let step = range.step.next_multiple_of(tier_step).max(tier_step);
         let from = range.from.next_multiple_of(step);
         let until = range.until.min(self.last());
         let times: Vec<u64> = (from..=until)
@@ -263,7 +275,7 @@ impl History {
     }
 }
 
-/// Fills the points that are still missing from `tier`.
+/// Fills the gaps in `points`, which belong to `times`, with the stats that `tier` has recorded.
 fn fill(points: &mut [Option<Vec<u64>>], times: &[u64], series: &Series, tier: usize) {
     if points.iter().all(Option::is_some) {
         return;

@@ -1,4 +1,5 @@
-//! The history of one resource, in three tiers of decreasing resolution.
+//! The history of one resource, in three *tiers* of decreasing resolution. A *tick* is one step of
+//! a tier's resolution.
 
 use crate::tier::{Interval, Tier};
 
@@ -43,16 +44,9 @@ pub(crate) struct Series {
     pub(crate) seen_at: u64,
     /// When its history was last viewed.
     pub(crate) viewed_at: u64,
-    tiers: [Tier; 3],
+    pub(crate) tiers: [Tier; 3],
     /// The stats that each tier recorded last. `None` means that they equal `now`.
-    baselines: [Option<Box<[u64]>>; 3],
-}
-
-/// The parts of a series that are saved.
-pub(crate) struct SavedParts<'r> {
-    pub(crate) now: &'r [u64],
-    pub(crate) tiers: &'r [Tier; 3],
-    pub(crate) baselines: &'r [Option<Box<[u64]>>; 3],
+    pub(crate) baselines: [Option<Box<[u64]>>; 3],
 }
 
 impl Series {
@@ -64,30 +58,6 @@ impl Series {
             viewed_at: 0,
             tiers: [0, 1, 2].map(|tier| Tier::new(tick(tier, at))),
             baselines: [None, None, None],
-        }
-    }
-
-    /// Rebuilds a series from its saved [`Series::parts`].
-    pub(crate) fn restored(
-        seen_at: u64,
-        now: Box<[u64]>,
-        tiers: [Tier; 3],
-        baselines: [Option<Box<[u64]>>; 3],
-    ) -> Self {
-        Self {
-            now,
-            seen_at,
-            viewed_at: 0,
-            tiers,
-            baselines,
-        }
-    }
-
-    pub(crate) fn parts(&self) -> SavedParts<'_> {
-        SavedParts {
-            now: &self.now,
-            tiers: &self.tiers,
-            baselines: &self.baselines,
         }
     }
 
@@ -104,10 +74,11 @@ impl Series {
 
     /// Records a sample with unchanged values.
     pub(crate) fn repeat(&mut self, at: u64) {
-        let before = std::mem::replace(&mut self.seen_at, at);
+        let previous_at = std::mem::replace(&mut self.seen_at, at);
         for (index, tier) in self.tiers.iter_mut().enumerate() {
             let tick = tick(index, at);
-            if tick > self::tick(index, before)
+            let is_new_tick = tick > self::tick(index, previous_at);
+            if is_new_tick
                 && let Some(baseline) = self.baselines[index].take()
                 && baseline != self.now
             {
@@ -133,12 +104,12 @@ impl Series {
 
     /// Drops the records from `at` on, after the clock has moved backwards.
     pub(crate) fn rewind(&mut self, at: u64) {
-        let before = at.saturating_sub(1);
+        let just_before = at.saturating_sub(1);
         for (index, tier) in self.tiers.iter_mut().enumerate() {
             let baseline = self.baselines[index].get_or_insert_with(|| self.now.clone());
-            tier.rewind(tick(index, before), baseline);
+            tier.rewind(tick(index, just_before), baseline);
         }
-        self.seen_at = self.seen_at.min(before);
+        self.seen_at = self.seen_at.min(just_before);
     }
 
     /// Returns the intervals of one tier, newest first.

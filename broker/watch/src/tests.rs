@@ -43,6 +43,15 @@ fn ready(history: &mut History, range: Range, now: u64) -> (u64, u64, Vec<Option
     (actual.from, actual.step, points.collect())
 }
 
+/// Returns a range at the finest resolution.
+fn fine_range(from: u64, until: u64) -> Range {
+    Range {
+        from,
+        until,
+        step: 10,
+    }
+}
+
 /// Saves the history and loads it again.
 fn restart(history: History) -> History {
     let folder = tempfile::tempdir().expect("a folder");
@@ -131,19 +140,11 @@ fn unviewed_series_are_evicted_first() {
         }
         history.end(at);
         assert!(history.bytes <= 60_000, "{} bytes", history.bytes);
-        let range = Range {
-            from: START,
-            until: at,
-            step: 10,
-        };
+        let range = fine_range(START, at);
         history.view(keys[7], range, at);
     }
     let now = START + 3_600;
-    let range = Range {
-        from: START + 10,
-        until: now,
-        step: 10,
-    };
+    let range = fine_range(START + 10, now);
     let mut known = |key| {
         let actual = history.view(key, range, now).points;
         actual.into_iter().flatten().collect::<BTreeSet<_>>().len()
@@ -167,11 +168,7 @@ fn unused_queues_do_not_displace_the_history_of_a_busy_one() {
         history.sample(at, busy, &stats(tick));
         history.end(at);
     }
-    let range = Range {
-        from: START + 10,
-        until: START + 3_600,
-        step: 10,
-    };
+    let range = fine_range(START + 10, START + 3_600);
     let actual = history.view(busy, range, START + 3_600).points;
     let known: BTreeSet<_> = actual.into_iter().flatten().collect();
     assert_eq!(known.len(), 360);
@@ -182,11 +179,7 @@ fn a_backward_clock_jump_drops_the_later_samples() {
     let mut history = History::new(BYTES);
     (1..=60).for_each(|tick| sample(&mut history, START + 10 * tick, tick));
     (31..=40).for_each(|tick| sample(&mut history, START + 10 * tick, 100 + tick));
-    let range = Range {
-        from: START + 280,
-        until: START + 600,
-        step: 10,
-    };
+    let range = fine_range(START + 280, START + 600);
     let (_, _, points) = ready(&mut history, range, START + 400);
     let actual: Vec<_> = points.into_iter().flatten().collect();
     let expected = (28..=30).chain(131..=140);
@@ -197,11 +190,7 @@ fn a_backward_clock_jump_drops_the_later_samples() {
 fn totals_of_all_queues_never_fall() {
     let mut history = History::new(BYTES);
     let total = |history: &mut History, at| {
-        let range = Range {
-            from: at,
-            until: at,
-            step: 10,
-        };
+        let range = fine_range(at, at);
         let actual = history.view(StatsKey::Queues, range, at).points.remove(0);
         QueueFigures::read(&actual.expect("known"))
             .expect("figures")

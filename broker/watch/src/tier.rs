@@ -1,4 +1,5 @@
-//! The history of one resource at one resolution, stored as deltas.
+//! The history of one resource at one resolution, stored as deltas. Time is counted in *ticks*, the
+//! steps of that resolution.
 
 use std::collections::VecDeque;
 
@@ -51,12 +52,12 @@ impl Tier {
         })
     }
 
-    /// Appends the arguments of [`Tier::restored`] to `out`.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        varint::put(out, self.first.into());
-        varint::put(out, self.last.into());
-        varint::put(out, self.records.len() as u64);
-        out.extend(&self.records);
+    /// Appends the arguments of [`Tier::restored`] to `bytes`.
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        varint::put(bytes, self.first.into());
+        varint::put(bytes, self.last.into());
+        varint::put(bytes, self.records.len() as u64);
+        bytes.extend(&self.records);
     }
 
     /// Records that the stats changed at `tick`, which must be later than all recorded ticks.
@@ -64,13 +65,13 @@ impl Tier {
         assert!(tick > self.last, "ticks are noted in order");
         let mut record = Vec::with_capacity(32);
         varint::put(&mut record, (tick - self.last).into());
-        let changed = || {
+        let changed_stats = || {
             let pairs = before.iter().zip(after).enumerate();
             pairs.filter(|(_, (before, after))| before != after)
         };
-        let mask = changed().fold(0, |mask, (index, _)| mask | 1_u64 << index);
+        let mask = changed_stats().fold(0, |mask, (index, _)| mask | 1_u64 << index);
         varint::put(&mut record, mask);
-        for (_, (before, after)) in changed() {
+        for (_, (before, after)) in changed_stats() {
             varint::put_change(&mut record, *before, *after);
         }
         let len = u16::try_from(record.len()).expect("a record has at most 64 numbers");
@@ -82,9 +83,9 @@ impl Tier {
 
     /// Drops the records that are not needed to rebuild the stats from tick `from` on.
     pub(crate) fn drop_expired(&mut self, from: u32) {
-        while let Some(start) = self.oldest() {
-            let ticks = varint::take(&mut self.records.range(start..).copied());
-            let ticks = ticks.and_then(|ticks| u32::try_from(ticks).ok());
+        while let Some(start) = self.oldest_record_offset() {
+            let first_field = varint::take(&mut self.records.range(start..).copied());
+            let ticks = first_field.and_then(|ticks| u32::try_from(ticks).ok());
             let tick = self.first + ticks.unwrap_or(0);
             if tick > from {
                 break;
@@ -94,11 +95,11 @@ impl Tier {
         }
     }
 
-    /// Returns the offset of the oldest record.
-    fn oldest(&self) -> Option<usize> {
-        let len = self.records.len().checked_sub(LEN_BYTES)?;
-        let record = u16::from_le_bytes([self.records[len], self.records[len + 1]]);
-        len.checked_sub(record.into())
+    /// Finds the oldest record through the length field at the end of the buffer.
+    fn oldest_record_offset(&self) -> Option<usize> {
+        let end = self.records.len().checked_sub(LEN_BYTES)?;
+        let record_len = u16::from_le_bytes([self.records[end], self.records[end + 1]]);
+        end.checked_sub(record_len.into())
     }
 
     /// Drops the records after `tick`, and restores `stats` to their values at that tick.
@@ -108,8 +109,8 @@ impl Tier {
             let Some(ticks) = undo(&mut records, stats) else {
                 break;
             };
-            let left = records.len();
-            self.records.drain(..self.records.len() - left);
+            let remaining_len = records.len();
+            self.records.drain(..self.records.len() - remaining_len);
             self.last = self.last.saturating_sub(ticks);
         }
         self.last = self.last.min(tick);
@@ -154,6 +155,7 @@ fn undo(records: &mut impl Iterator<Item = u8>, stats: &mut [u64]) -> Option<u32
             *value = varint::take_change(records, *value)?;
         }
     }
+    // Skip the length field.
     records.nth(LEN_BYTES - 1);
     u32::try_from(ticks).ok()
 }

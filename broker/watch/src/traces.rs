@@ -64,10 +64,11 @@ impl Traces {
         if variable(&ENDPOINTS).is_none() || !is_enabled()? {
             return Ok(None);
         }
-        let is_other = |(_, value): &(&str, String)| !value.eq_ignore_ascii_case(PROTOCOL);
-        if let Some((name, other)) = variable(&PROTOCOLS).filter(is_other) {
+        if let Some((name, protocol)) = variable(&PROTOCOLS)
+            && !protocol.eq_ignore_ascii_case(PROTOCOL)
+        {
             return Err(format!(
-                "{name}: {other:?} is not supported; use {PROTOCOL}"
+                "{name}: {protocol:?} is not supported; use {PROTOCOL}"
             ));
         }
         let exporter = SpanExporter::builder()
@@ -106,10 +107,10 @@ impl Traces {
 
 /// Returns the name and value of the first of these variables that is not empty.
 fn variable(names: &[&'static str]) -> Option<(&'static str, String)> {
-    let mut set = names
+    let mut variables = names
         .iter()
         .filter_map(|name| Some((*name, env::var(name).ok()?)));
-    set.find(|(_, value)| !value.is_empty())
+    variables.find(|(_, value)| !value.is_empty())
 }
 
 /// Returns whether the variables leave tracing on, and include the OTLP exporter.
@@ -121,12 +122,12 @@ fn is_enabled() -> Result<bool, String> {
     let Some((name, exporters)) = variable(&["OTEL_TRACES_EXPORTER"]) else {
         return Ok(true);
     };
-    let has = |wanted: &str| {
+    let lists = |exporter_name: &str| {
         let mut exporters = exporters.split(',');
-        exporters.any(|exporter| exporter.trim().eq_ignore_ascii_case(wanted))
+        exporters.any(|exporter| exporter.trim().eq_ignore_ascii_case(exporter_name))
     };
-    if has("otlp") || has("none") {
-        return Ok(has("otlp"));
+    if lists("otlp") || lists("none") {
+        return Ok(lists("otlp"));
     }
     Err(format!(
         "{name}: {exporters:?} is not supported; use otlp or none"

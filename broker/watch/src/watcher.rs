@@ -1,4 +1,7 @@
-//! Samples the stats boards, saves the history, and serves current and past stats.
+//! Samples the stats of all resources, saves their history, and serves current and past stats.
+//!
+//! A *board* is a table in memory on which current stats are published. It keeps queues in *blocks*
+//! of consecutive ids, so that unchanged blocks can be skipped.
 
 mod scan;
 
@@ -110,12 +113,12 @@ impl Watcher {
         if !self.is_enabled {
             return;
         }
-        let mut saved = Instant::now();
+        let mut saved_at = Instant::now();
         loop {
             tokio::time::sleep(until_next(SystemTime::now())).await;
-            let is_due = saved.elapsed() >= SAVE_INTERVAL;
+            let is_due = saved_at.elapsed() >= SAVE_INTERVAL;
             if is_due {
-                saved = Instant::now();
+                saved_at = Instant::now();
             }
             let watcher = Arc::clone(&self);
             let work = tokio::task::spawn_blocking(move || {
@@ -135,7 +138,7 @@ impl Watcher {
         if !self.is_enabled {
             return;
         }
-        let _turn = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = file::save(&self.path, |read| read(&self.lock())) {
             tracing::warn!(path = %self.path.display(), %error, "the history cannot be saved");
         }
@@ -150,28 +153,31 @@ impl Watcher {
     /// Takes a sample for the time `at`, in seconds since 1970.
     fn sample(&self, at: u64) {
         let mut history = self.lock();
-        let before = history.last();
+        let previous_at = history.last();
         if !history.begin(at) {
             return;
         }
         let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
         // A backward clock jump rewinds all histories, so no block can be skipped.
-        if at < before {
+        if at < previous_at {
             sampled.clear();
         }
-        let mut untracked: Option<Range<StatsKey>> = None;
-        let skipped = self.scan(&mut sampled, |key, stats| {
+        // Unused queues in this range have no series and would not get one, so they are skipped.
+        let mut untracked_keys: Option<Range<StatsKey>> = None;
+        let skipped_blocks = self.scan(&mut sampled, |key, stats| {
             if !is_blank(stats) {
                 return history.sample(at, key, stats);
             }
-            let is_untracked = untracked.as_ref().is_some_and(|keys| keys.contains(&key));
+            let is_untracked = untracked_keys
+                .as_ref()
+                .is_some_and(|keys| keys.contains(&key));
             if !is_untracked {
                 history.sample(at, key, stats);
-                untracked = history.untracked_from(key);
+                untracked_keys = history.untracked_from(key);
             }
         });
-        for (block, sums) in skipped {
-            history.repeat(before, at, block, sums);
+        for (block, sums) in skipped_blocks {
+            history.repeat(previous_at, at, block, sums);
         }
         history.end(at);
     }
@@ -180,21 +186,20 @@ impl Watcher {
     fn group_stats(&self, key: StatsKey) -> Option<Vec<u64>> {
         let boards = (self.boards)();
         let find = |key| boards.iter().find_map(|it| it.get(key));
-        let own = find(key)?;
+        let group_stats = find(key)?;
         if let StatsKey::Queue(id) = key
-            && let Some(others) = (self.partitions)().get(&id)
+            && let Some(partitions) = (self.partitions)().get(&id)
         {
             let mut sums = Sums::default();
-            for stats in others
+            let partition_stats = partitions
                 .iter()
-                .filter_map(|it| find(StatsKey::Queue(*it)))
-                .chain([own])
-            {
+                .filter_map(|id| find(StatsKey::Queue(*id)));
+            for stats in partition_stats.chain([group_stats]) {
                 sums.add(key, &stats);
             }
             return Some(to_values(&sums.queues));
         }
-        Some(own)
+        Some(group_stats)
     }
 
     /// Returns the sums over all queues and topics, which are cached for [`SUMS_TTL`].
@@ -207,8 +212,8 @@ impl Watcher {
         }
         let mut sums = self.lock().absent;
         let mut blocks = cache.take().map(|cached| cached.blocks).unwrap_or_default();
-        let skipped = self.scan(&mut blocks, |key, stats| sums.add(key, stats));
-        for (_, block_sums) in skipped {
+        let skipped_blocks = self.scan(&mut blocks, |key, stats| sums.add(key, stats));
+        for (_, block_sums) in skipped_blocks {
             sums = sums.with(block_sums);
         }
         *cache = Some(CachedSums {
@@ -230,10 +235,10 @@ impl Watch for Watcher {
             StatsKey::Queues => Some(to_values(&self.sums().queues)),
             StatsKey::Topics => Some(to_values(&self.sums().topics)),
             _ => match (self.group_stats(key), self.reports.get(key)) {
-                (Some(own), Some(reported)) => Some(merge(&own, &reported)),
+                (Some(group_stats), Some(reported)) => Some(merge(&group_stats, &reported)),
                 // Nodes may still report receivers of a deleted queue.
                 (None, _) if matches!(key, StatsKey::Queue(_)) => None,
-                (own, reported) => own.or(reported),
+                (group_stats, reported) => group_stats.or(reported),
             },
         }
     }
@@ -257,22 +262,23 @@ impl Watch for Watcher {
 }
 
 /// Merges a group's stats with the nodes' reports. Each list has zeros where the other has values.
-fn merge(own: &[u64], others: &[u64]) -> Vec<u64> {
-    let pairs = own.iter().zip(others);
-    pairs.map(|(own, other)| own + other).collect()
+fn merge(group_stats: &[u64], reported_stats: &[u64]) -> Vec<u64> {
+    let pairs = group_stats.iter().zip(reported_stats);
+    pairs.map(|(left, right)| left + right).collect()
+}
+
+fn since_epoch(time: SystemTime) -> Duration {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs())
+    since_epoch(time).as_secs()
 }
 
 /// Returns the time until the next multiple of the finest step, so that all nodes sample together.
 fn until_next(now: SystemTime) -> Duration {
     let step = Duration::from_secs(TIERS[0].step).as_millis();
-    let ms = now
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis());
+    let ms = since_epoch(now).as_millis();
     Duration::from_millis(u64::try_from(step - ms % step).unwrap_or(0))
 }
 
@@ -287,6 +293,11 @@ mod tests {
 
     use super::*;
 
+    fn new_board() -> (Arc<Board>, BoardWriter) {
+        let board = Arc::new(Board::default());
+        (Arc::clone(&board), BoardWriter::new(board))
+    }
+
     fn sample_once(boards: Vec<Arc<Board>>, reports: Arc<Board>) -> Watcher {
         let folder = tempfile::tempdir().expect("a folder");
         let watcher = Watcher::open(folder.path(), 1 << 20, move || boards.clone(), reports);
@@ -296,9 +307,7 @@ mod tests {
 
     #[test]
     fn queue_stats_include_the_receivers_that_nodes_report() {
-        let boards = [Arc::new(Board::default()), Arc::new(Board::default())];
-        let [mut group, mut nodes] = boards.each_ref().map(|it| BoardWriter::new(Arc::clone(it)));
-        let [board, reports] = boards;
+        let ((board, mut group), (reports, mut nodes)) = (new_board(), new_board());
         let (queue, gone) = (StatsKey::Queue(QueueId(1)), StatsKey::Queue(QueueId(2)));
         let state = QueueState {
             ready: 3,
@@ -333,9 +342,7 @@ mod tests {
 
     #[test]
     fn topic_stats_include_node_reports_even_without_events() {
-        let boards = [Arc::new(Board::default()), Arc::new(Board::default())];
-        let [mut group, mut nodes] = boards.each_ref().map(|it| BoardWriter::new(Arc::clone(it)));
-        let [board, reports] = boards;
+        let ((board, mut group), (reports, mut nodes)) = (new_board(), new_board());
         let state = TopicState {
             published: 3,
             ..TopicState::default()
@@ -400,18 +407,13 @@ mod tests {
     fn concurrent_saves_leave_an_intact_file() {
         const BYTES: usize = 16 << 20;
         let folder = tempfile::tempdir().expect("a folder");
-        let board = Arc::new(Board::default());
-        let mut writer = BoardWriter::new(Arc::clone(&board));
+        let (board, mut writer) = new_board();
         for id in 0..2_000 {
             let stats = QueueFigures::default();
             writer.write(StatsKey::Queue(QueueId(id)), Some(&stats));
         }
-        let watcher = Watcher::open(
-            folder.path(),
-            BYTES,
-            move || vec![Arc::clone(&board)],
-            Arc::default(),
-        );
+        let boards = move || vec![Arc::clone(&board)];
+        let watcher = Watcher::open(folder.path(), BYTES, boards, Arc::default());
         watcher.sample(1_800_000_000);
         std::thread::scope(|scope| {
             for _ in 0..4 {

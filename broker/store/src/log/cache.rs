@@ -8,10 +8,9 @@ use crate::log::LogEntry;
 /// the budget.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// Consecutive entries, ending with the last entry of the group's log.
+/// Consecutive entries up to the group's last, each with the number of the append that added it.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Each entry is paired with the number of the operation that appended it.
     entries: VecDeque<(u64, LogEntry)>,
 }
 
@@ -23,21 +22,21 @@ impl Cache {
     }
 
     /// Appends the next entry. Returns the bytes that it adds to the cache.
-    pub(crate) fn push(&mut self, op: u64, entry: LogEntry) -> usize {
+    pub(crate) fn push(&mut self, op_number: u64, entry: LogEntry) -> usize {
         debug_assert!(
             self.entries
                 .back()
                 .is_none_or(|(_, back)| back.index + 1 == entry.index)
         );
         let bytes = cost(&entry);
-        self.entries.push_back((op, entry));
+        self.entries.push_back((op_number, entry));
         bytes
     }
 
-    /// Removes the entries appended by operations up to `op`. Returns the bytes freed.
-    pub(crate) fn evict(&mut self, op: u64) -> usize {
+    /// Removes the entries appended by operations up to `op_number`. Returns the bytes freed.
+    pub(crate) fn evict(&mut self, op_number: u64) -> usize {
         let mut freed = 0;
-        while let Some((_, entry)) = self.entries.pop_front_if(|(number, _)| *number <= op) {
+        while let Some((_, entry)) = self.entries.pop_front_if(|(op, _)| *op <= op_number) {
             freed += cost(&entry);
         }
         freed

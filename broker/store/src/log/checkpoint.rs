@@ -20,8 +20,7 @@ pub(crate) struct GroupCheckpoint {
     /// The last entry, or `purged` when there is none.
     pub(crate) last: Option<LogId>,
     /// Truncations that removed entries from earlier segments. The segment with a truncation's
-    /// record may be recycled before those segments. Ascending in `before` and in `last`; a cut
-    /// that another one covers is left out.
+    /// record may be recycled before those segments. Ascending in `before` and in `last`.
     pub(crate) cuts: Vec<Cut>,
 }
 
@@ -40,6 +39,8 @@ impl GroupCheckpoint {
             before: at,
             last: last.map(|last| last.index),
         };
+        // Keep no cut that another cut covers. A `last` of `None` removes all entries, and sorts
+        // first.
         self.cuts.retain(|earlier| earlier.last < cut.last);
         if self.cuts.last().is_none_or(|last| last.before < at) {
             self.cuts.push(cut);
@@ -54,10 +55,11 @@ impl GroupCheckpoint {
 
     /// Removes the cuts that no longer affect any segment in `live`.
     fn forget_cuts(&mut self, live: &BTreeSet<SegmentId>) {
+        // The segments before the previous cut are covered by that cut, which is stricter.
         let mut from = SegmentId(0);
         self.cuts.retain(|cut| {
-            let reaches = std::mem::replace(&mut from, cut.before)..cut.before;
-            live.range(reaches).next().is_some()
+            let affected_segments = std::mem::replace(&mut from, cut.before)..cut.before;
+            live.range(affected_segments).next().is_some()
         });
     }
 
@@ -70,9 +72,10 @@ impl GroupCheckpoint {
     }
 }
 
-/// The encoded size of a group, excluding its vote and cuts.
-const GROUP_BYTES: usize = 12 + 3 * 17;
-const CUT_BYTES: usize = 17;
+/// The encoded size of a group without its vote and cuts: its id, two lengths, and three log ids.
+const GROUP_BYTES: usize = 3 * 4 + 3 * OPTIONAL_PAIR_BYTES;
+/// The encoded size of a log id or a cut: two `u64` and a presence flag.
+const OPTIONAL_PAIR_BYTES: usize = 17;
 
 /// The state that results from all records up to one position in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,12 +96,11 @@ impl Checkpoint {
 
     /// Returns the length of [`Checkpoint::encode`]'s result without encoding.
     pub(crate) fn encoded_bytes(&self) -> usize {
-        let groups = self.groups.values();
-        let groups = groups.map(|group| {
-            let vote = group.vote.as_ref().map_or(0, Bytes::len);
-            GROUP_BYTES + vote + group.cuts.len() * CUT_BYTES
+        let group_bytes = self.groups.values().map(|group| {
+            let vote_bytes = group.vote.as_ref().map_or(0, Bytes::len);
+            GROUP_BYTES + vote_bytes + group.cuts.len() * OPTIONAL_PAIR_BYTES
         });
-        8 + self.live.len() * 8 + groups.sum::<usize>()
+        2 * size_of::<u32>() + self.live.len() * size_of::<u64>() + group_bytes.sum::<usize>()
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -142,22 +144,7 @@ impl Checkpoint {
         let mut groups = BTreeMap::new();
         for _ in 0..decoder.u32()? {
             let group = GroupId(decoder.u32()?);
-            let vote = decoder.u32()? as usize;
-            let vote = decoder.take(vote)?;
-            let vote = (!vote.is_empty()).then(|| Bytes::copy_from_slice(vote));
-            let (committed, purged, last) = (decoder.id()?, decoder.id()?, decoder.id()?);
-            let cuts = (0..decoder.u32()?).map(|_| decoder.cut());
-            let cuts = cuts.collect::<Option<_>>()?;
-            groups.insert(
-                group,
-                GroupCheckpoint {
-                    vote,
-                    committed,
-                    purged,
-                    last,
-                    cuts,
-                },
-            );
+            groups.insert(group, decoder.group()?);
         }
         decoder.0.is_empty().then_some(Self { groups, live })
     }
@@ -200,11 +187,24 @@ impl<'a> Decoder<'a> {
         Some(is_set.then_some(id))
     }
 
+    fn group(&mut self) -> Option<GroupCheckpoint> {
+        let vote_len = self.u32()? as usize;
+        let vote = self.take(vote_len)?;
+        Some(GroupCheckpoint {
+            vote: (!vote.is_empty()).then(|| Bytes::copy_from_slice(vote)),
+            committed: self.id()?,
+            purged: self.id()?,
+            last: self.id()?,
+            cuts: (0..self.u32()?)
+                .map(|_| self.cut())
+                .collect::<Option<_>>()?,
+        })
+    }
+
     fn cut(&mut self) -> Option<Cut> {
         let before = SegmentId(self.u64()?);
         let is_set = self.take(1)?[0] != 0;
-        let last = self.u64()?;
-        let last = is_set.then_some(last);
+        let last = is_set.then_some(self.u64()?);
         Some(Cut { before, last })
     }
 }

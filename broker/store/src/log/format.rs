@@ -8,14 +8,14 @@ use crate::log::LogError;
 
 /// Returns `LogError::Newer` if `head` starts with `magic`, except for a higher version digit.
 pub(crate) fn refuse_newer(path: &Path, head: &[u8], magic: &[u8; 8]) -> Result<(), LogError> {
-    let (name, known) = magic.split_at(magic.len() - 1);
-    let found = head.strip_prefix(name).and_then(<[u8]>::first);
-    match found {
-        Some(digit) if digit.is_ascii_digit() && *digit > known[0] => {
-            let (found, known) = (char::from(*digit), char::from(known[0]));
-            let path = path.display().to_string();
-            Err(LogError::Newer(version::newer(&path, found, known)))
-        }
-        _ => Ok(()),
+    let [name @ .., known_version] = *magic;
+    if let Some(&[file_version, ..]) = head.strip_prefix(&name)
+        && file_version.is_ascii_digit()
+        && file_version > known_version
+    {
+        let path = path.display().to_string();
+        let message = version::newer(&path, char::from(file_version), char::from(known_version));
+        return Err(LogError::Newer(message));
     }
+    Ok(())
 }

@@ -63,9 +63,9 @@ impl GroupLog {
     /// called.
     pub fn append(&self, entries: Vec<LogEntry>, done: Callback) -> Result<(), Arc<LogError>> {
         let body_max = self.shared.options.body_bytes_max();
-        if let Some(large) = entries.iter().find(|entry| entry.body.len() > body_max) {
+        if let Some(oversized) = entries.iter().find(|entry| entry.body.len() > body_max) {
             return Err(Arc::new(LogError::TooLarge {
-                bytes: large.body.len(),
+                bytes: oversized.body.len(),
                 max: body_max,
             }));
         }
@@ -122,10 +122,7 @@ impl GroupLog {
     pub fn purge(&self, upto: LogId) -> Result<(), Arc<LogError>> {
         let mut state = self.lock_writable()?;
         let group = state.groups.entry(self.group).or_default();
-        if group
-            .purged
-            .is_some_and(|purged| purged.index >= upto.index)
-        {
+        if group.is_purged(upto.index) {
             return Ok(());
         }
         let freed = group.purge(upto);
@@ -170,7 +167,7 @@ impl GroupLog {
 
     /// Returns the most recently saved vote.
     pub fn read_vote(&self) -> Option<Bytes> {
-        self.with(|group| group.vote.clone())
+        self.read_state(|group| group.vote.clone())
     }
 
     /// Records the group's committed position, without I/O of its own. The position is written with
@@ -186,23 +183,23 @@ impl GroupLog {
 
     /// Returns the most recently saved committed position.
     pub fn read_committed(&self) -> Option<LogId> {
-        self.with(|group| group.committed)
+        self.read_state(|group| group.committed)
     }
 
     /// Returns the id of the last entry, or the purge position if there are no entries.
     pub fn last(&self) -> Option<LogId> {
-        self.with(|group| group.last)
+        self.read_state(|group| group.last)
     }
 
     /// Returns the id of the last purged entry.
     pub fn purged(&self) -> Option<LogId> {
-        self.with(|group| group.purged)
+        self.read_state(|group| group.purged)
     }
 
     /// Returns the id of the entry at `index`, unless it is missing or purged. Does not read the
     /// disk, so it is suitable for Raft's key log ids.
     pub fn log_id(&self, index: u64) -> Option<LogId> {
-        self.with(|group| group.log_id(index))
+        self.read_state(|group| group.log_id(index))
     }
 
     /// Reads the entries in `range`, skipping indexes that are purged or beyond the end. Stops
@@ -231,7 +228,7 @@ impl GroupLog {
     /// Returns the highest index up to which all entries are on disk. Entries beyond it must not be
     /// applied.
     pub fn durable_index(&self) -> Option<u64> {
-        self.with(GroupState::durable_index)
+        self.read_state(GroupState::durable_index)
     }
 
     /// Returns the free space, which all groups share. Takes no lock.
@@ -262,7 +259,7 @@ impl GroupLog {
     /// # Errors
     /// `Poisoned`, `Closed`.
     pub fn wait_durable(&self, index: u64) -> Result<(), Arc<LogError>> {
-        if self.with(|group| Some(group.is_durable(index))) == Some(true) {
+        if self.read_state(|group| Some(group.is_durable(index))) == Some(true) {
             return Ok(());
         }
         let (sender, receiver) = mpsc::sync_channel(1);
@@ -280,10 +277,8 @@ impl GroupLog {
     /// [`crate::refs`].
     pub fn flushed(&self, applied: u64, live: &BTreeSet<SegmentId>) {
         let mut state = self.shared.lock();
-        if let Some(missing) = live
-            .iter()
-            .find(|segment| !state.segments.contains_key(segment))
-        {
+        let is_missing = |segment: &&SegmentId| !state.segments.contains_key(segment);
+        if let Some(missing) = live.iter().find(is_missing) {
             tracing::error!(
                 group = %self.group, segment = missing.0,
                 "tables refer to a missing log segment"
@@ -299,12 +294,12 @@ impl GroupLog {
     /// Returns the segment that holds entry `index`, even if it is purged. Returns `None` until the
     /// entry is on disk.
     pub fn segment_of(&self, index: u64) -> Option<SegmentId> {
-        self.with(|group| group.index.get(index).map(|location| location.segment))
+        self.read_state(|group| group.index.get(index).map(|location| location.segment))
     }
 
     /// Returns the runs of entries in `segments`, including purged entries, in index order.
     pub(crate) fn runs_in(&self, segments: &BTreeSet<SegmentId>) -> Vec<EntryRun> {
-        self.with(|group| Some(group.index.runs_in(segments)))
+        self.read_state(|group| Some(group.index.runs_in(segments)))
             .unwrap_or_default()
     }
 
@@ -318,19 +313,20 @@ impl GroupLog {
     /// log, or `None` if it has no older entries. Counts whole segments, which all groups share.
     pub fn before_last_bytes(&self, bytes: u64) -> Option<u64> {
         let state = self.shared.lock();
-        let mut kept = 0;
-        let older = state.segments.iter().rev().skip_while(|(_, live)| {
-            let keep = kept < bytes;
-            kept += u64::from(live.end);
-            keep
-        });
-        let older: BTreeSet<_> = older.map(|(id, _)| *id).collect();
+        let mut newer_bytes = 0;
+        let mut older_segments = BTreeSet::new();
+        for (id, segment) in state.segments.iter().rev() {
+            if newer_bytes >= bytes {
+                older_segments.insert(*id);
+            }
+            newer_bytes += u64::from(segment.end);
+        }
         let group = state.groups.get(&self.group)?;
-        group.retention.last_index_in(&older)
+        group.retention.last_index_in(&older_segments)
     }
 
     /// Reads the group's state under the lock. Returns `None` for an unknown group.
-    fn with<T>(&self, read: impl FnOnce(&GroupState) -> Option<T>) -> Option<T> {
+    fn read_state<T>(&self, read: impl FnOnce(&GroupState) -> Option<T>) -> Option<T> {
         self.shared.lock().groups.get(&self.group).and_then(read)
     }
 
@@ -415,10 +411,13 @@ impl fmt::Debug for GroupLog {
     }
 }
 
+/// Checks that the indexes of `entries` continue from `last` without a gap.
 fn check_order(group: GroupId, last: Option<LogId>, entries: &[LogEntry]) -> Result<(), LogError> {
     let mut last = last.map(|last| last.index);
     for entry in entries {
-        if let Some(last) = last.filter(|last| last + 1 != entry.index) {
+        if let Some(last) = last
+            && last + 1 != entry.index
+        {
             return Err(LogError::OutOfOrder {
                 group,
                 last,

@@ -12,6 +12,7 @@ use crate::log::{Callback, LogEntry, LogId, SegmentId};
 /// Entries of one append that are not yet durable.
 #[derive(Clone, Copy, Debug)]
 struct PendingAppend {
+    /// The number of the append in the writer's queue.
     op: u64,
     first: u64,
     last: u64,
@@ -38,22 +39,17 @@ pub(crate) struct GroupState {
 }
 
 impl GroupState {
-    /// Returns the id of the entry at `index`, even if it is purged.
-    pub(crate) fn id_of(&self, index: u64) -> Option<LogId> {
-        if self.last.is_none_or(|last| index > last.index) {
-            return None;
-        }
-        let cached = self.cache.get(index).map(LogEntry::id);
-        cached.or_else(|| self.index.get(index).map(|location| location.id))
+    pub(crate) fn is_purged(&self, index: u64) -> bool {
+        self.purged.is_some_and(|purged| index <= purged.index)
     }
 
     /// Returns the id of the entry at `index`, unless it is purged.
     pub(crate) fn log_id(&self, index: u64) -> Option<LogId> {
-        if self.purged.is_some_and(|purged| index <= purged.index) {
-            None
-        } else {
-            self.id_of(index)
+        if self.is_purged(index) || self.last.is_none_or(|last| index > last.index) {
+            return None;
         }
+        let cached_id = self.cache.get(index).map(LogEntry::id);
+        cached_id.or_else(|| self.index.get(index).map(|location| location.id))
     }
 
     /// Returns the id that would be last after truncating the entries after `keep`, or `None` if
@@ -63,11 +59,10 @@ impl GroupState {
         let Some(keep) = keep else {
             return Some(self.purged);
         };
-        let kept = self
-            .purged
-            .filter(|purged| purged.index == keep)
-            .or_else(|| self.log_id(keep));
-        kept.map(Some)
+        if self.purged.is_some_and(|purged| purged.index == keep) {
+            return Some(self.purged);
+        }
+        self.log_id(keep).map(Some)
     }
 
     /// Records that operation `op` appended the entries `first..=last`, which are not yet synced.
@@ -80,8 +75,10 @@ impl GroupState {
         self.last = last;
         let end = last.map(|last| last.index);
         while let Some(back) = self.pending.back_mut() {
-            if end.is_some_and(|end| back.first <= end) {
-                back.last = back.last.min(end.unwrap_or(back.last));
+            if let Some(end) = end
+                && back.first <= end
+            {
+                back.last = back.last.min(end);
                 break;
             }
             self.pending.pop_back();
@@ -127,8 +124,10 @@ impl GroupState {
         let Some(pending) = self.pending.front() else {
             return self.last.map(|last| last.index);
         };
-        let before = pending.first.checked_sub(1)?;
-        self.last_after_truncation(Some(before)).map(|_| before)
+        let previous_index = pending.first.checked_sub(1)?;
+        // A log may start at any index, so the first pending entry may have no predecessor.
+        let is_in_log = self.last_after_truncation(Some(previous_index)).is_some();
+        is_in_log.then_some(previous_index)
     }
 
     /// Returns whether all entries up to `index` are on disk.
@@ -155,8 +154,8 @@ impl GroupState {
         let Some(durable) = self.durable_index() else {
             return Vec::new();
         };
-        let later = self.waiters.split_off(&(durable + 1));
-        std::mem::replace(&mut self.waiters, later)
+        let later_waiters = self.waiters.split_off(&(durable + 1));
+        std::mem::replace(&mut self.waiters, later_waiters)
             .into_values()
             .flatten()
             .collect()

@@ -52,10 +52,8 @@ impl Index {
                 "entry {} overlaps the index, which reaches {next}",
                 location.id.index
             );
-            if location.id.index == next
-                && run.term == location.id.term
-                && run.segment == location.segment
-            {
+            let is_same_run = run.term == location.id.term && run.segment == location.segment;
+            if is_same_run && location.id.index == next {
                 run.slots.push(location.slot);
                 return;
             }
@@ -109,9 +107,9 @@ impl Index {
     pub(crate) fn cut(&mut self, before: SegmentId, last: Option<u64>) {
         self.runs.retain(|first, run| {
             if run.segment < before {
-                let kept = last.map_or(0, |last| (last + 1).saturating_sub(*first));
+                let kept_count = last.map_or(0, |last| (last + 1).saturating_sub(*first));
                 run.slots
-                    .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+                    .truncate(usize::try_from(kept_count).unwrap_or(usize::MAX));
             }
             !run.slots.is_empty()
         });

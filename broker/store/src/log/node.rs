@@ -37,7 +37,8 @@ pub struct Log {
 pub struct Space {
     /// Bytes left in the active segment and in the spare segments.
     pub free_bytes: u64,
-    /// The part of `free_bytes` that is set aside for copies.
+    /// The part of `free_bytes` that is set aside for copies of topics and queues that move between
+    /// groups.
     pub reserved_bytes: u64,
     /// Whether no further segment can be allocated. Requests that add payloads must then be refused
     /// (507 `storage_full`), while acks, receives and votes use the reserve. Clears when space is
@@ -75,8 +76,8 @@ impl Log {
         options.check()?;
         let dir = dir.as_ref();
         let lock = recovery::lock(dir)?;
-        let opened = recovery::open(dir, &options)?;
-        Self::start(dir, options, lock, opened)
+        let recovered = recovery::open(dir, &options)?;
+        Self::start(dir, options, lock, recovered)
     }
 
     /// Opens a damaged log, which may then have gaps. This modifies the files, so use it on a copy.
@@ -86,23 +87,23 @@ impl Log {
     pub fn salvage(dir: &Path, options: LogOptions) -> Result<(Self, LogDamage), LogError> {
         options.check()?;
         let lock = recovery::lock(dir)?;
-        let (opened, damage) = salvage::open(dir, &options)?;
-        Ok((Self::start(dir, options, lock, opened)?, damage))
+        let (recovered, damage) = salvage::open(dir, &options)?;
+        Ok((Self::start(dir, options, lock, recovered)?, damage))
     }
 
     fn start(
         dir: &Path,
         options: LogOptions,
         lock: recovery::Lock,
-        opened: recovery::RecoveredLog,
+        recovered: recovery::RecoveredLog,
     ) -> Result<Self, LogError> {
-        let active_left = opened.cursor.tail.left();
-        let shared = Arc::new(Shared::new(dir.to_path_buf(), options, opened.state));
+        let active_left = recovered.cursor.tail.left();
+        let shared = Arc::new(Shared::new(dir.to_path_buf(), options, recovered.state));
         shared.publish_space(&shared.lock(), active_left);
-        let threads = Threads::start(&shared, opened.cursor, opened.spare_number)?;
+        let threads = Threads::start(&shared, recovered.cursor, recovered.spare_number)?;
         Ok(Self {
             shared,
-            is_new: opened.is_new,
+            is_new: recovered.is_new,
             threads: Mutex::new(Some(threads)),
             lock,
         })
@@ -178,8 +179,8 @@ impl Log {
     /// The disk cannot be queried.
     pub fn lacking_bytes(&self) -> Result<u64, Fault> {
         let Disk { size, free } = self.disk()?;
-        let least = self.reserve_with(FREE_SEGMENTS_MIN);
-        let target = (size / 8).min(FREE_BYTES_TARGET_MAX).max(least);
+        let minimum_bytes = self.reserve_with(FREE_SEGMENTS_MIN);
+        let target = (size / 8).min(FREE_BYTES_TARGET_MAX).max(minimum_bytes);
         Ok(target.saturating_sub(free))
     }
 
@@ -190,6 +191,7 @@ impl Log {
         self.reserve_with(FREE_SEGMENTS_MIN + 1)
     }
 
+    /// Returns the disk reserve plus the size of `segments` segments, in bytes.
     fn reserve_with(&self, segments: u64) -> u64 {
         let options = &self.shared.options;
         options.disk_reserve_bytes + segments * u64::from(options.segment_bytes)
@@ -199,13 +201,13 @@ impl Log {
     pub fn segments(&self) -> Vec<SegmentUse> {
         let state = self.shared.lock();
         let active = state.segments.keys().next_back().copied();
-        let segment_use = |(id, live): (&SegmentId, &crate::log::state::LiveSegment)| SegmentUse {
+        let usage = state.segments.iter().map(|(id, live)| SegmentUse {
             id: *id,
             bytes: u64::from(live.end),
             needed_by: state.needed_by(*id),
             active: active == Some(*id),
-        };
-        state.segments.iter().map(segment_use).collect()
+        });
+        usage.collect()
     }
 
     /// Returns the id and file size of each sealed segment that is retained only for its payloads,
@@ -226,8 +228,9 @@ impl Log {
     /// forever.
     pub fn expire_pins(&self, age: Duration) {
         let pins = self.shared.lock().pins.clone();
-        let expired = pins.iter().filter_map(std::sync::Weak::upgrade);
-        if expired.filter(|pin| pin.expire(age)).count() > 0 {
+        let live_pins = pins.iter().filter_map(std::sync::Weak::upgrade);
+        let expired_count = live_pins.filter(|pin| pin.expire(age)).count();
+        if expired_count > 0 {
             tracing::warn!(
                 "a snapshot was read for too long; the log no longer retains entries for it"
             );
@@ -263,17 +266,17 @@ impl Log {
         let Some(threads) = threads else {
             return Ok(());
         };
-        let written = threads.join(&self.shared);
+        let writer_result = threads.join(&self.shared);
         call_all(
             self.shared.lock().take_waiters(),
             &Err(Arc::new(LogError::Closed)),
         );
         // The writer has stopped, so another process may open the files.
         self.lock.release();
-        match written {
+        match writer_result {
             // The writer gave up waiting for disk space. Its earlier writes are intact.
             Err(error) if matches!(*error, LogError::Closed) => Ok(()),
-            written => written,
+            writer_result => writer_result,
         }
     }
 }

@@ -63,7 +63,7 @@ impl LogOptions {
         (self.segment_bytes / 4 * 3) as usize
     }
 
-    /// Returns the bytes that a copy must leave for receives and acks.
+    /// Returns the bytes of spare segments that reservations must leave for receives and acks.
     pub fn settlement_bytes(&self) -> u64 {
         u64::from(self.first_bytes() / 2)
     }

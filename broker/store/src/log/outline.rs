@@ -6,7 +6,7 @@
 //! written again.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -62,8 +62,11 @@ impl Outline {
         }
         let mut follows = false;
         if !matches!(kind, Kind::Checkpoint | Kind::End) {
-            let last = self.groups.entry(group).or_default();
-            follows = kind == Kind::Entry && last.replace(id).map(next_id) == Some(id);
+            let last_entry = self.groups.entry(group).or_default();
+            if kind == Kind::Entry {
+                follows = last_entry.map(next_id) == Some(id);
+                *last_entry = Some(id);
+            }
         }
         let code = if follows { FOLLOWS } else { kind as u64 };
         let fields = [group.0, offset - self.end, header.body_len].map(u64::from);
@@ -78,6 +81,7 @@ impl Outline {
             offset + u32::try_from(header.record_bytes()).expect("a record fits its segment");
     }
 
+    /// Appends `numbers` as varints.
     fn put(&mut self, numbers: impl IntoIterator<Item = u64>) {
         for mut number in numbers {
             while number >= 0x80 {
@@ -138,7 +142,9 @@ impl PendingOutlines {
             files.iter().map(|file| u64::from(file.segment_bytes)).sum()
         };
         while segment_bytes(&self.0) > bytes {
-            self.0.pop_front().iter().for_each(OutlineFile::write);
+            if let Some(oldest) = self.0.pop_front() {
+                oldest.write();
+            }
         }
     }
 }
@@ -152,20 +158,18 @@ pub(crate) fn remove(segment: &Path) {
 /// Reads the records of `segment` from its outline. Returns `None` if that is missing or damaged.
 pub(crate) fn read(segment: &SegmentFile) -> Option<Scan> {
     let mut contents = Vec::new();
-    let read = |mut file: File| -> io::Result<usize> { file.read_to_end(&mut contents) };
-    File::open(segment.path.with_extension(EXTENSION))
-        .and_then(read)
-        .ok()?;
+    let mut file = File::open(segment.path.with_extension(EXTENSION)).ok()?;
+    file.read_to_end(&mut contents).ok()?;
     let (sum, records) = contents.strip_prefix(MAGIC)?.split_first_chunk()?;
     if u32::from_le_bytes(*sum) != segment.salt.sum(records) {
         return None;
     }
     let mut decoder = Decoder(records);
-    let mut last = BTreeMap::new();
+    let mut last_entries = BTreeMap::new();
     let mut scan = Scan::empty();
     let mut end = 0;
     while !decoder.0.is_empty() {
-        let record = decoder.record(end, &mut last)?;
+        let record = decoder.record(end, &mut last_entries)?;
         end = record.offset + u32::try_from(record.header.record_bytes()).ok()?;
         scan.add(record, end);
     }
@@ -176,11 +180,18 @@ pub(crate) fn read(segment: &SegmentFile) -> Option<Scan> {
 struct Decoder<'a>(&'a [u8]);
 
 impl Decoder<'_> {
-    fn record(&mut self, end: u32, last: &mut BTreeMap<GroupId, LogId>) -> Option<ScannedRecord> {
-        let (code, group) = (self.number::<u8>()?, GroupId(self.number()?));
-        let (offset, body_len) = (end.checked_add(self.number()?)?, self.number::<u32>()?);
+    /// Decodes the record after the one that ends at offset `end`, and updates `last_entries`.
+    fn record(
+        &mut self,
+        end: u32,
+        last_entries: &mut BTreeMap<GroupId, LogId>,
+    ) -> Option<ScannedRecord> {
+        let code: u8 = self.number()?;
+        let group = GroupId(self.number()?);
+        let offset = end.checked_add(self.number()?)?;
+        let body_len: u32 = self.number()?;
         let (kind, tag, id) = match u64::from(code) {
-            FOLLOWS => (Kind::Entry, 0, next_id(*last.get(&group)?)),
+            FOLLOWS => (Kind::Entry, 0, next_id(*last_entries.get(&group)?)),
             _ => (
                 Kind::from_byte(code)?,
                 self.number()?,
@@ -188,7 +199,7 @@ impl Decoder<'_> {
             ),
         };
         if kind == Kind::Entry {
-            last.insert(group, id);
+            last_entries.insert(group, id);
         }
         let mut body = None;
         if kind.has_control_body() {
@@ -207,6 +218,7 @@ impl Decoder<'_> {
         })
     }
 
+    /// Decodes a varint, which has at most ten bytes.
     fn number<T: TryFrom<u64>>(&mut self) -> Option<T> {
         let length = self.0.iter().take(10).position(|byte| *byte < 0x80)? + 1;
         let (bytes, rest) = self.0.split_at(length);

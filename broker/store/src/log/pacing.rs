@@ -14,13 +14,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Returns the pause before the next chunk of zeros, or `None` to leave the rest of the file
 /// allocated but not zeroed. The log has written `log_bytes` in the time `elapsed` since the first
-/// chunk. `took` is the duration of the previous chunk.
-pub(super) fn pause(log_bytes: u64, elapsed: Duration, took: Duration) -> Option<Duration> {
+/// chunk. `chunk_time` is the duration of the previous chunk.
+pub(super) fn pause(log_bytes: u64, elapsed: Duration, chunk_time: Duration) -> Option<Duration> {
     if log_bytes == 0 {
         return Some(Duration::ZERO);
     }
     let rate = log_bytes as f64 / elapsed.max(WINDOW_MIN).as_secs_f64();
-    (rate < BUSY_RATE).then(|| (took * PAUSE_FACTOR).min(PAUSE_MAX))
+    (rate < BUSY_RATE).then(|| (chunk_time * PAUSE_FACTOR).min(PAUSE_MAX))
 }
 
 #[cfg(test)]

@@ -11,10 +11,14 @@ use crate::log::index::EntryLocation;
 use crate::log::read::{self, ReadFn};
 use crate::log::record::BLOCK_BYTES;
 use crate::log::segment::SegmentFile;
+use crate::log::shared::BlockKey;
 use crate::log::{GroupLog, LogEntry, LogError};
 
 /// The largest gap between two payloads of an entry for which one read is cheaper than two.
 const GAP_BYTES: usize = 64 << 10;
+
+/// A slice goes through the block cache if at least this many such slices fit into a block.
+const CACHED_SLICES_PER_BLOCK_MIN: usize = 4;
 
 /// Where an entry can be read from.
 pub(crate) enum Source {
@@ -46,7 +50,7 @@ impl GroupLog {
         let source = self.source(&self.shared.lock(), index)?;
         check_bounds(self.group, &source, &location)?;
         let from = offset as usize;
-        self.resolve(&source, from, from + len as usize, SegmentFile::read_at)
+        self.read_slice(&source, from, from + len as usize, SegmentFile::read_at)
     }
 
     /// Reads several payloads, and returns them in the requested order.
@@ -55,8 +59,8 @@ impl GroupLog {
     /// As [`GroupLog::payload`], for the first that fails.
     pub fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, LogError> {
         let sources = self.locate_entries(locations)?;
-        self.resolve_all(&sources, locations, |source, from, to| {
-            self.resolve(source, from, to, SegmentFile::read_at)
+        self.read_grouped(&sources, locations, |source, from, to| {
+            self.read_slice(source, from, to, SegmentFile::read_at)
         })
     }
 
@@ -64,23 +68,23 @@ impl GroupLog {
     /// on a cache miss or any error. Call [`GroupLog::payloads`] to get the error.
     pub fn cached_payloads(&self, locations: &[PayloadRef]) -> Option<Vec<Bytes>> {
         let sources = self.locate_entries(locations).ok()?;
-        let payloads = self.resolve_all(&sources, locations, |source, from, to| {
-            self.resolve_cached(source, from, to)
+        let payloads = self.read_grouped(&sources, locations, |source, from, to| {
+            self.read_slice_cached(source, from, to)
         });
         payloads.ok()
     }
 
-    /// Returns `read`, the result of reading all `locations` together. If it failed and the log is
-    /// open for salvage, retries each payload with `read_one`, and substitutes those that are
-    /// unreadable.
+    /// Returns `batch_result`, the result of reading all `locations` together. If it failed and the
+    /// log is open for salvage, retries each payload with `read_one`, and substitutes those that
+    /// are unreadable.
     pub(crate) fn or_substitutes(
         &self,
-        read: Result<Vec<Bytes>, Fault>,
+        batch_result: Result<Vec<Bytes>, Fault>,
         locations: &[PayloadRef],
         read_one: impl Fn(PayloadRef) -> Result<Bytes, Fault>,
     ) -> Result<Vec<Bytes>, Fault> {
-        let Some(substitute) = self.shared.options.substitute.filter(|_| read.is_err()) else {
-            return read;
+        let (Err(_), Some(substitute)) = (&batch_result, self.shared.options.substitute) else {
+            return batch_result;
         };
         let read_or_substitute = |location: &PayloadRef| {
             read_one(*location).unwrap_or_else(|_| substitute(location.len))
@@ -100,11 +104,12 @@ impl GroupLog {
         Ok(sources)
     }
 
-    fn resolve_all(
+    /// Reads the payloads with one call of `read_slice` for each group of [`Neighbours`].
+    fn read_grouped(
         &self,
         sources: &BTreeMap<u64, Source>,
         locations: &[PayloadRef],
-        resolve: impl Fn(&Source, usize, usize) -> Result<Bytes, LogError>,
+        read_slice: impl Fn(&Source, usize, usize) -> Result<Bytes, LogError>,
     ) -> Result<Vec<Bytes>, LogError> {
         for location in locations {
             check_bounds(self.group, &sources[&location.index], location)?;
@@ -112,10 +117,10 @@ impl GroupLog {
         let mut payloads = vec![Bytes::new(); locations.len()];
         for neighbours in neighbours(locations) {
             let source = &sources[&neighbours.index];
-            let bytes = resolve(source, neighbours.from, neighbours.to)?;
-            for at in neighbours.members {
-                let from = locations[at].offset as usize - neighbours.from;
-                payloads[at] = bytes.slice(from..from + locations[at].len as usize);
+            let bytes = read_slice(source, neighbours.from, neighbours.to)?;
+            for position in neighbours.members {
+                let from = locations[position].offset as usize - neighbours.from;
+                payloads[position] = bytes.slice(from..from + locations[position].len as usize);
             }
         }
         Ok(payloads)
@@ -124,41 +129,54 @@ impl GroupLog {
     /// Reads a slice without waiting for the disk. Small slices go through the block cache: a queue
     /// with keys reads single events from many blocks, each block must be verified in full, and the
     /// next keys often need the same blocks.
-    fn resolve_cached(&self, source: &Source, from: usize, to: usize) -> Result<Bytes, LogError> {
-        let read = |from, to| self.resolve(source, from, to, SegmentFile::read_cached);
-        let is_small = from < to && (to - from) * 4 <= source.body_len().min(BLOCK_BYTES);
-        let (file, location) = match source {
-            Source::Disk { file, location } if is_small => (file, location),
-            _ => return read(from, to),
-        };
-        let part = |start: usize| {
-            let end = (start + BLOCK_BYTES).min(source.body_len());
-            let block = self
-                .shared
-                .blocks
-                .get_or_insert_with(&(file.id.0, location.slot.offset, start), || {
-                    read(start, end)
-                })?;
-            Ok::<_, LogError>(block.slice(from.max(start) - start..to.min(end) - start))
-        };
-        let start = from - from % BLOCK_BYTES;
-        if to <= start + BLOCK_BYTES {
-            return part(start);
-        }
-        Ok([part(start)?, part(start + BLOCK_BYTES)?].concat().into())
-    }
-
-    fn resolve(
+    fn read_slice_cached(
         &self,
         source: &Source,
         from: usize,
         to: usize,
-        fill: ReadFn,
+    ) -> Result<Bytes, LogError> {
+        let read = |from, to| self.read_slice(source, from, to, SegmentFile::read_cached);
+        let block_len = source.body_len().min(BLOCK_BYTES);
+        let is_small = from < to && (to - from) * CACHED_SLICES_PER_BLOCK_MIN <= block_len;
+        let (file, location) = match source {
+            Source::Disk { file, location } if is_small => (file, location),
+            _ => return read(from, to),
+        };
+        // Returns the part of `from..to` that lies in the block at `block_start`.
+        let read_in_block = |block_start: usize| {
+            let block_end = (block_start + BLOCK_BYTES).min(source.body_len());
+            let key = BlockKey {
+                segment: file.id,
+                record_offset: location.slot.offset,
+                block_start,
+            };
+            let blocks = &self.shared.blocks;
+            let block = blocks.get_or_insert_with(&key, || read(block_start, block_end))?;
+            let overlap = from.max(block_start) - block_start..to.min(block_end) - block_start;
+            Ok::<_, LogError>(block.slice(overlap))
+        };
+        // A small slice spans at most two blocks.
+        let first_block = from - from % BLOCK_BYTES;
+        let second_block = first_block + BLOCK_BYTES;
+        let head = read_in_block(first_block)?;
+        if to <= second_block {
+            return Ok(head);
+        }
+        Ok([head, read_in_block(second_block)?].concat().into())
+    }
+
+    /// Reads `from..to` of an entry's body, from memory or with `read_file`.
+    fn read_slice(
+        &self,
+        source: &Source,
+        from: usize,
+        to: usize,
+        read_file: ReadFn,
     ) -> Result<Bytes, LogError> {
         match source {
             Source::Memory(entry) => Ok(entry.body.slice(from..to)),
             Source::Disk { file, location } => {
-                let bytes = read::slice(file, self.group, location, from, to, fill)?;
+                let bytes = read::slice(file, self.group, location, from, to, read_file)?;
                 self.count_disk_read(to - from);
                 Ok(bytes)
             }
@@ -199,26 +217,25 @@ pub(crate) struct Neighbours {
 /// Groups the payloads that are cheaper to read together.
 pub(crate) fn neighbours(locations: &[PayloadRef]) -> Vec<Neighbours> {
     let mut order: Vec<usize> = (0..locations.len()).collect();
-    order.sort_by_key(|at| locations[*at]);
+    order.sort_by_key(|position| locations[*position]);
     let mut groups: Vec<Neighbours> = Vec::new();
-    for at in order {
-        let location = locations[at];
+    for position in order {
+        let location = locations[position];
         let from = location.offset as usize;
         let to = from + location.len as usize;
-        match groups
-            .last_mut()
-            .filter(|last| last.index == location.index && from <= last.to + GAP_BYTES)
+        if let Some(last) = groups.last_mut()
+            && last.index == location.index
+            && from <= last.to + GAP_BYTES
         {
-            Some(last) => {
-                last.to = last.to.max(to);
-                last.members.push(at);
-            }
-            None => groups.push(Neighbours {
+            last.to = last.to.max(to);
+            last.members.push(position);
+        } else {
+            groups.push(Neighbours {
                 index: location.index,
                 from,
                 to,
-                members: vec![at],
-            }),
+                members: vec![position],
+            });
         }
     }
     groups

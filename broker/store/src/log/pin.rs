@@ -16,7 +16,7 @@ use crate::log::shared::Shared;
 /// `Missing`.
 pub struct LogPin {
     shared: Arc<Shared>,
-    held: Arc<PinnedSegments>,
+    pinned: Arc<PinnedSegments>,
 }
 
 impl LogPin {
@@ -25,19 +25,19 @@ impl LogPin {
         let mut state = shared.lock();
         let segments = state.segments.iter();
         let files = segments.map(|(id, live)| (*id, Arc::clone(&live.file)));
-        let held = Arc::new(PinnedSegments::new(files.collect()));
+        let pinned = Arc::new(PinnedSegments::new(files.collect()));
         state.pins.retain(|pin| pin.strong_count() > 0);
-        state.pins.push(Arc::downgrade(&held));
+        state.pins.push(Arc::downgrade(&pinned));
         drop(state);
         Self {
             shared: Arc::clone(shared),
-            held,
+            pinned,
         }
     }
 
     /// Releases all segments except `segments`, and stops pinning new ones.
     pub fn narrow(&mut self, segments: &BTreeSet<SegmentId>) {
-        let mut files = self.held.files();
+        let mut files = self.pinned.files();
         files.held.retain(|id, _| segments.contains(id));
         files.grows = false;
         drop(files);
@@ -47,7 +47,7 @@ impl LogPin {
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        *self.held.files() = PinnedFiles::default();
+        *self.pinned.files() = PinnedFiles::default();
         self.shared.check_recyclable();
     }
 }
@@ -55,7 +55,7 @@ impl Drop for LogPin {
 impl fmt::Debug for LogPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set()
-            .entries(self.held.files().held.keys())
+            .entries(self.pinned.files().held.keys())
             .finish()
     }
 }

@@ -11,7 +11,7 @@ use crate::log::segment::SegmentFile;
 /// The segments of a pin. A segment is not recycled while its file is referenced: see
 /// `State::take_recyclable`.
 pub(crate) struct PinnedSegments {
-    began: Instant,
+    created_at: Instant,
     files: Mutex<PinnedFiles>,
 }
 
@@ -26,7 +26,7 @@ impl PinnedSegments {
     /// Pins `held` and all future segments.
     pub(crate) fn new(held: BTreeMap<SegmentId, Arc<SegmentFile>>) -> Self {
         Self {
-            began: Instant::now(),
+            created_at: Instant::now(),
             files: Mutex::new(PinnedFiles { held, grows: true }),
         }
     }
@@ -45,7 +45,10 @@ impl PinnedSegments {
 
     /// Releases all segments if the pin is older than `age`. Returns whether any were released.
     pub(crate) fn expire(&self, age: Duration) -> bool {
-        let old = self.began.elapsed() > age;
-        old && !std::mem::take(&mut *self.files()).held.is_empty()
+        if self.created_at.elapsed() <= age {
+            return false;
+        }
+        let released_files = std::mem::take(&mut *self.files());
+        !released_files.held.is_empty()
     }
 }

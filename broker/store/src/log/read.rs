@@ -20,11 +20,11 @@ pub(crate) fn entry(
     file: &SegmentFile,
     group: GroupId,
     location: &EntryLocation,
-    fill: ReadFn,
+    read_file: ReadFn,
 ) -> Result<LogEntry, LogError> {
     let Slot { offset, body_len } = location.slot;
     let mut record = vec![0; record_bytes(body_len as usize)];
-    fill(file, &mut record, offset)?;
+    read_file(file, &mut record, offset)?;
     let header = check_header(file, group, location, &record)?;
     let start = HEADER_BYTES + table_bytes(body_len as usize);
     let end = start + body_len as usize;
@@ -48,7 +48,7 @@ pub(crate) fn slice(
     location: &EntryLocation,
     from: usize,
     to: usize,
-    fill: ReadFn,
+    read_file: ReadFn,
 ) -> Result<Bytes, LogError> {
     let Slot { offset, body_len } = location.slot;
     let body_len = body_len as usize;
@@ -57,35 +57,30 @@ pub(crate) fn slice(
         "the caller compared {from}..{to} with the length {body_len}"
     );
     if body_len <= BLOCK_BYTES {
-        return Ok(entry(file, group, location, fill)?.body.slice(from..to));
+        let entry = entry(file, group, location, read_file)?;
+        return Ok(entry.body.slice(from..to));
     }
     let mut head = vec![0; HEADER_BYTES + table_bytes(body_len)];
-    fill(file, &mut head, offset)?;
+    read_file(file, &mut head, offset)?;
     let header = check_header(file, group, location, &head)?;
     let table = &head[HEADER_BYTES..];
     if crc32c::crc32c(table) != header.body_sum {
-        return Err(damaged(
-            file,
-            location,
-            "the checksum of the block checksums is wrong",
-        ));
+        let reason = "the checksum of the block checksums is wrong";
+        return Err(damaged(file, location, reason));
     }
-    let first = from / BLOCK_BYTES;
-    let start = first * BLOCK_BYTES;
+    let first_block = from / BLOCK_BYTES;
+    let start = first_block * BLOCK_BYTES;
     let end = to.next_multiple_of(BLOCK_BYTES).min(body_len);
     let mut blocks = vec![0; end - start];
-    let at = head.len() + start;
-    fill(
-        file,
-        &mut blocks,
-        offset + u32::try_from(at).expect("the body lies within the segment"),
-    )?;
-    if !blocks_are_valid(table, first, &blocks) {
+    let offset_in_record = u32::try_from(head.len() + start).expect("the body is in the segment");
+    read_file(file, &mut blocks, offset + offset_in_record)?;
+    if !blocks_are_valid(table, first_block, &blocks) {
         return Err(damaged(file, location, "the checksum of a block is wrong"));
     }
     Ok(Bytes::from(blocks).slice(from - start..to - start))
 }
 
+/// Decodes the header at the start of `bytes`, and checks that it belongs to the expected entry.
 fn check_header(
     file: &SegmentFile,
     group: GroupId,
@@ -93,17 +88,14 @@ fn check_header(
     bytes: &[u8],
 ) -> Result<Header, LogError> {
     let header = Header::decode(bytes, file.salt, location.slot.offset);
-    let expected = |header: &Header| {
+    let matches_index = |header: &Header| {
         (header.kind, header.group, header.id, header.body_len)
             == (Kind::Entry, group, location.id, location.slot.body_len)
     };
-    header.filter(expected).ok_or_else(|| {
-        damaged(
-            file,
-            location,
-            "the header of the record does not match the index",
-        )
-    })
+    let reason = "the header of the record does not match the index";
+    header
+        .filter(matches_index)
+        .ok_or_else(|| damaged(file, location, reason))
 }
 
 fn damaged(file: &SegmentFile, location: &EntryLocation, reason: &str) -> LogError {

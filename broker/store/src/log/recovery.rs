@@ -1,5 +1,8 @@
 //! Recovers the log at startup: finds the live segments, verifies and replays them, and discards a
-//! torn tail.
+//! torn tail, which is a write that a crash interrupted.
+//!
+//! The *watermark* is a separate file whose [`Mark`] records how far the log was synced. It
+//! distinguishes lost data from data that was never written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -64,12 +67,12 @@ pub(crate) const LOCK: &str = "lock";
 pub(crate) fn lock(dir: &Path) -> Result<Lock, LogError> {
     disk::create_dir_all(dir).map_err(IoFault::at("create", dir))?;
     let path = dir.join(LOCK);
-    let options = OpenOptions::new()
+    let file = OpenOptions::new()
         .create(true)
         .truncate(false)
         .write(true)
-        .open(&path);
-    let file = options.map_err(IoFault::at("open", &path))?;
+        .open(&path)
+        .map_err(IoFault::at("open", &path))?;
     match disk::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Lock(file)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(LogError::InUse(dir.display().to_string())),
@@ -88,18 +91,15 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
     let files = Files::find(dir, options)?;
     let (watermark, mark, is_new) = match Watermark::open(dir)? {
         Some((watermark, mark)) => {
+            // Segment ids start at 1, so 0 means that the first segment was never completed.
             let is_new = mark.segment.0 == 0;
             (watermark, mark, is_new)
         }
         None => {
             let free = files.free.iter().map(|spare| &spare.path);
             if let Some(path) = files.live.values().chain(free).next() {
-                return Err(Damage::new(
-                    dir.join("watermark"),
-                    0,
-                    format!("the file is missing, but {} exists", path.display()),
-                )
-                .into());
+                let reason = format!("the file is missing, but {} exists", path.display());
+                return Err(Damage::new(dir.join("watermark"), 0, reason).into());
             }
             let mark = Mark {
                 log: random(),
@@ -110,8 +110,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
             (watermark, mark, true)
         }
     };
-    let last = files.last_segment(&mark)?;
-    let Some((last, scan)) = last else {
+    let Some((last, scan)) = files.last_segment(&mark)? else {
         if !is_new {
             let missing = format!("{} and all segments before it", live_name(mark.segment));
             return Err(lost_error(&mark, &missing));
@@ -120,10 +119,10 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
     };
     // A crash may have come between the rename of the segment and the update of the watermark.
     sync_dir(dir)?;
-    let mut opened = replay(files, last, &scan, watermark, &mark, options)?;
-    watermark_last_segment(&mut opened.cursor, &mark)?;
-    opened.is_new = is_new && opened.state.groups.is_empty();
-    Ok(opened)
+    let mut recovered_log = replay(files, last, &scan, watermark, &mark, options)?;
+    watermark_last_segment(&mut recovered_log.cursor, &mark)?;
+    recovered_log.is_new = is_new && recovered_log.state.groups.is_empty();
+    Ok(recovered_log)
 }
 
 /// Makes the watermark name the last segment before anything is acknowledged in it. Otherwise, the
@@ -152,7 +151,7 @@ fn create(
         Some(free) => free,
         None => create_spare(dir, files.spare_number, options.first_bytes(), || false)?,
     };
-    let id = SegmentId(mark.segment.0.max(files.highest()) + 1);
+    let id = SegmentId(mark.segment.0.max(files.highest_segment_id()) + 1);
     let checkpoint = Checkpoint {
         live: BTreeSet::from([id]),
         ..Checkpoint::default()
@@ -160,21 +159,15 @@ fn create(
     let tail = Tail::begin(&free, id, mark.log, &checkpoint)?;
     sync_dir(dir)?;
     watermark.set(&Mark::at_tail(&tail, &checkpoint))?;
-    let segments = BTreeMap::from([(
-        id,
-        LiveSegment {
-            file: Arc::clone(&tail.file),
-            end: tail.next,
-        },
-    )]);
+    let segments = BTreeMap::from([(id, LiveSegment::from_tail(&tail))]);
     let state = State::new(BTreeMap::new(), segments, files.free, options);
     let cursor = WriteCursor {
         watermark,
-        log: mark.log,
+        log_id: mark.log,
         watermarked_groups: BTreeSet::new(),
         checkpoint,
         tail,
-        next_id: id.0 + 1,
+        next_segment_id: id.0 + 1,
         outlines: PendingOutlines::default(),
     };
     Ok(RecoveredLog {
@@ -185,6 +178,8 @@ fn create(
     })
 }
 
+/// Rebuilds the state from the segments that the newest checkpoint lists. `last` is the last
+/// segment.
 fn replay(
     mut files: Files,
     last: SegmentFile,
@@ -193,16 +188,16 @@ fn replay(
     mark: &Mark,
     options: &LogOptions,
 ) -> Result<RecoveredLog, LogError> {
-    let next_id = files.highest().max(mark.segment.0) + 1;
-    let newest = last_scan
+    let next_segment_id = files.highest_segment_id().max(mark.segment.0) + 1;
+    let checkpoint_record = last_scan
         .checkpoints()
         .next_back()
         .expect("the last segment has a checkpoint");
-    let inventory = decode_checkpoint(&last, newest)?;
+    let newest_checkpoint = decode_checkpoint(&last, checkpoint_record)?;
     let mut replay = Replay::default();
-    let ids = inventory.live.iter().filter(|id| **id != last.id);
-    let sealed = ids.map(|id| files.sealed(*id, &last, mark));
-    let sealed = sealed.collect::<Result<_, _>>()?;
+    let ids = newest_checkpoint.live.iter().filter(|id| **id != last.id);
+    let opened_files = ids.map(|id| files.open_sealed(*id, &last, mark));
+    let sealed = opened_files.collect::<Result<_, _>>()?;
     let SealedSegments {
         mut segments,
         unverified,
@@ -213,23 +208,17 @@ fn replay(
     files.free_unlisted(&segments, &last, options)?;
     let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.ended);
     tail.outline = Outline::from_scan(last_scan);
-    segments.insert(
-        tail.file.id,
-        LiveSegment {
-            file: Arc::clone(&tail.file),
-            end: tail.next,
-        },
-    );
+    segments.insert(tail.file.id, LiveSegment::from_tail(&tail));
     let watermarked_groups = mark.groups.iter().map(|(id, _)| *id).collect();
     let mut state = State::new(groups, segments, files.free, options);
     state.unverified = unverified;
     let cursor = WriteCursor {
         watermark,
-        log: mark.log,
+        log_id: mark.log,
         watermarked_groups,
         checkpoint,
         tail,
-        next_id,
+        next_segment_id,
         outlines,
     };
     Ok(RecoveredLog {
@@ -241,6 +230,7 @@ fn replay(
 }
 
 impl Files {
+    /// Lists the files in `dir`, and deletes those that are of no further use.
     fn find(dir: &Path, options: &LogOptions) -> Result<Self, LogError> {
         let mut files = Self {
             spare_number: 1,
@@ -268,7 +258,7 @@ impl Files {
         Ok(files)
     }
 
-    fn highest(&self) -> u64 {
+    fn highest_segment_id(&self) -> u64 {
         self.live.keys().next_back().map_or(0, |id| id.0)
     }
 
@@ -310,7 +300,7 @@ impl Files {
     }
 
     /// Opens a segment before the last.
-    fn sealed(
+    fn open_sealed(
         &self,
         id: SegmentId,
         last: &SegmentFile,
@@ -322,15 +312,10 @@ impl Files {
             .expect("a segment lies in the log's folder");
         let path = folder.join(live_name(id));
         if !self.live.contains_key(&id) {
-            return Err(Damage::new(
-                path,
-                0,
-                format!("the segment is missing; {} lists it", last.path.display()),
-            )
-            .into());
+            let reason = format!("the segment is missing; {} lists it", last.path.display());
+            return Err(Damage::new(path, 0, reason).into());
         }
-        let opened = SegmentFile::open(&path, id)?;
-        let file = opened
+        let file = SegmentFile::open(&path, id)?
             .ok_or_else(|| Damage::new(&path, 0, "the head of the segment cannot be read"))?;
         check_log(&file, mark)?;
         Ok(file)
@@ -358,6 +343,7 @@ impl Files {
     }
 }
 
+/// Returns the number in a spare's file name, or 0 if [`free_name`] did not produce the name.
 fn parse_spare_number(free: &str) -> u64 {
     let digits = free.split('.').next().unwrap_or_default();
     let number = u64::from_str_radix(digits, 16).unwrap_or(0);
@@ -368,11 +354,8 @@ fn check_log(file: &SegmentFile, mark: &Mark) -> Result<(), Damage> {
     if file.log == mark.log {
         return Ok(());
     }
-    Err(Damage::new(
-        &file.path,
-        0,
-        "the segment and the watermark belong to different logs",
-    ))
+    let reason = "the segment and the watermark belong to different logs";
+    Err(Damage::new(&file.path, 0, reason))
 }
 
 /// Discards the data after the last valid record if it is a torn write. Fails if it is damage to
@@ -387,66 +370,64 @@ fn cut_torn_tail(
         return Err(lost_error(mark, &live_name(mark.segment)));
     }
     if !scan.ended {
-        refuse_damage(file, &scan, buffer, mark)?;
+        erase_torn_records(file, &scan, buffer, mark)?;
     }
     // After a failed sync, the page cache may hold data that the disk lacks. Rewrite the records
     // that are not known to be synced, so that the following sync covers them.
-    let unsure = scan.synced.min(scan.end);
-    file.write_bytes_at(&buffer[unsure as usize..scan.end as usize], unsure)?;
+    let unsynced_from = scan.synced.min(scan.end);
+    let unsynced_records = &buffer[unsynced_from as usize..scan.end as usize];
+    file.write_bytes_at(unsynced_records, unsynced_from)?;
     file.sync()?;
     Ok(scan)
 }
 
 /// Overwrites the torn tail with zeros. Fails if a later record or the watermark proves that it was
 /// synced.
-fn refuse_damage(
+fn erase_torn_records(
     file: &SegmentFile,
     scan: &Scan,
     buffer: &[u8],
     mark: &Mark,
 ) -> Result<(), LogError> {
-    let bad = scan.end;
-    let trailing = scan_trailing(file, buffer, bad);
+    let torn_at = scan.end;
+    let trailing = scan_trailing(file, buffer, torn_at);
     if let Some(SyncProof { offset: at, synced }) = trailing.proof {
         let reason = format!(
             "{}, but the record at {at} shows that data before {synced} was synced",
             scan.reason
         );
-        return Err(Damage::new(&file.path, bad.into(), reason).into());
+        return Err(Damage::new(&file.path, torn_at.into(), reason).into());
     }
-    if mark.segment == file.id && mark.offset > bad {
-        return Err(lost_error(
-            mark,
-            &format!("{} from offset {bad} ({})", live_name(file.id), scan.reason),
-        ));
+    if mark.segment == file.id && mark.offset > torn_at {
+        let name = live_name(file.id);
+        let missing = format!("{name} from offset {torn_at} ({})", scan.reason);
+        return Err(lost_error(mark, &missing));
     }
     // Erase all trailing records. Otherwise one would become valid again if new records happened to
     // end exactly at its offset.
     let torn_end = trailing
         .end
-        .max(bad.saturating_add(TORN_BYTES))
+        .max(torn_at.saturating_add(TORN_BYTES))
         .min(file.size);
-    file.write_bytes_at(&vec![0; (torn_end - bad) as usize], bad)?;
+    file.write_bytes_at(&vec![0; (torn_end - torn_at) as usize], torn_at)?;
     Ok(())
 }
 
 fn lost_error(mark: &Mark, missing: &str) -> LogError {
-    let reached = mark.groups.iter().map(|(id, last)| match last {
+    let group_positions = mark.groups.iter().map(|(id, last)| match last {
         Some(last) => format!(
             "group {id} had reached entry {} of term {}",
             last.index, last.term
         ),
         None => format!("group {id} had voted"),
     });
-    let reached: Vec<_> = reached.collect();
+    let mut progress = group_positions.collect::<Vec<_>>().join(", ");
+    if progress.is_empty() {
+        progress.push_str("no group had written");
+    }
     LogError::Lost(format!(
-        "{missing} is missing; the watermark shows that {} was synced up to offset {}; {}",
+        "{missing} is missing; the watermark shows that {} was synced up to offset {}; {progress}",
         live_name(mark.segment),
-        mark.offset,
-        if reached.is_empty() {
-            "no group had written".to_owned()
-        } else {
-            reached.join(", ")
-        },
+        mark.offset
     ))
 }

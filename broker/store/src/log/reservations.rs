@@ -1,4 +1,5 @@
-//! Spare segments that are set aside for a copy, so that it can finish when the disk fills.
+//! Spare segments that are set aside for a *copy*, the transfer of a topic or queue to another
+//! group, so that the transfer can finish when the disk fills.
 //!
 //! Reservations are in memory only. Their segments outlast a restart, and
 //! [`Log::reserve_surplus`] claims them again.
@@ -32,15 +33,17 @@ impl Log {
         let options = &shared.options;
         let mut state = shared.lock();
         state.reservations.insert(id, bytes);
-        let missing = shared.missing_bytes(&state);
-        let unallocated = disk.free.saturating_sub(shared.space().free_bytes);
-        let needed = missing + u64::from(options.segment_bytes) + options.disk_reserve_bytes;
-        let reservation = if missing == 0 {
+        let missing_bytes = shared.missing_bytes(&state);
+        let unallocated_bytes = disk.free.saturating_sub(shared.space().free_bytes);
+        let needed_bytes =
+            missing_bytes + u64::from(options.segment_bytes) + options.disk_reserve_bytes;
+        let reservation = if missing_bytes == 0 {
             Reservation::Ready
-        } else if state.allocation_failed || unallocated < needed {
+        } else if state.allocation_failed || unallocated_bytes < needed_bytes {
             state.reservations.remove(&id);
             Reservation::Refused
         } else {
+            // Switch to full-size spares if one small spare cannot cover the reservations.
             state.uses_full_size |= shared.bytes_to_keep(&state) > options.first_bytes().into();
             Reservation::Pending
         };
@@ -53,8 +56,8 @@ impl Log {
     pub fn reserve_surplus(&self, id: u64) {
         let shared = self.shared();
         let mut state = shared.lock();
-        let claimed = state.reserved_bytes() + shared.options.settlement_bytes();
-        let surplus = state.ready_bytes().saturating_sub(claimed);
+        let claimed_bytes = state.reserved_bytes() + shared.options.settlement_bytes();
+        let surplus = state.ready_bytes().saturating_sub(claimed_bytes);
         state.reservations.entry(id).or_insert(surplus);
         shared.publish_reserved(&state);
     }
@@ -73,8 +76,8 @@ impl GroupLog {
     /// Deducts `bytes`, which the copy `id` has written, from its reservation.
     pub fn use_reservation(&self, id: u64, bytes: u64) {
         let mut state = self.shared.lock();
-        if let Some(left) = state.reservations.get_mut(&id) {
-            *left = left.saturating_sub(bytes);
+        if let Some(remaining_bytes) = state.reservations.get_mut(&id) {
+            *remaining_bytes = remaining_bytes.saturating_sub(bytes);
             self.shared.publish_reserved(&state);
         }
     }

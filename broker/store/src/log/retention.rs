@@ -24,7 +24,7 @@ pub(crate) struct Retention {
 #[derive(Debug)]
 struct FlushedTables {
     applied: u64,
-    live: BTreeSet<SegmentId>,
+    segments: BTreeSet<SegmentId>,
 }
 
 impl Retention {
@@ -34,9 +34,9 @@ impl Retention {
         *last = index.max(*last);
     }
 
-    /// Records that the tables are synced up to `applied`, and refer to the segments in `live`.
-    pub(crate) fn set_flushed(&mut self, applied: u64, live: BTreeSet<SegmentId>) {
-        self.flushed = Some(FlushedTables { applied, live });
+    /// Records that the tables are synced up to `applied`, and refer to payloads in `segments`.
+    pub(crate) fn set_flushed(&mut self, applied: u64, segments: BTreeSet<SegmentId>) {
+        self.flushed = Some(FlushedTables { applied, segments });
     }
 
     /// Returns whether the group needs `segment`, given that its log is durably purged up to
@@ -48,7 +48,7 @@ impl Retention {
         let (Some(purged), Some(flushed)) = (purged, &self.flushed) else {
             return true;
         };
-        last > purged || last > flushed.applied || flushed.live.contains(&segment)
+        last > purged || last > flushed.applied || flushed.segments.contains(&segment)
     }
 
     /// Returns whether all of the group's entries in `segment` are durably purged and applied, so

@@ -3,7 +3,7 @@
 //! Such a log has gaps, so it must never serve clients. It is only read to rescue the remaining
 //! data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ pub struct LogDamage {
     pub may_lack_end: bool,
 }
 
+/// Replays every readable record in `dir`, and starts a new segment for further writes.
 pub(crate) fn open(
     dir: &Path,
     options: &LogOptions,
@@ -38,25 +39,26 @@ pub(crate) fn open(
     let mut paths = BTreeMap::new();
     for entry in disk::read_dir(dir).map_err(IoFault::at("list", dir))? {
         let entry = entry.map_err(IoFault::at("list", dir))?;
-        let id = parse_live_name(&entry.file_name().to_string_lossy());
-        paths.extend(id.map(|id| (id, entry.path())));
+        if let Some(id) = parse_live_name(&entry.file_name().to_string_lossy()) {
+            paths.insert(id, entry.path());
+        }
     }
     let mark = Watermark::open(dir).ok().flatten().map(|(_, mark)| mark);
     let mut damage = LogDamage::default();
     let (mut replay, mut segments) = (Replay::lenient(), BTreeMap::new());
-    let last = paths.keys().next_back().copied().unwrap_or_default();
+    let last_id = paths.keys().next_back().copied().unwrap_or_default();
     for (id, path) in paths {
         let Some(file) = SegmentFile::open(&path, id)? else {
-            damage.record(id, "has a damaged header", true);
+            damage.record(id, "has a damaged header");
             continue;
         };
         let (records, end) = read_surviving_records(&file, &mut damage)?;
-        let is_ended = records.last().is_some_and(|it| it.header.kind == Kind::End);
-        let is_cut = mark
+        let has_end_record = records.last().is_some_and(|it| it.header.kind == Kind::End);
+        let ends_before_mark = mark
             .as_ref()
             .is_some_and(|it| it.segment == id && it.offset > end);
-        if is_cut || (id < last && !is_ended) {
-            damage.record(id, &format!("ends early, at offset {end}"), true);
+        if ends_before_mark || (id < last_id && !has_end_record) {
+            damage.record(id, &format!("ends early, at offset {end}"));
         }
         replay.replay_surviving(&file, &records);
         let file = Arc::new(file);
@@ -66,13 +68,13 @@ pub(crate) fn open(
         groups,
         mut checkpoint,
     } = replay.finish_leniently();
-    let expected = checkpoint
-        .live
-        .iter()
-        .copied()
-        .chain(mark.as_ref().map(|it| it.segment));
-    for id in &expected.collect::<BTreeSet<_>>() - &segments.keys().copied().collect() {
-        damage.record(id, "cannot be used", true);
+    let mut expected_ids = checkpoint.live.clone();
+    if let Some(mark) = &mark {
+        expected_ids.insert(mark.segment);
+    }
+    expected_ids.retain(|id| !segments.contains_key(id));
+    for id in expected_ids {
+        damage.record(id, "cannot be used");
     }
     if mark.is_none() {
         damage
@@ -81,19 +83,20 @@ pub(crate) fn open(
         damage.may_lack_end = true;
     }
     // New records go to a new segment, whatever state the last one is in.
-    let (id, log) = (SegmentId(last.0 + 1), random());
+    let id = SegmentId(last_id.0 + 1);
+    let log_id = random();
     checkpoint.live = segments.keys().copied().chain([id]).collect();
+    // This spare and later ones get numbers that no existing file has.
     let spare = create_spare(dir, u64::MAX, options.first_bytes(), || false)?;
-    let tail = Tail::begin(&spare, id, log, &checkpoint)?;
-    let (file, end) = (Arc::clone(&tail.file), tail.next);
-    segments.insert(id, LiveSegment { file, end });
+    let tail = Tail::begin(&spare, id, log_id, &checkpoint)?;
+    segments.insert(id, LiveSegment::from_tail(&tail));
     let cursor = WriteCursor {
         watermark: Watermark::create(dir, &Mark::at_tail(&tail, &checkpoint))?,
-        log,
+        log_id,
         watermarked_groups: checkpoint.groups.keys().copied().collect(),
         checkpoint,
         tail,
-        next_id: id.0 + 1,
+        next_segment_id: id.0 + 1,
         outlines: PendingOutlines::default(),
     };
     let opened = RecoveredLog {
@@ -106,10 +109,11 @@ pub(crate) fn open(
 }
 
 impl LogDamage {
-    fn record(&mut self, segment: SegmentId, problem: &str, may_hide_entries: bool) {
+    /// Records damage that may hide entries.
+    fn record(&mut self, segment: SegmentId, problem: &str) {
         self.places
             .push(format!("{} {problem}", live_name(segment)));
-        self.may_lack_end |= may_hide_entries;
+        self.may_lack_end = true;
     }
 }
 
@@ -123,38 +127,37 @@ fn read_surviving_records(
     file.read_at(&mut buffer, 0)?;
     let (mut records, mut end, mut offset) = (Vec::new(), FIRST_RECORD, FIRST_RECORD);
     while offset < file.size {
-        let header = Header::decode(&buffer[offset as usize..], file.salt, offset);
-        let after = header.map(|it| u64::from(offset) + it.record_bytes() as u64);
-        let after = after
-            .and_then(|it| u32::try_from(it).ok())
-            .filter(|it| *it <= file.size);
-        let Some((header, after)) = header.zip(after) else {
+        let Some((header, record_end)) = intact_header(file, &buffer, offset) else {
             offset += ALIGN as u32;
             continue;
         };
         if offset > end {
-            damage.record(
-                file.id,
-                &format!("is damaged from offset {end} to {offset}"),
-                true,
-            );
+            let problem = format!("is damaged from offset {end} to {offset}");
+            damage.record(file.id, &problem);
         }
         if let Ok(record) = record_at(file, &buffer[offset as usize..], offset) {
             records.push(record);
         } else {
-            damage.record(
-                file.id,
-                &format!("has a damaged record at offset {offset}"),
-                false,
-            );
-            let body = None;
-            records.extend((header.kind == Kind::Entry).then_some(ScannedRecord {
-                header,
-                offset,
-                body,
-            }));
+            // The header is intact, so this damage cannot hide an entry.
+            let name = live_name(file.id);
+            let place = format!("{name} has a damaged record at offset {offset}");
+            damage.places.push(place);
+            if header.kind == Kind::Entry {
+                records.push(ScannedRecord {
+                    header,
+                    offset,
+                    body: None,
+                });
+            }
         }
-        (end, offset) = (after, after);
+        (end, offset) = (record_end, record_end);
     }
     Ok((records, end))
+}
+
+/// Returns the header at `offset` and the end of its record, if the record lies within the file.
+fn intact_header(file: &SegmentFile, buffer: &[u8], offset: u32) -> Option<(Header, u32)> {
+    let header = Header::decode(&buffer[offset as usize..], file.salt, offset)?;
+    let end = u32::try_from(u64::from(offset) + header.record_bytes() as u64).ok()?;
+    (end <= file.size).then_some((header, end))
 }

@@ -98,13 +98,13 @@ impl Scan {
     }
 }
 
-/// Decodes and verifies the record at the start of `rest`, which was read from offset `at`.
+/// Decodes and verifies the record at the start of `rest`, which was read from `offset`.
 pub(crate) fn record_at(
     file: &SegmentFile,
     rest: &[u8],
-    at: u32,
+    offset: u32,
 ) -> Result<ScannedRecord, &'static str> {
-    let header = Header::decode(rest, file.salt, at).ok_or("no valid record header")?;
+    let header = Header::decode(rest, file.salt, offset).ok_or("no valid record header")?;
     let bytes = rest
         .get(..header.record_bytes())
         .ok_or("a record reaches beyond the end of the segment")?;
@@ -117,32 +117,31 @@ pub(crate) fn record_at(
     let needs_body = header.kind.has_control_body();
     Ok(ScannedRecord {
         header,
-        offset: at,
+        offset,
         body: needs_body.then(|| Bytes::copy_from_slice(body)),
     })
 }
 
-/// Searches after `bad`, the end of a scan, for records written since the file was last reused. A
-/// client cannot forge such a record in a body, since the salt of the checksum is secret.
-pub(crate) fn scan_trailing(file: &SegmentFile, buffer: &[u8], bad: u32) -> TrailingRecords {
+/// Searches after `scan_end` for records written since the file was last
+/// reused. A client cannot forge such a record in a body, since the salt of the checksum is secret.
+pub(crate) fn scan_trailing(file: &SegmentFile, buffer: &[u8], scan_end: u32) -> TrailingRecords {
     let mut trailing = TrailingRecords {
         proof: None,
-        end: bad,
+        end: scan_end,
     };
-    for at in (bad..file.size).step_by(ALIGN) {
-        let Some(header) = Header::decode(&buffer[at as usize..], file.salt, at) else {
+    for offset in (scan_end..file.size).step_by(ALIGN) {
+        let Some(header) = Header::decode(&buffer[offset as usize..], file.salt, offset) else {
             continue;
         };
-        if header.synced > bad && trailing.proof.is_none() {
+        if header.synced > scan_end && trailing.proof.is_none() {
             trailing.proof = Some(SyncProof {
-                offset: at,
+                offset,
                 synced: header.synced,
             });
         }
-        let end = u64::from(at) + header.record_bytes() as u64;
-        trailing.end = trailing
-            .end
-            .max(u32::try_from(end).unwrap_or(u32::MAX).min(file.size));
+        let end = u64::from(offset) + header.record_bytes() as u64;
+        let end_in_file = u32::try_from(end).unwrap_or(u32::MAX).min(file.size);
+        trailing.end = trailing.end.max(end_in_file);
     }
     trailing
 }

@@ -1,5 +1,5 @@
-//! Replays the sealed segments at startup: the newest from their records, and the others from their
-//! outlines.
+//! Replays the sealed (full) segments at startup: the newest from their records, and the others
+//! from their *outlines*, sidecar files that list a segment's records without the entries' bodies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,22 +30,25 @@ impl SealedSegments {
         replay: &mut Replay,
     ) -> Result<Self, LogError> {
         let (mut sealed, mut buffer) = (Self::default(), Vec::new());
-        let mut left: u64 = files.iter().map(|it| u64::from(it.size)).sum();
+        let mut remaining_bytes: u64 = files.iter().map(|it| u64::from(it.size)).sum();
         for file in files {
-            let is_old = read_bytes.is_some_and(|it| left > it);
-            let outlined = is_old.then(|| outline::read(&file)).flatten();
-            let is_outlined = outlined.is_some();
-            let scan = outlined.map_or_else(|| read(&file, &mut buffer), Ok)?;
+            let is_old = read_bytes.is_some_and(|it| remaining_bytes > it);
+            let outline_scan = if is_old { outline::read(&file) } else { None };
+            let is_outlined = outline_scan.is_some();
+            let scan = match outline_scan {
+                Some(scan) => scan,
+                None => scan_sealed(&file, &mut buffer)?,
+            };
             replay.segment(&file, &scan)?;
             if is_outlined {
                 sealed.unverified.insert(file.id, FIRST_RECORD);
             } else if let Some(bytes) = read_bytes {
-                let kept_bytes = if is_old { 0 } else { bytes };
-                sealed
-                    .outlines
-                    .push(Outline::from_scan(&scan).finish(&file), kept_bytes);
+                // An old segment's outline is written now. A newer one waits until it is old.
+                let pending_bytes = if is_old { 0 } else { bytes };
+                let outline = Outline::from_scan(&scan).finish(&file);
+                sealed.outlines.push(outline, pending_bytes);
             }
-            left -= u64::from(file.size);
+            remaining_bytes -= u64::from(file.size);
             let (file, end) = (Arc::new(file), scan.end);
             sealed.segments.insert(file.id, LiveSegment { file, end });
         }
@@ -54,7 +57,7 @@ impl SealedSegments {
 }
 
 /// Scans a sealed segment. A missing end record is damage.
-fn read(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, LogError> {
+fn scan_sealed(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, LogError> {
     let scan = scan(file, buffer)?;
     if !scan.ended {
         return Err(Damage::new(&file.path, scan.end.into(), scan.reason).into());

@@ -20,6 +20,7 @@ pub(crate) const FIRST_RECORD: u32 = 64;
 /// The last byte is the format version. It covers the file, all kinds of records, and all bodies
 /// except those of entries.
 const MAGIC: &[u8; 8] = b"millrlg1";
+/// The length of the header's fields, which its checksum follows.
 const SUMMED_BYTES: usize = 36;
 /// Bytes written at once when a file is filled with zeros.
 const ZERO_BYTES: usize = 128 << 10;
@@ -65,11 +66,7 @@ impl SegmentFile {
             .expect("a free segment lies in the log's folder");
         let path = dir.join(live_name(id));
         disk::rename(free, &path).map_err(IoFault::at("activate", free))?;
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(&path)
-            .map_err(IoFault::at("open", &path))?;
+        let file = open_read_write(&path)?;
         let nonce = random();
         let segment = Self {
             id,
@@ -88,21 +85,17 @@ impl SegmentFile {
     /// # Errors
     /// `Io`, or `Newer` if a newer broker wrote the segment.
     pub(crate) fn open(path: &Path, id: SegmentId) -> Result<Option<Self>, LogError> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(path)
-            .map_err(IoFault::at("open", path))?;
+        let file = open_read_write(path)?;
         let mut header = [0; FIRST_RECORD as usize];
         match file.read_exact_at(&mut header, 0) {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             other => other.map_err(IoFault::at("read", path))?,
         }
-        refuse_newer(path, &header)?;
-        if header[..8] != *MAGIC
-            || crc32c::crc32c(&header[..SUMMED_BYTES]) != u32_at(&header, SUMMED_BYTES)
-            || u64_at(&header, 8) != id.0
-        {
+        if crc32c::crc32c(&header[..SUMMED_BYTES]) != u32_at(&header, SUMMED_BYTES) {
+            return Ok(None);
+        }
+        format::refuse_newer(path, &header, MAGIC)?;
+        if header[..8] != *MAGIC || u64_at(&header, 8) != id.0 {
             return Ok(None);
         }
         let log = u64_at(&header, 16);
@@ -147,10 +140,8 @@ impl SegmentFile {
     pub(crate) fn read_at(&self, buffer: &mut [u8], offset: u32) -> Result<(), IoFault> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self
-                .file
-                .read_at(&mut buffer[filled..], u64::from(offset) + filled as u64)
-            {
+            let position = u64::from(offset) + filled as u64;
+            match self.file.read_at(&mut buffer[filled..], position) {
                 Ok(0) => {
                     buffer[filled..].fill(0);
                     break;
@@ -175,11 +166,7 @@ impl SegmentFile {
         while !slices.is_empty() {
             let batch = &slices[..slices.len().min(SLICES_MAX)];
             match disk::pwritev(&self.file, batch, offset) {
-                Ok(0) => {
-                    return Err(IoFault::at("write", &self.path)(io::Error::from(
-                        io::ErrorKind::WriteZero,
-                    )));
-                }
+                Ok(0) => return Err(IoFault::at("write", &self.path)(io::ErrorKind::WriteZero)),
                 Ok(n) => {
                     offset += n as u64;
                     IoSlice::advance_slices(&mut slices, n);
@@ -203,6 +190,11 @@ impl SegmentFile {
     }
 }
 
+fn open_read_write(path: &Path) -> Result<File, IoFault> {
+    let file = OpenOptions::new().read(true).write(true).open(path);
+    file.map_err(IoFault::at("open", path))
+}
+
 /// Creates a file of `size` zeros at `path`. The zeros are written explicitly, so that a later
 /// fdatasync need not update metadata, as it must for blocks that are only allocated.
 ///
@@ -213,13 +205,13 @@ pub(crate) fn create_zeroed(
     size: u32,
     should_stop: impl FnMut() -> bool,
 ) -> Result<(), IoFault> {
-    let made = fill_zeroed(path, size, should_stop);
-    if made.is_err() {
+    let result = fill_zeroed(path, size, should_stop);
+    if result.is_err() {
         // Free the space that was allocated so far. If the removal fails, the next startup removes
         // the file.
         let _ = disk::remove_file(path);
     }
-    made
+    result
 }
 
 fn fill_zeroed(
@@ -230,14 +222,14 @@ fn fill_zeroed(
     let file = File::create(path).map_err(IoFault::at("create", path))?;
     // Allocating detects a full disk before anything is written. Without `fallocate`, the writes
     // detect it.
-    let allocated = match disk::fallocate(&file, FallocateFlags::empty(), 0, u64::from(size)) {
+    let is_allocated = match disk::fallocate(&file, FallocateFlags::empty(), 0, u64::from(size)) {
         Ok(()) => true,
         Err(rustix::io::Errno::OPNOTSUPP) => false,
         Err(e) => return Err(IoFault::at("allocate", path)(e)),
     };
     let mut zeros = Zeros::new(&file, path);
     let mut at = 0;
-    while at < size as usize && !(allocated && should_stop()) {
+    while at < size as usize && !(is_allocated && should_stop()) {
         let len = ZERO_BYTES.min(size as usize - at);
         zeros
             .write(len, at as u64)
@@ -289,14 +281,6 @@ impl<'a> Zeros<'a> {
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), IoFault> {
     let sync = || File::open(dir)?.sync_all();
     sync().map_err(IoFault::at("sync", dir))
-}
-
-/// Reports an intact header of a later format as `Newer`, not as damage.
-fn refuse_newer(path: &Path, header: &[u8; FIRST_RECORD as usize]) -> Result<(), LogError> {
-    if crc32c::crc32c(&header[..SUMMED_BYTES]) != u32_at(header, SUMMED_BYTES) {
-        return Ok(());
-    }
-    format::refuse_newer(path, header, MAGIC)
 }
 
 /// Returns the file name of a live segment.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::log::signal::{Engine, Signal};
 use crate::log::state::State;
-use crate::log::{Callback, LogError, LogMetrics, LogOptions, Space};
+use crate::log::{Callback, LogError, LogMetrics, LogOptions, SegmentId, Space};
 
 /// The spare segments that payloads may not use once the disk is full. They are left for acks,
 /// receives and votes.
@@ -20,13 +20,22 @@ const BLOCKS_MAX: usize = 1_024;
 pub(crate) const POISONED: &str =
     "a panic under the log's lock is a bug, and nothing may be written after it";
 
+/// Identifies a block of an entry's body in the block cache.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct BlockKey {
+    pub(crate) segment: SegmentId,
+    pub(crate) record_offset: u32,
+    /// The block's offset in the body.
+    pub(crate) block_start: usize,
+}
+
 pub(crate) struct Shared {
     pub(crate) dir: PathBuf,
     pub(crate) options: LogOptions,
     pub(crate) metrics: Arc<LogMetrics>,
     state: Mutex<State>,
-    /// Verified blocks of entries, by segment, offset of the record, and offset in its body.
-    pub(crate) blocks: Cache<(u64, u32, usize), Bytes>,
+    /// Blocks of entries whose checksums were verified.
+    pub(crate) blocks: Cache<BlockKey, Bytes>,
     /// Wakes the writer when there is work.
     pub(crate) work: Signal,
     /// Wakes blocked appenders when the write queue has shrunk.
@@ -84,14 +93,18 @@ impl Shared {
 
     /// Publishes the free space. Must be called whenever segments are added or removed.
     pub(crate) fn publish_space(&self, state: &State, active_left: u32) {
-        let free = state.free.len() as u64;
-        let ready = state.ready_bytes() + u64::from(active_left);
-        self.free_bytes.store(ready, Relaxed);
+        let free_bytes = state.ready_bytes() + u64::from(active_left);
+        self.free_bytes.store(free_bytes, Relaxed);
         self.publish_full(state);
         self.metrics
             .segments_live
             .store(state.segments.len() as u64, Relaxed);
-        self.metrics.segments_free.store(free, Relaxed);
+        self.publish_spare_count(state);
+    }
+
+    pub(crate) fn publish_spare_count(&self, state: &State) {
+        let count = state.free.len() as u64;
+        self.metrics.segments_free.store(count, Relaxed);
     }
 
     /// Corrects the free bytes for a new or deleted spare, until the writer publishes them again.
@@ -102,11 +115,9 @@ impl Shared {
 
     /// Publishes whether the disk is full.
     pub(crate) fn publish_full(&self, state: &State) {
-        let is_low = state.free.len() <= RESERVE_SEGMENTS || self.missing_bytes(state) > 0;
-        self.full.store(
-            (state.allocation_failed && is_low) || state.write_blocked,
-            Relaxed,
-        );
+        let lacks_spares = state.free.len() <= RESERVE_SEGMENTS || self.missing_bytes(state) > 0;
+        let is_full = (state.allocation_failed && lacks_spares) || state.write_blocked;
+        self.full.store(is_full, Relaxed);
     }
 
     pub(crate) fn space(&self) -> Space {
@@ -126,11 +137,11 @@ impl Shared {
 
     /// Stops all further writes, and fails every waiting operation.
     pub(crate) fn fail(&self, error: &Arc<LogError>) {
-        let waiting = self.lock().fail(Arc::clone(error));
+        let callbacks = self.lock().fail(Arc::clone(error));
         for signal in [&self.work, &self.queue_drained, &self.spares] {
             signal.notify_all();
         }
-        call_all(waiting, &Err(Arc::clone(error)));
+        call_all(callbacks, &Err(Arc::clone(error)));
     }
 }
 

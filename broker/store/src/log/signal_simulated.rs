@@ -48,10 +48,12 @@ pub(crate) struct Engine {
     idle: Mutex<IdleWriter>,
 }
 
+/// The writer between two turns. A turn does all work that is pending at that moment.
 #[derive(Default)]
 pub(crate) struct IdleWriter {
     pub(crate) writer: Option<Box<dyn Worker>>,
     pub(crate) spare_number: u64,
+    /// The writer's final result, once the log has closed or failed.
     pub(crate) ended: Option<Result<(), Arc<LogError>>>,
 }
 

@@ -39,16 +39,15 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
             let needs_larger_segment = state.needs_larger_segment;
             drop(state);
             let should_stop = pace(shared);
-            let made = check_disk_space(shared, size, needs_larger_segment)
+            let allocation = check_disk_space(shared, size, needs_larger_segment)
                 .and_then(|()| create_spare(&shared.dir, number, size, should_stop));
             state = shared.lock();
-            match made {
+            match allocation {
                 Ok(spare) => {
                     state.free.push(spare);
                     shared.add_free_bytes(size.into());
                     number += 1;
-                    let free = state.free.len() as u64;
-                    shared.metrics.segments_free.store(free, Relaxed);
+                    shared.publish_spare_count(&state);
                     shared.publish_full(&state);
                     shared.work.notify_all();
                 }
@@ -66,18 +65,22 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
 /// Returns the callback that runs before each chunk of zeros. It either pauses, or returns true to
 /// skip the remaining chunks.
 fn pace(shared: &Shared) -> impl FnMut() -> bool {
-    let written = || shared.metrics.bytes_written.load(Relaxed);
-    let (before, began) = (written(), Instant::now());
-    let mut resumed = began;
+    let bytes_written = || shared.metrics.bytes_written.load(Relaxed);
+    let (bytes_at_start, started_at) = (bytes_written(), Instant::now());
+    let mut resumed_at = started_at;
     move || {
         let is_urgent = |state: &State| state.closing || shared.missing_bytes(state) > 0;
         let is_awaited = shared.writer_waits.load(Relaxed) || is_urgent(&shared.lock());
-        let pause = pacing::pause(written() - before, began.elapsed(), resumed.elapsed());
-        let Some(pause) = pause.filter(|_| !is_awaited) else {
-            return true;
-        };
-        std::thread::sleep(pause);
-        resumed = Instant::now();
+        let pause = pacing::pause(
+            bytes_written() - bytes_at_start,
+            started_at.elapsed(),
+            resumed_at.elapsed(),
+        );
+        match pause {
+            Some(pause) if !is_awaited => std::thread::sleep(pause),
+            _ => return true,
+        }
+        resumed_at = Instant::now();
         false
     }
 }
@@ -95,8 +98,8 @@ impl Shared {
     /// Returns whether another spare segment should be allocated.
     pub(crate) fn lacks_spare(&self, state: &State) -> bool {
         let size = self.spare_bytes(state);
-        let ready = state.free.iter().filter(|spare| spare.size == size);
-        ready.count() < self.spares_wanted(state) || self.missing_bytes(state) > 0
+        let matching_spares = state.free.iter().filter(|spare| spare.size == size);
+        matching_spares.count() < self.spares_wanted(state) || self.missing_bytes(state) > 0
     }
 
     /// Frees disk space before the writer retries a write that failed for lack of it. That happens
@@ -111,14 +114,10 @@ impl Shared {
         if let Some(Spare { path, .. }) = state.take_smallest(0) {
             state.allocation_failed = true;
             self.publish_full(&state);
-            let free = state.free.len() as u64;
-            self.metrics.segments_free.store(free, Relaxed);
+            self.publish_spare_count(&state);
             drop(state);
             tracing::warn!(%fault, "the disk is full; removing a spare log segment");
-            if let Err(error) = disk::remove_file(&path) {
-                tracing::warn!(path = %path.display(), %error, "cannot remove a spare segment");
-            }
-            self.spares.notify_all();
+            self.delete_spare(&path);
             return Ok(());
         }
         drop(state);
@@ -138,6 +137,7 @@ impl Shared {
         Ok(())
     }
 
+    /// Deletes the smallest spare, unless acks or a reservation may need it.
     pub(crate) fn release_spare(&self) {
         let mut state = self.lock();
         if state.free.len() <= RESERVE_SEGMENTS || !self.has_surplus(&state) {
@@ -147,10 +147,13 @@ impl Shared {
             return;
         };
         self.add_free_bytes(-i64::from(size));
-        let free = state.free.len() as u64;
-        self.metrics.segments_free.store(free, Relaxed);
+        self.publish_spare_count(&state);
         drop(state);
-        if let Err(error) = disk::remove_file(&path) {
+        self.delete_spare(&path);
+    }
+
+    fn delete_spare(&self, path: &Path) {
+        if let Err(error) = disk::remove_file(path) {
             tracing::warn!(path = %path.display(), %error, "cannot remove a spare segment");
         }
         self.spares.notify_all();
@@ -172,21 +175,20 @@ fn wait_until_needed<'a>(
     shared: &'a Shared,
     state: MutexGuard<'a, State>,
 ) -> MutexGuard<'a, State> {
-    let spares = shared.spares_wanted(&state);
-    if state.free.len() <= spares || !shared.has_surplus(&state) {
+    let target_count = shared.spares_wanted(&state);
+    if state.free.len() <= target_count || !shared.has_surplus(&state) {
         return shared.wait(&shared.spares, state);
     }
     let waited = shared.spares.wait_timeout(state, shared.options.idle_after);
     let (mut state, waited) = waited.expect(POISONED);
-    while waited.timed_out() && state.free.len() > spares && shared.has_surplus(&state) {
+    while waited.timed_out() && state.free.len() > target_count && shared.has_surplus(&state) {
         if let Some(Spare { path, .. }) = state.take_smallest(0)
             && let Err(error) = disk::remove_file(&path)
         {
             tracing::warn!(path = %path.display(), %error, "cannot remove an unused segment");
         }
     }
-    let free = state.free.len() as u64;
-    shared.metrics.segments_free.store(free, Relaxed);
+    shared.publish_spare_count(&state);
     state
 }
 
@@ -209,7 +211,8 @@ pub(crate) fn check_disk_space(
         disk::statvfs(&shared.dir).map_err(IoFault::at("check free space in", &shared.dir))?;
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     let has_spare = !shared.lock().free.is_empty();
-    if free >= reserve + u64::from(has_spare) * u64::from(size) {
+    let needed_bytes = reserve + if has_spare { u64::from(size) } else { 0 };
+    if free >= needed_bytes {
         return Ok(());
     }
     let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
@@ -217,10 +220,9 @@ pub(crate) fn check_disk_space(
 }
 
 fn is_at_limit(shared: &Shared, state: &State) -> bool {
-    shared
-        .options
-        .segments_max
-        .is_some_and(|max| state.segments.len() + state.free.len() + state.in_transition >= max)
+    let file_count = state.segments.len() + state.free.len() + state.in_transition;
+    let limit = shared.options.segments_max;
+    limit.is_some_and(|limit| file_count >= limit)
 }
 
 /// Reports the disk as full, and waits until the next retry or until a segment is recycled.

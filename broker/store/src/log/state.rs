@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use millrace_model::GroupId;
 
 use crate::log::group_state::GroupState;
-use crate::log::index::EntryLocation;
 use crate::log::op::{Action, Effect, Op};
 use crate::log::pinned::PinnedSegments;
 use crate::log::segment::{SegmentFile, Spare};
+use crate::log::tail::Tail;
 use crate::log::{Callback, LogEntry, LogError, LogId, LogMetrics, LogOptions, SegmentId};
 
 /// The most bytes of bodies that one sync covers. Beyond a few MiB, a larger batch only adds
@@ -25,6 +25,15 @@ pub(crate) struct LiveSegment {
     pub(crate) end: u32,
 }
 
+impl LiveSegment {
+    pub(crate) fn from_tail(tail: &Tail) -> Self {
+        Self {
+            file: Arc::clone(&tail.file),
+            end: tail.next,
+        }
+    }
+}
+
 /// The writer's next task.
 pub(crate) enum Work {
     /// Write the operations and sync once. If segments are `retired`, first write a checkpoint
@@ -34,7 +43,8 @@ pub(crate) enum Work {
         committed: Vec<(GroupId, Option<LogId>)>,
         retired: Vec<LiveSegment>,
     },
-    /// The queue is empty: write a seal record.
+    /// The queue is empty: write a seal record, which proves that the records before it were
+    /// synced.
     Seal {
         committed: Vec<(GroupId, Option<LogId>)>,
     },
@@ -51,7 +61,8 @@ pub(crate) struct State {
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
     /// The spare segments, either zeroed or recycled.
     pub(crate) free: Vec<Spare>,
-    /// The bytes of `free` that are set aside for each copy.
+    /// The bytes of `free` that are set aside for each copy of a moving topic or queue, by the
+    /// copy's id.
     pub(crate) reservations: BTreeMap<u64, u64>,
     /// Whether the log has outgrown the small first segments.
     pub(crate) uses_full_size: bool,
@@ -70,16 +81,17 @@ pub(crate) struct State {
     /// Whether an append is waiting for the queue to shrink. The writer signals only then, which
     /// saves a system call per batch.
     pub(crate) has_blocked_appends: bool,
+    /// The numbers of the last operation that was queued, and of the last that was synced.
     last_op: u64,
     synced_op: u64,
     /// The operation number and group of each cached append, in eviction order.
-    cached: VecDeque<(u64, GroupId)>,
+    cached_appends: VecDeque<(u64, GroupId)>,
     cache_bytes: usize,
-    /// Whether a segment can be recycled.
-    recycle: bool,
+    has_recyclable: bool,
     /// Whether nothing has been written since the last seal record.
     pub(crate) sealed: bool,
     pub(crate) closing: bool,
+    /// The failure that stopped all writes.
     pub(crate) poison: Option<Arc<LogError>>,
 }
 
@@ -110,9 +122,9 @@ impl State {
             has_blocked_appends: false,
             last_op: 0,
             synced_op: 0,
-            cached: VecDeque::new(),
+            cached_appends: VecDeque::new(),
             cache_bytes: 0,
-            recycle: false,
+            has_recyclable: false,
             sealed: false,
             closing: false,
             poison: None,
@@ -150,9 +162,9 @@ impl State {
     /// Removes the smallest spare segment of at least `bytes`. Among equals it takes the most
     /// recently added, so that freshly zeroed spares stay in reserve.
     pub(crate) fn take_smallest(&mut self, bytes: usize) -> Option<Spare> {
-        let last_first = self.free.iter().enumerate().rev();
-        let fitting = last_first.filter(|(_, spare)| spare.size as usize >= bytes);
-        let (at, _) = fitting.min_by_key(|(_, spare)| spare.size)?;
+        let newest_first = self.free.iter().enumerate().rev();
+        let large_enough = newest_first.filter(|(_, spare)| spare.size as usize >= bytes);
+        let (at, _) = large_enough.min_by_key(|(_, spare)| spare.size)?;
         Some(self.free.remove(at))
     }
 
@@ -187,7 +199,7 @@ impl State {
         for entry in entries {
             self.cache_bytes += state.cache.push(op, entry);
         }
-        self.cached.push_back((op, group));
+        self.cached_appends.push_back((op, group));
     }
 
     /// Accounts for cache bytes that a truncation or a purge freed.
@@ -197,7 +209,7 @@ impl State {
 
     /// Returns the writer's next task, if any, without waiting.
     pub(crate) fn next_work(&mut self) -> Option<Work> {
-        let retired = if self.recycle {
+        let retired = if self.has_recyclable {
             self.take_recyclable()
         } else {
             Vec::new()
@@ -234,6 +246,7 @@ impl State {
         bytes.sum::<usize>() + 16 * RECORD_BYTES
     }
 
+    /// Takes operations from the queue up to [`BATCH_BYTES_MAX`], but at least one.
     fn take_ops(&mut self) -> Vec<Op> {
         let mut bytes = 0;
         let mut ops = Vec::new();
@@ -249,21 +262,22 @@ impl State {
 
     /// Returns the committed positions that changed since the last call.
     pub(crate) fn take_committed(&mut self) -> Vec<(GroupId, Option<LogId>)> {
-        let changed = |(id, group): (&GroupId, &mut GroupState)| {
+        let take_if_changed = |(id, group): (&GroupId, &mut GroupState)| {
             std::mem::take(&mut group.committed_is_new).then_some((*id, group.committed))
         };
-        self.groups.iter_mut().filter_map(changed).collect()
+        self.groups.iter_mut().filter_map(take_if_changed).collect()
     }
 
     /// Returns whether a segment can be recycled, in which case the caller must wake the writer.
     pub(crate) fn check_recyclable(&mut self) -> bool {
-        self.recycle = self.recycle || self.segments.keys().any(|id| self.is_recyclable(*id));
-        self.recycle
+        self.has_recyclable =
+            self.has_recyclable || self.segments.keys().any(|id| self.is_recyclable(*id));
+        self.has_recyclable
     }
 
     fn is_recyclable(&self, segment: SegmentId) -> bool {
-        let active = self.segments.keys().next_back() == Some(&segment);
-        !active && !self.groups.values().any(|group| group.needs(segment))
+        let is_active = self.segments.keys().next_back() == Some(&segment);
+        !is_active && !self.groups.values().any(|group| group.needs(segment))
     }
 
     /// Returns how many groups still need `segment`.
@@ -285,14 +299,14 @@ impl State {
     /// Removes the segments that no group or reader needs. They may be overwritten once a
     /// checkpoint without them is synced.
     pub(crate) fn take_recyclable(&mut self) -> Vec<LiveSegment> {
-        self.recycle = false;
+        self.has_recyclable = false;
         // Readers get the file only under this lock, so a count of 1 proves that there is no
         // reader.
-        let idle = |live: &LiveSegment| Arc::strong_count(&live.file) == 1;
+        let has_no_reader = |live: &LiveSegment| Arc::strong_count(&live.file) == 1;
         let ids: Vec<_> = self
             .segments
             .iter()
-            .filter(|(id, live)| idle(live) && self.is_recyclable(**id))
+            .filter(|(id, live)| has_no_reader(live) && self.is_recyclable(**id))
             .map(|(id, _)| *id)
             .collect();
         for group in self.groups.values_mut() {
@@ -327,7 +341,11 @@ impl State {
 
     fn apply_one(&mut self, effect: Effect, callbacks: &mut Vec<Callback>, metrics: &LogMetrics) {
         match effect {
-            Effect::Entry(group, location) => self.apply_entry(group, location),
+            Effect::Entry(group, location) => {
+                let group = self.groups.entry(group).or_default();
+                group.index.push(location);
+                group.retention.hold(location.segment, location.id.index);
+            }
             Effect::Truncate(group, last) => {
                 let group = self.groups.entry(group).or_default();
                 group.index.truncate_after(last.map(|last| last.index));
@@ -362,17 +380,12 @@ impl State {
         }
     }
 
-    fn apply_entry(&mut self, group: GroupId, location: EntryLocation) {
-        let group = self.groups.entry(group).or_default();
-        group.index.push(location);
-        group.retention.hold(location.segment, location.id.index);
-    }
-
     /// Evicts the oldest synced entries until the cache fits its budget.
     fn evict(&mut self, budget: usize) {
         while self.cache_bytes > budget {
             let synced_op = self.synced_op;
-            let Some((op, group)) = self.cached.pop_front_if(|(op, _)| *op <= synced_op) else {
+            let Some((op, group)) = self.cached_appends.pop_front_if(|(op, _)| *op <= synced_op)
+            else {
                 return;
             };
             if let Some(group) = self.groups.get_mut(&group) {
@@ -385,9 +398,9 @@ impl State {
     pub(crate) fn fail(&mut self, error: Arc<LogError>) -> Vec<Callback> {
         self.poison.get_or_insert(error);
         self.queue_bytes = 0;
-        let mut failed: Vec<_> = self.queue.drain(..).filter_map(|op| op.done).collect();
-        failed.extend(self.take_waiters());
-        failed
+        let mut callbacks: Vec<_> = self.queue.drain(..).filter_map(|op| op.done).collect();
+        callbacks.extend(self.take_waiters());
+        callbacks
     }
 
     /// Removes and returns the callbacks that wait for an index to become durable.

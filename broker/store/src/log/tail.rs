@@ -1,4 +1,5 @@
-//! The active segment at the end of the log. It frames records, and writes them in batches.
+//! The active segment at the end of the log. It *frames* records, which assigns their offsets and
+//! encodes their headers, and then writes them in batches.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -160,7 +161,7 @@ impl Tail {
 
     /// Makes the written records durable.
     pub(crate) fn sync(&mut self) -> Result<(), IoFault> {
-        assert!(self.is_written(), "what is not written cannot be synced");
+        assert!(self.is_written(), "records are written before a sync");
         self.file.sync()?;
         self.synced = self.next;
         Ok(())

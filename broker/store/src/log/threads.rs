@@ -21,7 +21,7 @@ impl Threads {
         spare_number: u64,
     ) -> Result<Self, LogError> {
         let writer = Writer::new(Arc::clone(shared), cursor);
-        let allocator = Arc::clone(shared);
+        let allocator_shared = Arc::clone(shared);
         let guard = FailOnPanic(Arc::clone(shared));
         let writer = spawn("log-writer", shared, move || {
             let _guard = guard;
@@ -29,17 +29,17 @@ impl Threads {
             writer.run()
         })?;
         let allocator = spawn("log-spares", shared, move || {
-            spares::run(&allocator, spare_number);
+            spares::run(&allocator_shared, spare_number);
         })?;
         Ok(Self { writer, allocator })
     }
 
     /// Waits for both threads after `closing` was set. Returns the writer's result.
     pub(crate) fn join(self, _: &Shared) -> Result<(), Arc<LogError>> {
-        let written = self.writer.join();
+        let writer_result = self.writer.join();
         // The allocator has no result, and a panic in it has already been printed.
         let _ = self.allocator.join();
-        written.unwrap_or_else(|_| Err(Arc::new(LogError::WriterPanicked)))
+        writer_result.unwrap_or_else(|_| Err(Arc::new(LogError::WriterPanicked)))
     }
 }
 

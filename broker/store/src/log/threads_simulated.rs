@@ -109,6 +109,7 @@ impl Shared {
         if has_space(&state, writer) {
             return state.next_work();
         }
+        // Offer only the first operation, and put the others back afterwards.
         let first = state.queue.len().min(1);
         let later = state.queue.split_off(first);
         let work = has_space(&state, writer).then(|| state.next_work());
@@ -160,6 +161,7 @@ fn has_space(state: &State, writer: &dyn Worker) -> bool {
     let sizes = state.free.iter().map(|spare| spare.size as usize);
     // A record is never split, so up to half of each further segment can stay unused.
     let in_all = sizes.clone().sum::<usize>() / 2;
+    // The operations also fit if the largest spare alone can hold them.
     let in_one = sizes.max().unwrap_or(0).saturating_sub(OVERHEAD_BYTES);
     !state.allocation_failed || state.closing || bytes <= in_all.max(in_one) || writer.fits(bytes)
 }

@@ -24,23 +24,30 @@ impl Log {
             let Some((&id, &from)) = state.unverified.last_key_value() else {
                 return Ok(None);
             };
-            match state.segments.get(&id) {
-                Some(live) => break (Arc::clone(&live.file), from),
-                None => drop(state.unverified.remove(&id)),
+            if let Some(segment) = state.segments.get(&id) {
+                break (Arc::clone(&segment.file), from);
             }
+            // The segment has been recycled.
+            state.unverified.remove(&id);
         };
-        let verified = verify(&file, from);
-        match &verified {
-            Ok(progress) if progress.is_complete => drop(shared.lock().unverified.remove(&file.id)),
-            Ok(progress) => drop(shared.lock().unverified.insert(file.id, progress.end)),
-            // Without its outline, the segment is read at the next startup, which reports the same
-            // damage.
+        let result = verify(&file, from);
+        match &result {
+            Ok(progress) => {
+                let mut state = shared.lock();
+                if progress.is_complete {
+                    state.unverified.remove(&file.id);
+                } else {
+                    state.unverified.insert(file.id, progress.end);
+                }
+            }
+            // Without its outline (a saved list of its records), the segment is read in full at the
+            // next startup, which reports the same damage.
             Err(_) => outline::remove(&file.path),
         }
         // Holding the file kept the segment from being recycled.
         drop(file);
         shared.check_recyclable();
-        verified.map(|progress| Some(progress.end - from))
+        result.map(|progress| Some(progress.end - from))
     }
 }
 
@@ -54,33 +61,27 @@ struct Progress {
 
 /// Verifies the record at `from`, and all following records within one step.
 fn verify(file: &SegmentFile, from: u32) -> Result<Progress, LogError> {
-    let left = file.size.saturating_sub(from) as usize;
-    let mut buffer = vec![0; STEP_BYTES.min(left)];
+    let remaining_bytes = file.size.saturating_sub(from) as usize;
+    let mut buffer = vec![0; STEP_BYTES.min(remaining_bytes)];
     file.read_at(&mut buffer, from)?;
-    let length =
-        |bytes: &[u8], at| Header::decode(bytes, file.salt, at).map(|it| it.record_bytes());
-    if let Some(large) = length(&buffer, from).filter(|it| *it > buffer.len()) {
-        buffer.resize(large.min(left), 0);
+    let header = Header::decode(&buffer, file.salt, from);
+    if let Some(header) = header
+        && header.record_bytes() > buffer.len()
+    {
+        buffer.resize(header.record_bytes().min(remaining_bytes), 0);
         file.read_at(&mut buffer, from)?;
     }
-    let mut at = from;
-    loop {
-        match record_at(file, &buffer[(at - from) as usize..], at) {
-            Ok(record) if record.header.kind == Kind::End => {
-                return Ok(Progress {
-                    end: record.end(),
-                    is_complete: true,
-                });
+    let (mut end, mut is_complete) = (from, false);
+    while !is_complete {
+        match record_at(file, &buffer[(end - from) as usize..], end) {
+            Ok(record) => {
+                end = record.end();
+                is_complete = record.header.kind == Kind::End;
             }
-            Ok(record) => at = record.end(),
             // The buffer may end within the record. The next step begins with it.
-            Err(_) if at > from => {
-                return Ok(Progress {
-                    end: at,
-                    is_complete: false,
-                });
-            }
-            Err(reason) => return Err(Damage::new(&file.path, at.into(), reason).into()),
+            Err(_) if end > from => break,
+            Err(reason) => return Err(Damage::new(&file.path, end.into(), reason).into()),
         }
     }
+    Ok(Progress { end, is_complete })
 }

@@ -21,7 +21,10 @@ use crate::log::{LogError, LogId, SegmentId};
 /// The last byte is the format version.
 const MAGIC: &[u8; 8] = b"millrwm1";
 const SLOT_BYTES: usize = 16 << 10;
+/// The start of a slot: magic number, write count, log id, segment, offset and number of groups.
 const HEAD_BYTES: usize = 44;
+/// A group in a slot: its id, and the term and index of its last entry. A checksum follows the
+/// groups.
 const GROUP_BYTES: usize = 20;
 /// Further groups are not listed. The recorded position still covers them.
 const GROUPS_MAX: usize = (SLOT_BYTES - HEAD_BYTES - 4) / GROUP_BYTES;
@@ -57,7 +60,7 @@ impl Mark {
 pub(crate) struct Watermark {
     file: File,
     path: PathBuf,
-    writes: u64,
+    write_count: u64,
 }
 
 impl Watermark {
@@ -72,27 +75,35 @@ impl Watermark {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(IoFault::at("open", &path)(e).into()),
         };
-        let mut best: Option<(u64, Mark)> = None;
-        let mut newer = Ok(());
+        let mut newest_slot: Option<(u64, Mark)> = None;
+        let mut version_check = Ok(());
         for slot in 0..2 {
             let mut bytes = vec![0; SLOT_BYTES];
             match file.read_exact_at(&mut bytes, slot * SLOT_BYTES as u64) {
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => continue,
                 other => other.map_err(IoFault::at("read", &path))?,
             }
-            if let Some((writes, mark)) = decode(&bytes)
-                && best.as_ref().is_none_or(|(newest, _)| writes > *newest)
+            if let Some((write_count, mark)) = decode(&bytes)
+                && newest_slot
+                    .as_ref()
+                    .is_none_or(|(newest, _)| write_count > *newest)
             {
-                best = Some((writes, mark));
+                newest_slot = Some((write_count, mark));
             }
-            newer = newer.and(format::refuse_newer(&path, &bytes, MAGIC));
+            version_check = version_check.and(format::refuse_newer(&path, &bytes, MAGIC));
         }
-        if best.is_none() {
-            newer?;
+        // Only if neither slot is readable: report a newer format instead of damage.
+        if newest_slot.is_none() {
+            version_check?;
         }
-        let (writes, mark) =
-            best.ok_or_else(|| Damage::new(&path, 0, "neither copy of the watermark can be read"))?;
-        Ok(Some((Self { file, path, writes }, mark)))
+        let (write_count, mark) = newest_slot
+            .ok_or_else(|| Damage::new(&path, 0, "neither copy of the watermark can be read"))?;
+        let watermark = Self {
+            file,
+            path,
+            write_count,
+        };
+        Ok(Some((watermark, mark)))
     }
 
     /// Creates the watermark of a new log. The caller must sync the directory.
@@ -105,7 +116,7 @@ impl Watermark {
         let mut watermark = Self {
             file,
             path: temporary.clone(),
-            writes: 0,
+            write_count: 0,
         };
         watermark.set(mark)?;
         disk::rename(&temporary, &path).map_err(IoFault::at("rename", &temporary))?;
@@ -115,11 +126,11 @@ impl Watermark {
 
     /// Writes and syncs `mark`.
     pub(crate) fn set(&mut self, mark: &Mark) -> Result<(), IoFault> {
-        self.writes += 1;
-        let slot = self.writes % 2 * SLOT_BYTES as u64;
-        let bytes = encode(mark, self.writes);
+        self.write_count += 1;
+        let slot_offset = (self.write_count % 2) * SLOT_BYTES as u64;
+        let bytes = encode(mark, self.write_count);
         self.file
-            .write_all_at(&bytes, slot)
+            .write_all_at(&bytes, slot_offset)
             .map_err(IoFault::at("write", &self.path))?;
         self.file
             .sync_data()
@@ -127,17 +138,17 @@ impl Watermark {
     }
 }
 
-fn encode(mark: &Mark, writes: u64) -> Vec<u8> {
-    let named = mark.groups.len().min(GROUPS_MAX);
-    let mut bytes = Vec::with_capacity(HEAD_BYTES + named * GROUP_BYTES + 4);
+fn encode(mark: &Mark, write_count: u64) -> Vec<u8> {
+    let group_count = mark.groups.len().min(GROUPS_MAX);
+    let mut bytes = Vec::with_capacity(HEAD_BYTES + group_count * GROUP_BYTES + 4);
     bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&writes.to_le_bytes());
+    bytes.extend_from_slice(&write_count.to_le_bytes());
     bytes.extend_from_slice(&mark.log.to_le_bytes());
     bytes.extend_from_slice(&mark.segment.0.to_le_bytes());
     bytes.extend_from_slice(&u64::from(mark.offset).to_le_bytes());
-    let count = u32::try_from(named).expect("bounded by the size of a slot");
+    let count = u32::try_from(group_count).expect("bounded by the size of a slot");
     bytes.extend_from_slice(&count.to_le_bytes());
-    for (group, last) in &mark.groups[..named] {
+    for (group, last) in &mark.groups[..group_count] {
         // An index of u64::MAX stands for "no entry": Raft never reaches it.
         let last = last.unwrap_or(LogId::new(0, u64::MAX));
         bytes.extend_from_slice(&group.0.to_le_bytes());
@@ -154,29 +165,22 @@ fn decode(slot: &[u8]) -> Option<(u64, Mark)> {
     if slot[..8] != *MAGIC {
         return None;
     }
-    let named = u32_at(slot, 40) as usize;
-    let end = HEAD_BYTES + named.min(GROUPS_MAX) * GROUP_BYTES;
-    if named > GROUPS_MAX || crc32c::crc32c(&slot[..end]) != u32_at(slot, end) {
+    let group_count = u32_at(slot, 40) as usize;
+    let end = HEAD_BYTES + group_count.min(GROUPS_MAX) * GROUP_BYTES;
+    if group_count > GROUPS_MAX || crc32c::crc32c(&slot[..end]) != u32_at(slot, end) {
         return None;
     }
-    let groups = slot[HEAD_BYTES..end]
-        .chunks_exact(GROUP_BYTES)
-        .map(|group| {
-            let last = LogId::new(u64_at(group, 4), u64_at(group, 12));
-            (
-                GroupId(u32_at(group, 0)),
-                (last.index != u64::MAX).then_some(last),
-            )
-        });
-    let offset = u32::try_from(u64_at(slot, 32)).ok()?;
-    let (log, segment) = (u64_at(slot, 16), SegmentId(u64_at(slot, 24)));
-    Some((
-        u64_at(slot, 8),
-        Mark {
-            log,
-            segment,
-            offset,
-            groups: groups.collect(),
-        },
-    ))
+    let decode_group = |bytes: &[u8]| {
+        let last = LogId::new(u64_at(bytes, 4), u64_at(bytes, 12));
+        let has_entry = last.index != u64::MAX;
+        (GroupId(u32_at(bytes, 0)), has_entry.then_some(last))
+    };
+    let groups = slot[HEAD_BYTES..end].chunks_exact(GROUP_BYTES);
+    let mark = Mark {
+        log: u64_at(slot, 16),
+        segment: SegmentId(u64_at(slot, 24)),
+        offset: u32::try_from(u64_at(slot, 32)).ok()?,
+        groups: groups.map(decode_group).collect(),
+    };
+    Some((u64_at(slot, 8), mark))
 }

@@ -1,5 +1,8 @@
 //! The log's writer thread: takes all waiting operations, writes them, syncs once, and runs their
 //! callbacks.
+//!
+//! *Framing* a record encodes it in memory for the next write. A *checkpoint* record holds the
+//! state of all groups. The *watermark* file records how far the log was synced.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,8 +34,8 @@ const HEADROOM_BYTES: usize = 1024;
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     cursor: WriteCursor,
-    /// Operations taken from the queue and not yet framed.
-    unplanned: VecDeque<Op>,
+    /// The rest of the current batch.
+    unframed_ops: VecDeque<Op>,
     /// The changes to apply once the framed records are synced.
     effects: Vec<Effect>,
 }
@@ -42,7 +45,7 @@ impl Writer {
         Self {
             shared,
             cursor,
-            unplanned: VecDeque::new(),
+            unframed_ops: VecDeque::new(),
             effects: Vec::new(),
         }
     }
@@ -66,10 +69,10 @@ impl Writer {
 
     /// Does `work`. Returns the writer's final result if the log has closed or failed.
     pub(crate) fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>> {
-        let closes = matches!(work, Work::Close);
+        let is_closing = matches!(work, Work::Close);
         let is_timed = !self.shared.options.reports_ideal_disk;
         self.shared.metrics.set_writing(is_timed);
-        let done = match work {
+        let result = match work {
             Work::Batch {
                 ops,
                 committed,
@@ -79,8 +82,8 @@ impl Writer {
             Work::Close => self.close(),
         };
         self.shared.metrics.set_writing(false);
-        match done {
-            Ok(()) => closes.then_some(Ok(())),
+        match result {
+            Ok(()) => is_closing.then_some(Ok(())),
             Err(error) => Some(Err(self.fail(error))),
         }
     }
@@ -105,16 +108,16 @@ impl Writer {
         committed: Vec<(GroupId, Option<LogId>)>,
         retired: &[LiveSegment],
     ) -> Result<(), LogError> {
-        self.unplanned = ops.into();
+        self.unframed_ops = ops.into();
         if !retired.is_empty() {
             self.recycle(retired)?;
         }
         for (group, committed) in committed {
-            self.put(Header::bare(Kind::Committed, group, committed), None)?;
+            self.frame(Header::bare(Kind::Committed, group, committed), None)?;
             self.group_checkpoint(group).committed = committed;
         }
-        while let Some(op) = self.unplanned.pop_front() {
-            self.plan(op)?;
+        while let Some(op) = self.unframed_ops.pop_front() {
+            self.frame_op(op)?;
         }
         self.flush()
     }
@@ -125,7 +128,7 @@ impl Writer {
 
     /// Frames the records of `op`. The checkpoint is updated after each record, never before: the
     /// record may need a new segment, whose initial checkpoint must not include it yet.
-    fn plan(&mut self, op: Op) -> Result<(), LogError> {
+    fn frame_op(&mut self, op: Op) -> Result<(), LogError> {
         let Op {
             number,
             group,
@@ -133,7 +136,7 @@ impl Writer {
             bytes,
             done,
         } = op;
-        let planned = self.plan_action(group, action);
+        let result = self.frame_action(group, action);
         // Pushed even after an error, so that `fail` finds the callback.
         self.effects.push(Effect::Finish {
             number,
@@ -141,35 +144,35 @@ impl Writer {
             bytes,
             done,
         });
-        planned
+        result
     }
 
-    fn plan_action(&mut self, group: GroupId, action: Action) -> Result<(), LogError> {
+    fn frame_action(&mut self, group: GroupId, action: Action) -> Result<(), LogError> {
         match action {
             Action::Append(entries) => {
                 for entry in entries {
-                    self.plan_entry(group, entry)?;
+                    self.frame_entry(group, entry)?;
                 }
             }
             Action::Vote(body) => {
                 let vote = body.bytes.clone();
                 let header = Header::bare(Kind::Vote, group, None).with_body(&body);
-                self.put(header, Some(body))?;
+                self.frame(header, Some(body))?;
                 self.group_checkpoint(group).vote = Some(vote);
             }
             Action::Truncate(last) => {
-                self.put(Header::bare(Kind::Truncate, group, last), None)?;
+                self.frame(Header::bare(Kind::Truncate, group, last), None)?;
                 let segment = self.cursor.tail.file.id;
                 self.group_checkpoint(group).truncate(last, segment);
                 self.effects.push(Effect::Truncate(group, last));
             }
             Action::Purge(upto) => {
-                self.put(Header::bare(Kind::Purge, group, Some(upto)), None)?;
+                self.frame(Header::bare(Kind::Purge, group, Some(upto)), None)?;
                 self.group_checkpoint(group).purge(upto);
                 self.effects.push(Effect::Purge(group, upto));
             }
             Action::Reset => {
-                self.put(Header::bare(Kind::Reset, group, None), None)?;
+                self.frame(Header::bare(Kind::Reset, group, None), None)?;
                 let segment = self.cursor.tail.file.id;
                 self.group_checkpoint(group).reset(segment);
                 self.effects.push(Effect::Reset(group));
@@ -178,14 +181,14 @@ impl Writer {
         Ok(())
     }
 
-    fn plan_entry(&mut self, group: GroupId, entry: EntryRecord) -> Result<(), LogError> {
+    fn frame_entry(&mut self, group: GroupId, entry: EntryRecord) -> Result<(), LogError> {
         let EntryRecord { id, tag, body } = entry;
         let header = Header {
             tag,
             ..Header::bare(Kind::Entry, group, Some(id))
         }
         .with_body(&body);
-        let offset = self.put(header, Some(body))?;
+        let offset = self.frame(header, Some(body))?;
         self.group_checkpoint(group).last = Some(id);
         let slot = Slot {
             offset,
@@ -198,7 +201,7 @@ impl Writer {
     }
 
     /// Frames a record, starting a new segment if necessary. Returns the record's offset.
-    fn put(&mut self, header: Header, body: Option<Body>) -> Result<u32, LogError> {
+    fn frame(&mut self, header: Header, body: Option<Body>) -> Result<u32, LogError> {
         let bytes = header.record_bytes() + self.headroom();
         if !self.cursor.tail.fits(bytes) {
             self.rotate(bytes)?;
@@ -251,12 +254,12 @@ impl Writer {
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         self.cursor.tail.sync()?;
-        let took = self.shared.options.reported_sync(began.elapsed());
-        self.shared.metrics.syncs.observe(took);
+        let duration = self.shared.options.reported_sync(started_at.elapsed());
+        self.shared.metrics.syncs.observe(duration);
         if let Some(observe) = &self.shared.options.on_sync {
-            observe(took);
+            observe(duration);
         }
         Ok(())
     }
@@ -279,6 +282,7 @@ impl Writer {
         Ok(self.cursor.watermark.set(&mark)?)
     }
 
+    /// Applies the effects of the synced records to the shared state, and runs their callbacks.
     fn complete(&mut self) {
         let effects = std::mem::take(&mut self.effects);
         let mut state = self.shared.lock();
@@ -331,7 +335,7 @@ impl Writer {
     /// a segment is available.
     fn rotate(&mut self, bytes: usize) -> Result<(), LogError> {
         self.flush()?;
-        let free = self.obtain_free(bytes)?;
+        let free = self.wait_for_spare(bytes)?;
         self.cursor.tail.end()?;
         if let Some(bytes) = self.shared.options.sealed_bytes_read(free.size) {
             let outline = std::mem::take(&mut self.cursor.tail.outline);
@@ -342,13 +346,16 @@ impl Writer {
         self.begin(&free)
     }
 
-    fn obtain_free(&mut self, bytes: usize) -> Result<Spare, LogError> {
+    /// Returns a spare segment with space for `bytes` of records. While there is none, recycles
+    /// segments or waits for the allocator.
+    fn wait_for_spare(&mut self, bytes: usize) -> Result<Spare, LogError> {
         // The new segment begins with a checkpoint, which the headroom covers.
-        let needed = (bytes + self.headroom()).min(self.shared.options.segment_bytes as usize);
+        let needed_bytes =
+            (bytes + self.headroom()).min(self.shared.options.segment_bytes as usize);
         loop {
             let mut state = self.shared.lock();
             let retired = loop {
-                if let Some(spare) = state.take_free(needed) {
+                if let Some(spare) = state.take_free(needed_bytes) {
                     self.shared.writer_waits.store(false, Relaxed);
                     self.shared.spares.notify_all();
                     return Ok(spare);
@@ -362,7 +369,7 @@ impl Writer {
                 if state.closing {
                     return Err(LogError::Closed);
                 }
-                state.needs_larger_segment = needed > self.cursor.tail.file.size as usize;
+                state.needs_larger_segment = needed_bytes > self.cursor.tail.file.size as usize;
                 state.uses_full_size = true;
                 self.shared.writer_waits.store(true, Relaxed);
                 self.shared.spares.notify_all();
@@ -373,18 +380,16 @@ impl Writer {
         }
     }
 
+    /// Starts the next segment in the file `free`.
     fn begin(&mut self, free: &Spare) -> Result<(), LogError> {
-        let id = SegmentId(self.cursor.next_id);
-        self.cursor.next_id += 1;
+        let id = SegmentId(self.cursor.next_segment_id);
+        self.cursor.next_segment_id += 1;
         let mut live = std::mem::take(&mut self.cursor.checkpoint.live);
         live.insert(id);
         self.cursor.checkpoint.set_live(live);
-        self.cursor.tail = Tail::begin(free, id, self.cursor.log, &self.cursor.checkpoint)?;
+        self.cursor.tail = Tail::begin(free, id, self.cursor.log_id, &self.cursor.checkpoint)?;
         sync_dir(&self.shared.dir)?;
-        let live = LiveSegment {
-            file: Arc::clone(&self.cursor.tail.file),
-            end: self.cursor.tail.next,
-        };
+        let live = LiveSegment::from_tail(&self.cursor.tail);
         let mut state = self.shared.lock();
         state.begin_segment(live);
         self.shared.publish_space(&state, self.cursor.tail.left());
@@ -410,21 +415,20 @@ impl Writer {
         Ok(())
     }
 
+    /// Keeps the file of a recycled segment as a spare, or deletes it.
     fn release_file(&self, live: &LiveSegment) -> Result<(), LogError> {
         let path = &live.file.path;
         outline::remove(path);
         let is_copy_on_write = disk::is_copy_on_write(path);
         let mut state = self.shared.lock();
         let size = live.file.size;
-        let wanted = state.free.len() < self.shared.options.free_segments_max
+        let needs_spare = state.free.len() < self.shared.options.free_segments_max
             || self.shared.missing_bytes(&state) > 0;
         // A new spare is overwritten in place, so it replaces this file while there is space.
         let is_replaced = is_copy_on_write && !state.allocation_failed;
-        if wanted && !is_replaced && size == self.shared.spare_bytes(&state) {
-            let free = self
-                .shared
-                .dir
-                .join(format!("{}.free", live_name(live.file.id)));
+        if needs_spare && !is_replaced && size == self.shared.spare_bytes(&state) {
+            let name = format!("{}.free", live_name(live.file.id));
+            let free = self.shared.dir.join(name);
             disk::rename(path, &free).map_err(IoFault::at("recycle", path))?;
             state.free.push(Spare { path: free, size });
         } else {
@@ -446,17 +450,13 @@ impl Writer {
             .lock()
             .poison
             .get_or_insert_with(|| Arc::clone(&error));
-        let planned =
-            std::mem::take(&mut self.effects)
-                .into_iter()
-                .filter_map(|effect| match effect {
-                    Effect::Finish { done, .. } => done,
-                    _ => None,
-                });
-        let taken = std::mem::take(&mut self.unplanned)
-            .into_iter()
-            .filter_map(|op| op.done);
-        let callbacks = planned.chain(taken).collect();
+        let mut callbacks = Vec::new();
+        for effect in std::mem::take(&mut self.effects) {
+            if let Effect::Finish { done, .. } = effect {
+                callbacks.extend(done);
+            }
+        }
+        callbacks.extend(self.unframed_ops.drain(..).filter_map(|op| op.done));
         call_all(callbacks, &Err(Arc::clone(&error)));
         self.shared.fail(&error);
         error

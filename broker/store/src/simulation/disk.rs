@@ -10,6 +10,7 @@ use super::{node_of, world};
 #[derive(Debug)]
 pub struct File {
     node: u64,
+    /// The disk's number of crashes when the file was opened. A later crash invalidates the handle.
     epoch: u64,
     /// The file's number, or `None` for a directory.
     file: Option<u64>,
@@ -113,6 +114,7 @@ impl File {
         Ok(read_content(file.ok_or_else(missing)?))
     }
 
+    /// Modifies the file, which counts as one change towards a scheduled crash.
     fn change(&self, change: impl FnOnce(&mut Content)) -> io::Result<()> {
         let mut world = world();
         let image = &mut world.alive(self.node, self.epoch)?.image;
@@ -151,6 +153,7 @@ impl File {
     /// takes effect.
     pub fn sync_all(&self) -> io::Result<()> {
         let mut world = world();
+        // Whether the sync takes effect only after the point at which a scheduled crash strikes.
         let late = world.random() % 2 == 0;
         world.alive(self.node, self.epoch)?;
         if late {

@@ -17,6 +17,7 @@ enum NameChange {
     Move(PathBuf, PathBuf, u64),
 }
 
+/// The file system of one disk. `names` maps each path to a file's number, like an inode.
 #[derive(Default)]
 pub(crate) struct Image {
     pub(crate) names: BTreeMap<PathBuf, u64>,
@@ -78,6 +79,7 @@ impl Content {
         self.now.clone_from(&self.synced);
     }
 
+    /// Keeps a random subset of the sectors that were written since the last sync.
     fn tear(&mut self, random: &mut impl FnMut() -> u64) {
         for (at, bytes) in self.unsynced.drain(..) {
             let mut from = 0;
@@ -139,6 +141,7 @@ impl Image {
         self.keep_names(all);
     }
 
+    /// Makes the first `count` directory changes durable, and discards the others.
     fn keep_names(&mut self, count: usize) {
         for change in self.name_changes.drain(..).take(count) {
             match change {

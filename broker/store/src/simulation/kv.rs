@@ -17,6 +17,7 @@ use super::{Loss, node_of, world};
 pub(crate) use options::*;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+/// The rows of each keyspace, by the keyspace's name.
 type Image = BTreeMap<String, Arc<Rows>>;
 type Pair = (Vec<u8>, Value);
 

@@ -36,7 +36,7 @@ pub(crate) struct World {
     /// Milliseconds since the start of the simulation, set by the harness.
     now_ms: u64,
     disks: BTreeMap<u64, Disk>,
-    /// Which node each runtime runs.
+    /// The node that each tokio runtime simulates.
     nodes: Vec<(tokio::runtime::Id, u64)>,
     /// The term and body checksum of the first entry applied at each group and index.
     applied: BTreeMap<(u32, u64), (u64, u32)>,
@@ -311,11 +311,12 @@ pub(crate) fn powered_off() -> io::Error {
     io::Error::other("the machine is off")
 }
 
-/// A planted violation: a replica that returns to a node elects itself before its fence.
+/// Enables a deliberate bug that the simulation must detect: a replica that returns to a node
+/// elects itself before it is fenced off from its earlier membership.
 pub static IGNORES_FENCES: AtomicBool = AtomicBool::new(false);
 
-/// A planted violation: disks that have run out refuse the parts of a move that has begun.
+/// Enables a deliberate bug: a full disk refuses the remaining data of a move between groups.
 pub static STALLS_MOVES: AtomicBool = AtomicBool::new(false);
 
-/// A planted violation: nodes delete a retiring group before it is empty.
+/// Enables a deliberate bug: nodes delete a retiring group before it is empty.
 pub static DISSOLVES_EARLY: AtomicBool = AtomicBool::new(false);

@@ -29,6 +29,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) kind: Kind,
+    /// A random number that all chunks of one transfer share.
     pub(crate) stream: u64,
     pub(crate) sequence: u32,
 }
@@ -76,16 +77,12 @@ impl Header {
     /// Verifies an untrusted chunk, and splits it into header and payload.
     pub(crate) fn decode(chunk: &Bytes) -> Result<(Self, Bytes), Fault> {
         if chunk.len() > CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX {
-            return Err(invalid(format!(
-                "a chunk of {} bytes is too long",
-                chunk.len()
-            )));
+            let reason = format!("a chunk of {} bytes is too long", chunk.len());
+            return Err(invalid(reason));
         }
         let Some(header) = chunk.first_chunk::<CHUNK_HEADER_BYTES>() else {
-            return Err(invalid(format!(
-                "a chunk of {} bytes is truncated",
-                chunk.len()
-            )));
+            let reason = format!("a chunk of {} bytes is truncated", chunk.len());
+            return Err(invalid(reason));
         };
         let Some(mut fields) = header.strip_prefix(MAGIC) else {
             return Err(invalid("not a snapshot chunk"));

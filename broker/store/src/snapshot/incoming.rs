@@ -17,13 +17,14 @@ pub const RUN_BYTES: usize = 16 << 20;
 /// After an error, the transfer must start again.
 pub struct Incoming {
     reader: Reader,
-    run: Run,
+    buffer: StagingBuffer,
     fault: Option<Fault>,
 }
 
 /// Buffers records, and writes them to the staging keyspaces in large runs.
-struct Run {
+struct StagingBuffer {
     staging: Staging,
+    /// The location, reference count and bytes of each payload.
     payloads: Vec<(PayloadRef, u64, Bytes)>,
     rows: Vec<Row>,
     bytes: usize,
@@ -38,7 +39,7 @@ impl Incoming {
     pub fn begin(tables: &TableHandle) -> Result<Self, Fault> {
         Ok(Self {
             reader: Reader::default(),
-            run: Run {
+            buffer: StagingBuffer {
                 staging: tables.stage()?,
                 payloads: Vec::new(),
                 rows: Vec::new(),
@@ -50,7 +51,7 @@ impl Incoming {
 
     /// Returns the receiving group.
     pub fn group(&self) -> GroupId {
-        self.run.staging.group()
+        self.buffer.staging.group()
     }
 
     /// Verifies and stages the next chunk.
@@ -62,9 +63,9 @@ impl Incoming {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
-        let taken = self.take(chunk);
-        self.fault = taken.clone().err();
-        taken
+        let result = self.stage_chunk(chunk);
+        self.fault = result.clone().err();
+        result
     }
 
     /// Checks that the snapshot is complete, and makes it durable.
@@ -76,27 +77,26 @@ impl Incoming {
             return Err(fault);
         }
         let applied = self.reader.contents()?.applied;
-        self.run.write()?;
-        self.run.staging.finish(applied)?;
-        Ok(self.run.staging)
+        self.buffer.write()?;
+        self.buffer.staging.finish(applied)?;
+        Ok(self.buffer.staging)
     }
 
-    fn take(&mut self, chunk: &Bytes) -> Result<(), Fault> {
-        self.reader.read(chunk, |record| self.run.add(record))?;
+    fn stage_chunk(&mut self, chunk: &Bytes) -> Result<(), Fault> {
+        self.reader.read(chunk, |record| self.buffer.add(record))?;
         // The first chunk names the group. It has no records, so nothing was written yet.
-        match self.reader.group().filter(|group| *group != self.group()) {
-            None => Ok(()),
-            Some(group) => {
-                let own = self.group();
-                Err(invalid(format!(
-                    "it belongs to group {group}, not to {own}"
-                )))
-            }
+        let own_group = self.group();
+        if let Some(group) = self.reader.group()
+            && group != own_group
+        {
+            let reason = format!("it belongs to group {group}, not to {own_group}");
+            return Err(invalid(reason));
         }
+        Ok(())
     }
 }
 
-impl Run {
+impl StagingBuffer {
     fn add(&mut self, record: Record) -> Result<(), Fault> {
         match record {
             Record::Payload(location, count, bytes) => {
@@ -104,6 +104,7 @@ impl Run {
                 self.payloads.push((location, count, bytes));
             }
             Record::Row(key, value) => {
+                // All payloads precede the rows in a snapshot, so no more of them will arrive.
                 if !self.payloads.is_empty() {
                     self.write()?;
                 }

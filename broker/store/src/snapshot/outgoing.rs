@@ -16,8 +16,8 @@ use crate::snapshot::{RECORD_HEADER_BYTES, RECORD_PAYLOAD, RECORD_ROW, VALUE_BYT
 use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, read_payloads, window};
 use crate::tables::{TableHandle, TableSnapshot, rows};
 
-/// The number of payload locations held in memory at once, about 12 MiB. Each window costs one pass
-/// over the rows.
+/// The size of a *window*: the payload locations that one pass over the rows collects in memory,
+/// about 12 MiB.
 pub const WINDOW_PAYLOADS: usize = 256 << 10;
 
 /// Bytes of payloads that are read at once.
@@ -28,9 +28,10 @@ const READ_BYTES: usize = 1 << 20;
 pub struct SnapshotSource {
     tables: TableSnapshot,
     log: GroupLog,
+    /// Payloads of entries up to this index are read from the tables instead of the log.
     floor: u64,
     references: ReferencesOf,
-    began: Instant,
+    taken_at: Instant,
     _pin: LogPin,
 }
 
@@ -58,7 +59,7 @@ impl SnapshotSource {
             log,
             floor,
             references,
-            began: Instant::now(),
+            taken_at: Instant::now(),
             _pin: pin,
         })
     }
@@ -123,7 +124,8 @@ pub struct Chunks {
     window: std::vec::IntoIter<(PayloadRef, u64)>,
     /// Whether this window is the last.
     window_is_last: bool,
-    out: BytesMut,
+    /// Encoded records that are not yet in a chunk.
+    buffer: BytesMut,
     stream: u64,
     sequence: u32,
     records: u64,
@@ -137,7 +139,7 @@ impl Chunks {
             stage: Stage::First,
             window: Vec::new().into_iter(),
             window_is_last: false,
-            out: BytesMut::new(),
+            buffer: BytesMut::new(),
             stream: crate::log::random(),
             sequence: 0,
             records: 0,
@@ -145,15 +147,14 @@ impl Chunks {
         }
     }
 
-    fn advance(&mut self) -> Result<Option<Bytes>, Fault> {
-        if self.source.began.elapsed() > SNAPSHOT_AGE_MAX {
-            return Err(failed(
-                "the transfer took too long and pinned too much data",
-            ));
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, Fault> {
+        if self.source.taken_at.elapsed() > SNAPSHOT_AGE_MAX {
+            let reason = "the transfer took too long and pinned too much data";
+            return Err(failed(reason));
         }
         loop {
-            if self.out.len() >= CHUNK_BYTES_MAX {
-                let payload = self.out.split_to(CHUNK_BYTES_MAX);
+            if self.buffer.len() >= CHUNK_BYTES_MAX {
+                let payload = self.buffer.split_to(CHUNK_BYTES_MAX);
                 return Ok(Some(self.chunk(Kind::Middle, &payload)));
             }
             match std::mem::replace(&mut self.stage, Stage::Done) {
@@ -163,9 +164,9 @@ impl Chunks {
                 }
                 Stage::Payloads { after } => self.stage = self.add_payloads(after)?,
                 Stage::Rows(rows) => self.stage = self.add_rows(rows)?,
-                Stage::Last if !self.out.is_empty() => {
+                Stage::Last if !self.buffer.is_empty() => {
                     self.stage = Stage::Last;
-                    let payload = self.out.split();
+                    let payload = self.buffer.split();
                     return Ok(Some(self.chunk(Kind::Middle, &payload)));
                 }
                 Stage::Last => return Ok(Some(self.last_chunk())),
@@ -197,23 +198,18 @@ impl Chunks {
         header.encode(payload)
     }
 
-    /// Adds some payloads, and returns the next stage.
+    /// Encodes about [`READ_BYTES`] of payloads, and returns the next stage. The next window starts
+    /// with the first payload beyond `after`.
     fn add_payloads(&mut self, mut after: Option<PayloadRef>) -> Result<Stage, Fault> {
         if self.window.len() == 0 {
             if self.window_is_last {
                 return Ok(Stage::Rows(Box::new(self.source.tables.rows())));
             }
-            let source = &self.source;
-            let found = window(
-                &source.tables,
-                source.references,
-                after,
-                WINDOW_PAYLOADS,
-                |_| true,
-            )?;
-            self.window_is_last = found.len() < WINDOW_PAYLOADS;
-            after = found.keys().next_back().copied().or(after);
-            self.window = found.into_iter().collect::<Vec<_>>().into_iter();
+            let (tables, references) = (&self.source.tables, self.source.references);
+            let reference_counts = window(tables, references, after, WINDOW_PAYLOADS, |_| true)?;
+            self.window_is_last = reference_counts.len() < WINDOW_PAYLOADS;
+            after = reference_counts.keys().next_back().copied().or(after);
+            self.window = reference_counts.into_iter().collect::<Vec<_>>().into_iter();
         }
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < READ_BYTES
@@ -223,10 +219,10 @@ impl Chunks {
             batch.push((location, count));
         }
         let locations: Vec<_> = batch.iter().map(|(location, _)| *location).collect();
-        let read = self.source.payloads(&locations)?;
-        for ((location, count), bytes) in batch.iter().zip(read) {
+        let payloads = self.source.payloads(&locations)?;
+        for ((location, count), bytes) in batch.iter().zip(payloads) {
             let value = [&count.to_le_bytes()[..], &bytes].concat();
-            self.record(RECORD_PAYLOAD, &rows::payload_key(*location), &value)?;
+            self.add_record(RECORD_PAYLOAD, &rows::payload_key(*location), &value)?;
         }
         Ok(Stage::Payloads { after })
     }
@@ -235,30 +231,30 @@ impl Chunks {
         &mut self,
         mut rows: Box<dyn Iterator<Item = Result<Row, Fault>> + Send>,
     ) -> Result<Stage, Fault> {
-        while self.out.len() < CHUNK_BYTES_MAX {
+        while self.buffer.len() < CHUNK_BYTES_MAX {
             let Some(row) = rows.next() else {
                 return Ok(Stage::Last);
             };
             let (key, value) = row?;
-            self.record(RECORD_ROW, &key, &value)?;
+            self.add_record(RECORD_ROW, &key, &value)?;
         }
         Ok(Stage::Rows(rows))
     }
 
-    fn record(&mut self, kind: u8, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+    fn add_record(&mut self, kind: u8, key: &[u8], value: &[u8]) -> Result<(), Fault> {
         let too_long = || failed("a row is too long for a snapshot");
         let key_len = u16::try_from(key.len()).map_err(|_| too_long())?;
         if value.len() > VALUE_BYTES_MAX {
             return Err(too_long());
         }
         let value_len = u32::try_from(value.len()).expect("the limit is below 4 GiB");
-        self.out
+        self.buffer
             .reserve(RECORD_HEADER_BYTES + key.len() + value.len());
-        self.out.extend_from_slice(&[kind]);
-        self.out.extend_from_slice(&key_len.to_le_bytes());
-        self.out.extend_from_slice(&value_len.to_le_bytes());
-        self.out.extend_from_slice(key);
-        self.out.extend_from_slice(value);
+        self.buffer.extend_from_slice(&[kind]);
+        self.buffer.extend_from_slice(&key_len.to_le_bytes());
+        self.buffer.extend_from_slice(&value_len.to_le_bytes());
+        self.buffer.extend_from_slice(key);
+        self.buffer.extend_from_slice(value);
         self.digester.row(key, value);
         self.records += 1;
         Ok(())
@@ -269,10 +265,10 @@ impl Iterator for Chunks {
     type Item = Result<Bytes, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.advance();
+        let next = self.next_chunk();
         if next.is_err() {
             self.stage = Stage::Done;
-            self.out.clear();
+            self.buffer.clear();
         }
         next.transpose()
     }

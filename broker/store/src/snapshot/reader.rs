@@ -19,12 +19,14 @@ const LAST_BYTES: usize = 4 + 8 + 32;
 /// chunk.
 #[derive(Default)]
 pub struct Reader {
+    /// The random number that all chunks of the snapshot share.
     stream: Option<u64>,
+    /// The sequence number that the next chunk must have.
     sequence: u32,
     /// Set by the first chunk.
     origin: Option<Origin>,
     /// The start of a record that continues in the next chunk.
-    carry: BytesMut,
+    partial_record: BytesMut,
     records: u64,
     digester: Digester,
     /// Set by the last chunk.
@@ -69,14 +71,14 @@ impl Reader {
         self.read(chunk, |_| Ok(()))
     }
 
-    /// Verifies the next chunk, and passes each record that ends in it to `take`.
+    /// Verifies the next chunk, and passes each record that ends in it to `on_record`.
     ///
     /// # Errors
-    /// As [`Reader::check`], or the error of `take`.
+    /// As [`Reader::check`], or the error of `on_record`.
     pub(crate) fn read(
         &mut self,
         chunk: &Bytes,
-        mut take: impl FnMut(Record) -> Result<(), Fault>,
+        mut on_record: impl FnMut(Record) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let (header, payload) = Header::decode(chunk)?;
         self.check_order(&header)?;
@@ -84,9 +86,9 @@ impl Reader {
         match header.kind {
             Kind::First => self.first_chunk(&payload),
             Kind::Middle => {
-                self.carry.extend_from_slice(&payload);
+                self.partial_record.extend_from_slice(&payload);
                 while let Some(record) = self.next_record()? {
-                    take(record)?;
+                    on_record(record)?;
                 }
                 Ok(())
             }
@@ -122,9 +124,8 @@ impl Reader {
     fn check_order(&mut self, header: &Header) -> Result<(), Fault> {
         let sequence = header.sequence;
         if self.digest.is_some() {
-            return Err(invalid(format!(
-                "chunk {sequence} comes after the last one"
-            )));
+            let reason = format!("chunk {sequence} comes after the last one");
+            return Err(invalid(reason));
         }
         if sequence != self.sequence {
             let expected = self.sequence;
@@ -132,9 +133,8 @@ impl Reader {
             return Err(invalid(reason));
         }
         if *self.stream.get_or_insert(header.stream) != header.stream {
-            return Err(invalid(format!(
-                "chunk {sequence} belongs to another snapshot"
-            )));
+            let reason = format!("chunk {sequence} belongs to another snapshot");
+            return Err(invalid(reason));
         }
         if (header.kind == Kind::First) != (sequence == 0) {
             let reason = format!("chunk {sequence} has an unexpected kind");
@@ -157,31 +157,29 @@ impl Reader {
 
     /// Decodes the next record, if it has arrived completely.
     fn next_record(&mut self) -> Result<Option<Record>, Fault> {
-        let Some([kind, k0, k1, v0, v1, v2, v3]) =
-            self.carry.first_chunk::<RECORD_HEADER_BYTES>().copied()
-        else {
+        let Some(mut header) = self.partial_record.get(..RECORD_HEADER_BYTES) else {
             return Ok(None);
         };
-        let key_len = usize::from(u16::from_le_bytes([k0, k1]));
-        let value_len = u32::from_le_bytes([v0, v1, v2, v3]) as usize;
+        let kind = header.get_u8();
+        let key_len = usize::from(header.get_u16_le());
+        let value_len = header.get_u32_le() as usize;
         if value_len > VALUE_BYTES_MAX {
-            return Err(invalid(format!(
-                "a record of {value_len} bytes is too long"
-            )));
+            let reason = format!("a record of {value_len} bytes is too long");
+            return Err(invalid(reason));
         }
-        if self.carry.len() < RECORD_HEADER_BYTES + key_len + value_len {
+        if self.partial_record.len() < RECORD_HEADER_BYTES + key_len + value_len {
             return Ok(None);
         }
-        self.carry.advance(RECORD_HEADER_BYTES);
-        let key = self.carry.split_to(key_len).freeze();
-        let value = self.carry.split_to(value_len).freeze();
+        self.partial_record.advance(RECORD_HEADER_BYTES);
+        let key = self.partial_record.split_to(key_len).freeze();
+        let value = self.partial_record.split_to(value_len).freeze();
         self.digester.row(&key, &value);
         self.records += 1;
         decode_record(kind, key, value).map(Some)
     }
 
     fn last_chunk(&mut self, payload: &Bytes) -> Result<(), Fault> {
-        if payload.len() != LAST_BYTES || !self.carry.is_empty() {
+        if payload.len() != LAST_BYTES || !self.partial_record.is_empty() {
             return Err(invalid(
                 "the last chunk has a wrong length, or a record before it is truncated",
             ));
@@ -207,9 +205,9 @@ fn decode_record(kind: u8, key: Bytes, value: Bytes) -> Result<Record, Fault> {
         RECORD_PAYLOAD => {
             let location = rows::read_payload_key(&key);
             let count = value.first_chunk().map(|count| u64::from_le_bytes(*count));
-            let found = location.zip(count);
-            let (location, count) =
-                found.ok_or_else(|| invalid("a payload has no location or reference count"))?;
+            let (Some(location), Some(count)) = (location, count) else {
+                return Err(invalid("a payload has no location or reference count"));
+            };
             Ok(Record::Payload(location, count, value.slice(8..)))
         }
         RECORD_ROW => Ok(Record::Row(key, value)),

@@ -28,6 +28,16 @@ fn receive(node: &Node, chunks: &[Bytes]) -> Result<Staging, Fault> {
     incoming.finish()
 }
 
+fn install(node: &mut Node, chunks: &[Bytes]) {
+    let staged = receive(node, chunks).unwrap();
+    node.tables.install(staged).unwrap();
+}
+
+fn assert_refused(node: &Node, chunks: &[Bytes], why: &str) {
+    let fault = receive(node, chunks).err().unwrap().to_string();
+    assert!(fault.contains(why), "{fault}");
+}
+
 /// Creates a node with payloads in the log, spilled payloads, and a payload with two references.
 fn sender(dir: &std::path::Path) -> Node {
     let mut node = Node::open(dir);
@@ -85,8 +95,7 @@ fn installing_replaces_all_rows_and_payloads() {
     // The receiver can pass the snapshot on to a third node.
     let third = millrace_tests::fast_temp_dir().unwrap();
     let mut third = Node::open(third.path());
-    let staged = receive(&third, &chunks(&receiver)).unwrap();
-    third.tables.install(staged).unwrap();
+    install(&mut third, &chunks(&receiver));
     assert_eq!(third.live(), receiver.live());
     third.check();
 }
@@ -100,8 +109,7 @@ fn the_log_continues_after_a_snapshot_and_its_older_entries_are_ignored() {
     // These stale entries stay on disk, because they share a segment with the first entry after the
     // snapshot.
     receiver.fill(3);
-    let staged = receive(&receiver, &chunks(&sender)).unwrap();
-    receiver.tables.install(staged).unwrap();
+    install(&mut receiver, &chunks(&sender));
     receiver.log.group(GROUP).purge(LogId::new(1, 100)).unwrap();
     receiver.next = 101;
     receiver.fill(100);
@@ -132,8 +140,7 @@ fn a_snapshot_pins_its_segments_until_it_is_dropped() {
     sender.thin(|_| false);
     let mut receiver = Node::open(to.path());
     let chunks: Vec<_> = source.chunks().collect::<Result<_, _>>().unwrap();
-    let staged = receive(&receiver, &chunks).unwrap();
-    receiver.tables.install(staged).unwrap();
+    install(&mut receiver, &chunks);
     assert_eq!(receiver.live(), live);
     receiver.check();
     drop(source);
@@ -153,10 +160,7 @@ fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
     let live = receiver.live();
     let good = chunks(&sender);
     assert!(good.len() >= 3, "{} chunks", good.len());
-    let refused = |chunks: &[Bytes], why: &str| {
-        let fault = receive(&receiver, chunks).err().unwrap().to_string();
-        assert!(fault.contains(why), "{fault}");
-    };
+    let refused = |chunks: &[Bytes], why: &str| assert_refused(&receiver, chunks, why);
     let changed = |at: usize, change: &dyn Fn(&mut Vec<u8>)| {
         let mut chunks = good.clone();
         let mut chunk = chunks[at].to_vec();
@@ -203,10 +207,7 @@ fn chunks_with_valid_checksums_and_wrong_contents_are_refused() {
     receiver.fill(3);
     let live = receiver.live();
     let good = chunks(&sender);
-    let refused = |chunks: &[Bytes], why: &str| {
-        let fault = receive(&receiver, chunks).err().unwrap().to_string();
-        assert!(fault.contains(why), "{fault}");
-    };
+    let refused = |chunks: &[Bytes], why: &str| assert_refused(&receiver, chunks, why);
     let mut other = chunks(&sender);
     other[0] = good[0].clone();
     refused(&other, "another snapshot");
@@ -250,11 +251,9 @@ fn a_crash_during_the_transfer_leaves_the_old_state() {
     let mut node = Node::open(crashed.path());
     assert_eq!(node.live().len(), live.len());
     node.check();
-    let staged = receive(&node, &good).unwrap();
-    node.tables.install(staged).unwrap();
+    install(&mut node, &good);
     assert_eq!(node.live(), sender.live());
     node.check();
-    let staged = receive(&receiver, &good).unwrap();
-    receiver.tables.install(staged).unwrap();
+    install(&mut receiver, &good);
     receiver.check();
 }

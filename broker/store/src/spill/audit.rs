@@ -1,4 +1,5 @@
-//! Checks that the stored payloads and their counts match the references in the rows.
+//! Checks that the reference counts of payloads match the references in the rows. A payload is
+//! counted for its log segment, or on its own once it is *spilled* (moved into the tables).
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -33,12 +34,12 @@ pub fn audit(
     let mut audit = Audit::new(snapshot, log)?;
     let mut after = None;
     loop {
-        let found = window(snapshot, references, after, WINDOW, |_| true)?;
-        after = found.keys().next_back().copied();
-        for (location, count) in &found {
+        let reference_counts = window(snapshot, references, after, WINDOW, |_| true)?;
+        after = reference_counts.keys().next_back().copied();
+        for (location, count) in &reference_counts {
             audit.check_payload(*location, *count)?;
         }
-        if found.len() < WINDOW {
+        if reference_counts.len() < WINDOW {
             break;
         }
     }
@@ -53,7 +54,7 @@ struct Audit<'a> {
     group: crate::log::GroupLog,
     spilled: crate::tables::spilled::SpillState,
     /// The stored counts that have not been matched with a row yet.
-    counted: Peekable<StoredCounts<'a>>,
+    stored_counts: Peekable<StoredCounts<'a>>,
     /// The references found for each segment.
     segment_references: BTreeMap<SegmentId, u64>,
     /// The totals of the spilled payloads that rows refer to.
@@ -65,12 +66,12 @@ struct Audit<'a> {
 
 impl<'a> Audit<'a> {
     fn new(snapshot: &'a TableSnapshot, log: &Log) -> Result<Self, Fault> {
-        let counted: StoredCounts<'a> = Box::new(snapshot.counted());
+        let stored_counts: StoredCounts<'a> = Box::new(snapshot.counted());
         Ok(Self {
             snapshot,
             group: log.group(snapshot.group()),
             spilled: snapshot.spilled()?,
-            counted: counted.peekable(),
+            stored_counts: stored_counts.peekable(),
             segment_references: BTreeMap::new(),
             spilled_totals: SpilledTotals::default(),
             findings: Vec::new(),
@@ -89,23 +90,25 @@ impl<'a> Audit<'a> {
     /// Checks a payload to which the rows have `count` references.
     fn check_payload(&mut self, location: PayloadRef, count: u64) -> Result<(), Fault> {
         let segment = self.group.segment_of(location.index);
-        match segment.filter(|_| !self.spilled.is_spilled(location.index, segment)) {
-            Some(segment) => *self.segment_references.entry(segment).or_default() += count,
-            None => self.check_spilled(location, count)?,
+        if !self.spilled.is_spilled(location.index, segment)
+            && let Some(segment) = segment
+        {
+            *self.segment_references.entry(segment).or_default() += count;
+            return Ok(());
         }
-        Ok(())
+        self.check_spilled(location, count)
     }
 
     fn check_spilled(&mut self, location: PayloadRef, count: u64) -> Result<(), Fault> {
-        let counted = self.take_count(location)?;
+        let stored_count = self.take_count(location)?;
         self.spilled_totals.payloads += 1;
         self.spilled_totals.bytes += u64::from(location.len);
         let PayloadRef { index, offset, .. } = location;
-        if counted != Some(count) {
-            let counted = counted.unwrap_or(0);
+        if stored_count != Some(count) {
+            let stored_count = stored_count.unwrap_or(0);
             self.report(format!(
                 "the payload at {offset} of entry {index} has {count} references, but its count \
-                 outside the log is {counted}"
+                 outside the log is {stored_count}"
             ));
         }
         match self.snapshot.payload(location) {
@@ -122,21 +125,16 @@ impl<'a> Audit<'a> {
     /// Returns the stored count of `location`. Counts that sort before it belong to no row, and are
     /// reported as orphans.
     fn take_count(&mut self, location: PayloadRef) -> Result<Option<u64>, Fault> {
-        while let Some(next) = self
-            .counted
-            .next_if(|next| !matches!(next, Ok((at, _)) if *at >= location))
-        {
-            let (orphan, _) = next?;
+        while let Some((orphan, _)) = next_count_if(&mut self.stored_counts, |it| it < location)? {
             self.report_orphan(orphan);
         }
-        let found = self
-            .counted
-            .next_if(|next| matches!(next, Ok((at, _)) if *at == location));
-        Ok(found.transpose()?.map(|(_, count)| count))
+        let row = next_count_if(&mut self.stored_counts, |it| it == location)?;
+        Ok(row.map(|(_, count)| count))
     }
 
     fn report_orphan(&mut self, location: PayloadRef) {
         let PayloadRef { index, offset, .. } = location;
+        // Orphans are expected while a spill is in progress.
         if !self.spilled.copying {
             self.report(format!(
                 "the payload at {offset} of entry {index} is stored outside the log, but no row \
@@ -146,23 +144,23 @@ impl<'a> Audit<'a> {
     }
 
     fn finish(mut self) -> Result<Vec<String>, Fault> {
-        while let Some(orphan) = self.counted.next() {
-            self.report_orphan(orphan?.0);
+        while let Some(row) = self.stored_counts.next() {
+            let (orphan, _) = row?;
+            self.report_orphan(orphan);
         }
         self.check_stored()?;
         for (segment, live) in self.snapshot.live()? {
-            let found = self.segment_references.remove(&segment).unwrap_or(0);
-            if found != live.references {
-                let counted = live.references;
+            let row_references = self.segment_references.remove(&segment).unwrap_or(0);
+            if row_references != live.references {
                 self.report(format!(
-                    "rows have {found} references to segment {}, but its count is {counted}",
-                    segment.0
+                    "rows have {row_references} references to segment {}, but its count is {}",
+                    segment.0, live.references
                 ));
             }
         }
-        for (segment, found) in std::mem::take(&mut self.segment_references) {
+        for (segment, row_references) in std::mem::take(&mut self.segment_references) {
             self.report(format!(
-                "rows have {found} references to segment {}, but it has no count",
+                "rows have {row_references} references to segment {}, but it has no count",
                 segment.0
             ));
         }
@@ -182,21 +180,26 @@ impl<'a> Audit<'a> {
 
     /// Reports stored payloads that have no count.
     fn check_stored(&mut self) -> Result<(), Fault> {
-        let mut counted = self.snapshot.counted().peekable();
-        for stored in self.snapshot.stored() {
-            let stored = stored?;
-            while let Some(next) =
-                counted.next_if(|next| !matches!(next, Ok((at, _)) if *at >= stored))
-            {
-                next?;
-            }
-            if counted
-                .next_if(|next| matches!(next, Ok((at, _)) if *at == stored))
-                .is_none()
-            {
-                self.report_orphan(stored);
+        let mut counts = self.snapshot.counted().peekable();
+        for payload in self.snapshot.stored() {
+            let payload = payload?;
+            while next_count_if(&mut counts, |it| it < payload)?.is_some() {}
+            if next_count_if(&mut counts, |it| it == payload)?.is_none() {
+                self.report_orphan(payload);
             }
         }
         Ok(())
     }
+}
+
+/// Takes the next count if its payload satisfies `accept`. A read error is always returned.
+fn next_count_if(
+    counts: &mut Peekable<impl Iterator<Item = Result<(PayloadRef, u64), Fault>>>,
+    accept: impl Fn(PayloadRef) -> bool,
+) -> Result<Option<(PayloadRef, u64)>, Fault> {
+    let next = counts.next_if(|row| match row {
+        Ok((payload, _)) => accept(*payload),
+        Err(_) => true,
+    });
+    next.transpose()
 }

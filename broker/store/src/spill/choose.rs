@@ -1,4 +1,5 @@
-//! Chooses the segments whose payloads are worth spilling.
+//! Chooses the log segments to empty by *spilling*, which moves their payloads into the tables. A
+//! payload is *live* while a row refers to it, and a segment with few live bytes is *sparse*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,7 +51,7 @@ const WORTHWHILE_PERCENT: u64 = 66;
 
 /// The overhead of a spilled payload: two keys, a count and a checksum. Its command in the log has
 /// a similar overhead.
-const PAYLOAD_BYTES: u64 = 64;
+const PAYLOAD_OVERHEAD_BYTES: u64 = 64;
 
 /// A sealed segment that is retained only for its payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,33 +61,35 @@ pub(crate) struct Candidate {
     pub(crate) size: u64,
     /// The lengths of its live payloads, summed once per reference. This is an upper bound of the
     /// live bytes.
-    pub(crate) referred: u64,
+    pub(crate) referenced_bytes: u64,
     /// References to its payloads.
     pub(crate) references: u64,
 }
 
 impl Candidate {
-    /// Estimates the space that `live` bytes of its payloads would take when spilled.
-    fn spilled_size(&self, live: u64) -> u64 {
-        let payloads = u128::from(self.references) * u128::from(live);
-        let payloads = payloads / u128::from(self.referred.max(1));
-        live + PAYLOAD_BYTES * u64::try_from(payloads).unwrap_or(0)
+    /// Estimates the space that `live_bytes` of its payloads would take when spilled.
+    fn spilled_size(&self, live_bytes: u64) -> u64 {
+        // The average length of a payload is `referenced_bytes / references`.
+        let payload_count = u128::from(live_bytes) * u128::from(self.references)
+            / u128::from(self.referenced_bytes.max(1));
+        live_bytes + PAYLOAD_OVERHEAD_BYTES * u64::try_from(payload_count).unwrap_or(0)
     }
 }
 
 /// Estimates the live bytes of each candidate, and tracks how long its references were stable.
 #[derive(Debug, Default)]
 pub(crate) struct Estimates {
-    /// Refines [`Candidate::referred`], which counts a payload once for each of its references.
+    /// Refines [`Candidate::referenced_bytes`], which counts a payload once for each of its
+    /// references.
     measurements: BTreeMap<SegmentId, Measurement>,
     last_changes: BTreeMap<SegmentId, LastChange>,
 }
 
-/// The live bytes of a segment, with its [`Candidate::referred`] at the same time.
+/// The live bytes of a segment, with its [`Candidate::referenced_bytes`] at the same time.
 #[derive(Clone, Copy, Debug)]
 struct Measurement {
-    referred: u64,
-    live: u64,
+    referenced_bytes: u64,
+    live_bytes: u64,
 }
 
 /// The reference count of a segment, and when that count was first observed.
@@ -106,8 +109,8 @@ impl Estimates {
             self.measurements
                 .entry(candidate.id)
                 .or_insert(Measurement {
-                    referred: candidate.referred,
-                    live: candidate.referred.min(candidate.size),
+                    referenced_bytes: candidate.referenced_bytes,
+                    live_bytes: candidate.referenced_bytes.min(candidate.size),
                 });
             let current = LastChange {
                 references: candidate.references,
@@ -126,24 +129,28 @@ impl Estimates {
         period.is_zero() || last_change.is_some_and(|change| change.at.elapsed() >= period)
     }
 
-    /// Records that a scan of the rows found exactly `live` bytes in the segment.
-    pub(crate) fn record_measurement(&mut self, candidate: &Candidate, live: u64) {
-        let referred = candidate.referred;
-        self.measurements
-            .insert(candidate.id, Measurement { referred, live });
+    /// Records that a scan of the rows found exactly `live_bytes` in the segment.
+    pub(crate) fn record_measurement(&mut self, candidate: &Candidate, live_bytes: u64) {
+        let measurement = Measurement {
+            referenced_bytes: candidate.referenced_bytes,
+            live_bytes,
+        };
+        self.measurements.insert(candidate.id, measurement);
     }
 
     /// Estimates the live bytes, assuming that they shrink in proportion to the references.
     pub(crate) fn live(&self, candidate: &Candidate) -> u64 {
-        let Some(&Measurement { referred, live }) = self.measurements.get(&candidate.id) else {
-            return candidate.referred.min(candidate.size);
+        let Some(measured) = self.measurements.get(&candidate.id) else {
+            return candidate.referenced_bytes.min(candidate.size);
         };
-        if referred == 0 {
+        if measured.referenced_bytes == 0 {
             // Earlier versions of the broker counted references, but not bytes.
-            return live.min(candidate.size);
+            return measured.live_bytes.min(candidate.size);
         }
-        let live = u128::from(live) * u128::from(candidate.referred) / u128::from(referred);
-        u64::try_from(live).unwrap_or(u64::MAX).min(candidate.size)
+        let scaled = u128::from(measured.live_bytes) * u128::from(candidate.referenced_bytes)
+            / u128::from(measured.referenced_bytes);
+        let estimate = u64::try_from(scaled).unwrap_or(u64::MAX);
+        estimate.min(candidate.size)
     }
 }
 
@@ -155,30 +162,37 @@ pub(crate) fn choose(
     spilled_bytes: u64,
     options: &SpillOptions,
 ) -> Vec<Candidate> {
-    let mut sparsest: Vec<_> = candidates
+    let mut sparsest_first: Vec<_> = candidates
         .iter()
         .map(|candidate| (estimates.live(candidate), *candidate))
         .collect();
-    sparsest.sort_by_key(|(live, candidate)| (live * 1_000 / candidate.size.max(1), candidate.id));
-    let mut disk = spilled_bytes + candidates.iter().map(|it| it.size).sum::<u64>();
-    let alive = spilled_bytes + sparsest.iter().map(|(live, _)| live).sum::<u64>();
-    let bound = alive + alive / 2 + options.slack_bytes;
-    let (mut chosen, mut bytes) = (Vec::new(), 0);
-    for (live, candidate) in sparsest {
-        let is_sparse = live * 100 <= candidate.size * options.sparse_percent;
-        let is_due = is_sparse && (disk > bound || estimates.is_stable(&candidate, options.rest));
-        let relieves_disk = disk > bound
-            && candidate.spilled_size(live) * 100 <= candidate.size * WORTHWHILE_PERCENT;
+    sparsest_first.sort_by_key(|(live_bytes, candidate)| {
+        let live_per_mille = live_bytes * 1_000 / candidate.size.max(1);
+        (live_per_mille, candidate.id)
+    });
+    let mut disk_bytes = spilled_bytes + candidates.iter().map(|it| it.size).sum::<u64>();
+    let live_bytes_in_log: u64 = sparsest_first.iter().map(|(bytes, _)| bytes).sum();
+    let total_live_bytes = spilled_bytes + live_bytes_in_log;
+    let disk_bytes_max = total_live_bytes + total_live_bytes / 2 + options.slack_bytes;
+    let (mut chosen, mut round_bytes) = (Vec::new(), 0);
+    for (live_bytes, candidate) in sparsest_first {
+        let is_sparse = live_bytes * 100 <= candidate.size * options.sparse_percent;
+        let is_over_bound = disk_bytes > disk_bytes_max;
+        let is_due = is_sparse && (is_over_bound || estimates.is_stable(&candidate, options.rest));
+        let relieves_disk = is_over_bound
+            && candidate.spilled_size(live_bytes) * 100 <= candidate.size * WORTHWHILE_PERCENT;
         let is_round_full = chosen.len() >= options.segments_max
-            || (bytes + live > options.round_bytes_max && !chosen.is_empty());
+            || (round_bytes + live_bytes > options.round_bytes_max && !chosen.is_empty());
+        // The remaining candidates are fuller than this one.
         if is_round_full || !(is_sparse || relieves_disk) {
             break;
         }
+        // This sparse segment is still losing references, and may empty by itself.
         if !(is_due || relieves_disk) {
             continue;
         }
-        bytes += live;
-        disk = disk.saturating_sub(candidate.size - live);
+        round_bytes += live_bytes;
+        disk_bytes = disk_bytes.saturating_sub(candidate.size - live_bytes);
         chosen.push(candidate);
     }
     chosen
@@ -188,11 +202,11 @@ pub(crate) fn choose(
 mod tests {
     use super::*;
 
-    fn candidate(id: u64, referred: u64) -> Candidate {
+    fn candidate(id: u64, referenced_bytes: u64) -> Candidate {
         Candidate {
             id: SegmentId(id),
             size: 100,
-            referred,
+            referenced_bytes,
             references: 0,
         }
     }
@@ -253,7 +267,7 @@ mod tests {
     fn small_payloads_are_not_moved_where_they_would_take_as_much() {
         let small = Candidate {
             size: 200 << 10,
-            referred: 100 << 10,
+            referenced_bytes: 100 << 10,
             references: 1 << 10,
             id: SegmentId(1),
         };

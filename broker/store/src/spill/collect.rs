@@ -11,7 +11,7 @@ use crate::tables::TableSnapshot;
 pub type ReferencesOf =
     fn(key: &[u8], value: &[u8], each: &mut dyn FnMut(PayloadRef)) -> Result<(), Fault>;
 
-/// Returns the first `max` referenced payloads after `after` that `wanted` accepts, with their
+/// Returns the first `max` referenced payloads after `after` that `is_wanted` accepts, with their
 /// reference counts. Reads every row, so a caller that needs more payloads makes several passes.
 ///
 /// # Errors
@@ -21,10 +21,10 @@ pub(crate) fn window(
     references: ReferencesOf,
     after: Option<PayloadRef>,
     max: usize,
-    wanted: impl Fn(PayloadRef) -> bool,
+    is_wanted: impl Fn(PayloadRef) -> bool,
 ) -> Result<BTreeMap<PayloadRef, u64>, Fault> {
-    let mut found: BTreeMap<PayloadRef, u64> = BTreeMap::new();
-    // Payloads from this one on were evicted from `found`. They must stay out, or their counts
+    let mut counts: BTreeMap<PayloadRef, u64> = BTreeMap::new();
+    // Payloads from this one on were evicted from `counts`. They must stay out, or their counts
     // would be partial.
     let mut end: Option<PayloadRef> = None;
     for row in snapshot.rows() {
@@ -32,14 +32,14 @@ pub(crate) fn window(
         references(&key, &value, &mut |location| {
             let is_after = after.is_none_or(|after| after < location);
             let is_within = is_after && end.is_none_or(|end| location < end);
-            if !is_within || !wanted(location) {
+            if !is_within || !is_wanted(location) {
                 return;
             }
-            *found.entry(location).or_default() += 1;
-            if found.len() > max {
-                end = found.pop_last().map(|(location, _)| location);
+            *counts.entry(location).or_default() += 1;
+            if counts.len() > max {
+                end = counts.pop_last().map(|(location, _)| location);
             }
         })?;
     }
-    Ok(found)
+    Ok(counts)
 }

@@ -1,4 +1,7 @@
-//! Reads payloads from the log, or from the tables if they were spilled.
+//! Reads payloads from the log, or from the tables if they were *spilled* (moved out of the log).
+//!
+//! The *floor* is the last log index that an installed snapshot covers. Payloads up to it came with
+//! the snapshot, and the log's entries at those indexes are stale.
 
 use bytes::Bytes;
 use millrace_model::{Fault, PayloadRef};
@@ -27,13 +30,8 @@ impl Payloads {
     /// A payload was deleted with its last reference, is damaged, or cannot be read.
     pub fn read(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
         let read_spilled = |location| self.tables.payload(location);
-        read_payloads(
-            &self.log,
-            self.tables.floor(),
-            locations,
-            read_spilled,
-            failed,
-        )
+        let floor = self.tables.floor();
+        read_payloads(&self.log, floor, locations, read_spilled, failed)
     }
 
     /// Like [`Payloads::read`], but reads only from memory and the page cache. Returns `None` on a
@@ -65,12 +63,14 @@ pub(crate) fn read_payloads(
         }
         read_spilled(location)?.ok_or_else(|| missing(location))
     };
-    let is_above_floor = locations.iter().all(|location| location.index > floor);
-    let result = match is_above_floor.then(|| log.payloads(locations)) {
-        None | Some(Err(LogError::Missing { .. })) => {
-            locations.iter().copied().map(read_one).collect()
+    let read_each = || locations.iter().copied().map(read_one).collect();
+    let result = if locations.iter().all(|location| location.index > floor) {
+        match log.payloads(locations) {
+            Err(LogError::Missing { .. }) => read_each(),
+            result => result.map_err(to_fault),
         }
-        Some(result) => result.map_err(to_fault),
+    } else {
+        read_each()
     };
     log.or_substitutes(result, locations, read_one)
 }

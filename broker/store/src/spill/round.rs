@@ -1,4 +1,6 @@
-//! Moves one group's payloads out of a set of segments. [`crate::spill`] describes the steps.
+//! Moves one group's payloads out of a set of log segments and into its tables, in four steps: take
+//! a view of the rows, find the payloads that they refer to, copy those, and switch the reference
+//! counts to the copies. [`crate::spill`] explains why a crash at any step is safe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +42,7 @@ pub(crate) struct Round {
     /// The payloads to move, with their reference counts in `view`.
     payloads: BTreeMap<PayloadRef, u64>,
     /// Whether anything may have been written outside the log.
-    wrote: std::cell::Cell<bool>,
+    has_written: std::cell::Cell<bool>,
 }
 
 impl Round {
@@ -77,11 +79,11 @@ impl Round {
             runs,
             view: None,
             payloads: BTreeMap::new(),
-            wrote: std::cell::Cell::new(false),
+            has_written: std::cell::Cell::new(false),
         };
         let view = TableSnapshot::take(&round.store, &round.shared, false)?;
-        let newest = round.runs.last().map_or(0, |run| run.last);
-        if newest > view.applied() {
+        let last_index = round.runs.last().map_or(0, |run| run.last);
+        if last_index > view.applied() {
             return Err(failed("a segment is not fully applied"));
         }
         round.view = Some(view);
@@ -95,40 +97,39 @@ impl Round {
         references: ReferencesOf,
         max: usize,
     ) -> Result<Option<BTreeMap<SegmentId, u64>>, Fault> {
-        let view = self.view.as_ref().ok_or_else(|| failed("no view"))?;
+        let view = self.view()?;
         let runs = &self.runs;
-        let wanted = |location| segment_of(runs, location).is_some();
-        self.payloads = window(view, references, None, max, wanted)?;
+        let is_wanted = |location| segment_of(runs, location).is_some();
+        self.payloads = window(view, references, None, max, is_wanted)?;
         if self.payloads.len() >= max {
             return Ok(None);
         }
-        let mut live = BTreeMap::new();
+        let mut live_bytes = BTreeMap::new();
         for location in self.payloads.keys() {
             if let Some(segment) = segment_of(&self.runs, *location) {
-                *live.entry(segment).or_default() += u64::from(location.len);
+                *live_bytes.entry(segment).or_default() += u64::from(location.len);
             }
         }
-        Ok(Some(live))
+        Ok(Some(live_bytes))
     }
 
-    /// Steps 3 and 4, for the `chosen` segments. `present` lists all segments of the log. Returns
-    /// the totals of the moved payloads.
+    /// Steps 3 and 4, for the `chosen` segments. `log_segments` lists all segments of the log.
+    /// Returns the totals of the moved payloads.
     pub(crate) fn move_out(
         &mut self,
         chosen: &[SegmentId],
-        present: &BTreeSet<SegmentId>,
+        log_segments: &BTreeSet<SegmentId>,
     ) -> Result<SpilledTotals, Fault> {
         let runs = &self.runs;
-        let is_moved =
-            |location| segment_of(runs, location).is_some_and(|segment| chosen.contains(&segment));
-        self.payloads.retain(|location, _| is_moved(*location));
-        let moved = self.copy().and_then(|()| self.switch(chosen, present));
+        self.payloads
+            .retain(|location, _| is_in_segments(runs, *location, chosen));
+        let result = self.copy().and_then(|()| self.switch(chosen, log_segments));
         // Clean up even during shutdown. Once the segments are recycled, the next startup would
         // mistake the copies for spilled payloads.
-        if moved.is_err() && self.wrote.get() {
+        if result.is_err() && self.has_written.get() {
             self.remove_copies()?;
         }
-        moved
+        result
     }
 
     /// Step 3: copies the payloads and their counts into the tables, and syncs them.
@@ -136,20 +137,22 @@ impl Round {
         if !disk_reserve::has_space(&self.store.dir, self.bytes() as usize)? {
             return Err(failed("the disk is full"));
         }
-        let keyspaces = self.keyspaces()?;
+        let keyspaces = self.view()?.keyspaces();
         // The flag `copying` of step 1 must be durable before any payload is written.
         self.persist()?;
-        self.wrote.set(true);
-        ingest_payloads(&keyspaces.payloads, PayloadReader::new(self))?;
+        self.has_written.set(true);
+        let reader = PayloadReader {
+            round: self,
+            unread: self.payloads.keys(),
+            buffered: Vec::new().into_iter(),
+        };
+        ingest_payloads(&keyspaces.payloads, reader)?;
         let mut counts = self.payloads.iter().peekable();
         while counts.peek().is_some() {
             let mut batch = self.store.db.batch();
             for (location, count) in counts.by_ref().take(BATCH_ROWS) {
-                batch.insert(
-                    &keyspaces.rows,
-                    rows::payload_count_key(*location),
-                    rows::number(*count),
-                );
+                let key = rows::payload_count_key(*location);
+                batch.insert(&keyspaces.rows, key, rows::number(*count));
             }
             batch
                 .commit()
@@ -162,21 +165,20 @@ impl Round {
     pub(crate) fn switch(
         &self,
         chosen: &[SegmentId],
-        present: &BTreeSet<SegmentId>,
+        log_segments: &BTreeSet<SegmentId>,
     ) -> Result<SpilledTotals, Fault> {
-        let view = self.view.as_ref().ok_or_else(|| failed("no view"))?;
+        let view = self.view()?;
         let mut state = self.shared.lock();
         state.check()?;
         let is_current = state.keyspaces.generation == view.keyspaces().generation && !state.closed;
-        let tracker = state
-            .move_tracker
-            .as_ref()
-            .filter(|tracker| is_current && !tracker.overrun);
-        let tracker = tracker.ok_or_else(|| failed("too many rows changed concurrently"))?;
-        let (changes, copying) = (tracker.since(view.seq()), tracker.copying);
-        let changes = self.changed(changes, chosen)?;
-        self.check_sums(&state, &changes, chosen)?;
-        self.write_counts(&mut state, &changes);
+        let tracker = match &state.move_tracker {
+            Some(tracker) if is_current && !tracker.overrun => tracker,
+            _ => return Err(failed("too many rows changed concurrently")),
+        };
+        let was_copying = tracker.copying;
+        let changed_counts = self.current_counts(tracker.since(view.seq()), chosen)?;
+        self.check_sums(&state, &changed_counts, chosen)?;
+        self.write_counts(&mut state, &changed_counts);
         let seq = state.commit_without_entry(Instant::now());
         for segment in chosen {
             state.counts.move_out(*segment, seq);
@@ -185,8 +187,8 @@ impl Round {
         state
             .spilled
             .segments
-            .retain(|segment| present.contains(segment));
-        (state.spilled.copying, state.spilled_changed) = (copying, true);
+            .retain(|segment| log_segments.contains(segment));
+        (state.spilled.copying, state.spilled_changed) = (was_copying, true);
         state.sync_wanted = seq;
         self.store.control.wake();
         Ok(SpilledTotals {
@@ -201,27 +203,25 @@ impl Round {
     }
 
     /// Returns the current counts of the payloads whose references have changed since the view.
-    fn changed(
+    fn current_counts(
         &self,
         changes: BTreeMap<PayloadRef, i64>,
         chosen: &[SegmentId],
     ) -> Result<BTreeMap<PayloadRef, u64>, Fault> {
-        let is_moved = |location: &PayloadRef| {
-            segment_of(&self.runs, *location).is_some_and(|segment| chosen.contains(&segment))
-        };
-        let changes = changes
-            .into_iter()
-            .filter(|(location, _)| is_moved(location));
-        let current = |(location, change): (PayloadRef, i64)| {
-            let before = self.payloads.get(&location).copied().unwrap_or(0);
-            let current = before.checked_add_signed(change);
-            let known = before > 0 || change == 0;
-            let current = current
-                .filter(|_| known)
-                .ok_or_else(|| count_mismatch(location.index))?;
-            Ok((location, current))
-        };
-        changes.map(current).collect()
+        let mut counts = BTreeMap::new();
+        for (location, change) in changes {
+            if !is_in_segments(&self.runs, location, chosen) {
+                continue;
+            }
+            let count_in_view = self.payloads.get(&location).copied().unwrap_or(0);
+            // A payload without references in the view cannot gain any later.
+            let is_possible = count_in_view > 0 || change == 0;
+            match count_in_view.checked_add_signed(change) {
+                Some(count) if is_possible => counts.insert(location, count),
+                _ => return Err(count_mismatch(location.index)),
+            };
+        }
+        Ok(counts)
     }
 
     /// Checks that the references found in the rows add up to each segment's count.
@@ -237,17 +237,17 @@ impl Round {
                 *sums.entry(segment).or_default() += changed.get(location).unwrap_or(count);
             }
         }
-        let live = state.counts.live();
-        let matches_count = |segment: &&SegmentId| {
-            let counted = live.get(*segment).map_or(0, |live| live.references);
-            sums.get(*segment).copied().unwrap_or(0) == counted
-        };
-        match chosen.iter().find(|segment| !matches_count(segment)) {
-            Some(segment) => Err(count_mismatch(segment.0)),
-            None => Ok(()),
+        for segment in chosen {
+            let refs = state.counts.live().get(segment);
+            let stored_count = refs.map_or(0, |refs| refs.references);
+            if sums.get(segment).copied().unwrap_or(0) != stored_count {
+                return Err(count_mismatch(segment.0));
+            }
         }
+        Ok(())
     }
 
+    /// Adds the moved payloads to the totals, and overwrites the copied counts that have `changed`.
     fn write_counts(&self, state: &mut State, changed: &BTreeMap<PayloadRef, u64>) {
         state.spilled.payloads += self.payloads.len() as u64;
         state.spilled.bytes += self.bytes();
@@ -266,13 +266,12 @@ impl Round {
     /// Removes what step 3 wrote, after a failure.
     fn remove_copies(&self) -> Result<(), Fault> {
         let payloads = self.payloads.keys().copied().map(Ok);
-        orphans::remove(&self.store, &self.keyspaces()?, payloads, true)?;
+        orphans::remove(&self.store, self.view()?.keyspaces(), payloads, true)?;
         self.persist()
     }
 
-    fn keyspaces(&self) -> Result<crate::tables::keyspaces::Keyspaces, Fault> {
-        let view = self.view.as_ref().ok_or_else(|| failed("no view"))?;
-        Ok(view.keyspaces().clone())
+    fn view(&self) -> Result<&TableSnapshot, Fault> {
+        self.view.as_ref().ok_or_else(|| failed("no view"))
     }
 
     fn persist(&self) -> Result<(), Fault> {
@@ -286,7 +285,7 @@ impl Drop for Round {
         self.view = None;
         let mut state = self.shared.lock();
         if let Some(tracker) = state.move_tracker.take()
-            && !self.wrote.get()
+            && !self.has_written.get()
         {
             (state.spilled.copying, state.spilled_changed) = (tracker.copying, true);
         }
@@ -305,6 +304,10 @@ fn count_mismatch(index_or_segment: u64) -> Fault {
     ))
 }
 
+fn is_in_segments(runs: &[EntryRun], location: PayloadRef, segments: &[SegmentId]) -> bool {
+    segment_of(runs, location).is_some_and(|segment| segments.contains(&segment))
+}
+
 /// Returns the segment that holds the payload. `runs` must be in index order.
 fn segment_of(runs: &[EntryRun], location: PayloadRef) -> Option<SegmentId> {
     let next = runs.partition_point(|run| run.first <= location.index);
@@ -315,23 +318,15 @@ fn segment_of(runs: &[EntryRun], location: PayloadRef) -> Option<SegmentId> {
 /// Reads the payloads of a round from the log, in batches and on demand.
 struct PayloadReader<'a> {
     round: &'a Round,
-    left: std::collections::btree_map::Keys<'a, PayloadRef, u64>,
-    ready: std::vec::IntoIter<(PayloadRef, bytes::Bytes)>,
+    unread: std::collections::btree_map::Keys<'a, PayloadRef, u64>,
+    buffered: std::vec::IntoIter<(PayloadRef, bytes::Bytes)>,
 }
 
-impl<'a> PayloadReader<'a> {
-    fn new(round: &'a Round) -> Self {
-        Self {
-            round,
-            left: round.payloads.keys(),
-            ready: Vec::new().into_iter(),
-        }
-    }
-
-    fn read(&mut self) -> Result<(), Fault> {
+impl PayloadReader<'_> {
+    fn read_batch(&mut self) -> Result<(), Fault> {
         let (mut locations, mut bytes) = (Vec::new(), 0);
         while bytes < READ_BYTES
-            && let Some(location) = self.left.next()
+            && let Some(location) = self.unread.next()
         {
             bytes += location.len as usize;
             locations.push(*location);
@@ -339,10 +334,10 @@ impl<'a> PayloadReader<'a> {
         if self.round.shared.lock().closed {
             return Err(failed("the tables are closed"));
         }
-        let read = self.round.log.payloads(&locations);
-        let read = read.map_err(|error| failed(&error.to_string()))?;
-        let pairs: Vec<_> = locations.into_iter().zip(read).collect();
-        self.ready = pairs.into_iter();
+        let result = self.round.log.payloads(&locations);
+        let payloads = result.map_err(|error| failed(&error.to_string()))?;
+        let pairs: Vec<_> = locations.into_iter().zip(payloads).collect();
+        self.buffered = pairs.into_iter();
         #[cfg(not(simulation))]
         std::thread::sleep(READ_PAUSE);
         Ok(())
@@ -353,14 +348,14 @@ impl Iterator for PayloadReader<'_> {
     type Item = Result<(PayloadRef, bytes::Bytes), Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(ready) = self.ready.next() {
-            return Some(Ok(ready));
+        if let Some(payload) = self.buffered.next() {
+            return Some(Ok(payload));
         }
-        if self.left.len() == 0 {
+        if self.unread.len() == 0 {
             return None;
         }
-        match self.read() {
-            Ok(()) => self.ready.next().map(Ok),
+        match self.read_batch() {
+            Ok(()) => self.buffered.next().map(Ok),
             Err(fault) => Some(Err(fault)),
         }
     }

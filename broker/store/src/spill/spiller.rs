@@ -1,4 +1,6 @@
-//! Runs the rounds of spilling and compaction for all groups of a node.
+//! Runs spilling and compaction for all groups of a node. *Spilling* moves the payloads that rows
+//! still refer to out of mostly dead log segments and into the tables, so that the log can recycle
+//! those segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -77,7 +79,8 @@ impl Spiller {
         self.groups.retain(|it| it.id() != group);
     }
 
-    /// Empties the segments that are worth it, and returns their number.
+    /// Runs one round: empties the segments that [`SpillOptions`] selects, and returns their
+    /// number.
     ///
     /// This is nearly free if there are none. Otherwise it reads every row and blocks for seconds,
     /// so the caller must pause between rounds.
@@ -89,33 +92,30 @@ impl Spiller {
         self.log.expire_pins(SNAPSHOT_AGE_MAX);
         let candidates = self.candidates();
         self.estimates.update(&candidates);
-        let spilled_bytes = self
-            .groups
-            .iter()
-            .map(|group| group.spilled_totals().bytes)
-            .sum();
+        let spilled_totals = self.groups.iter().map(TableHandle::spilled_totals);
+        let spilled_bytes = spilled_totals.map(|totals| totals.bytes).sum();
         let mut options = self.options;
-        // A full disk has no slack, and cannot wait for a segment to empty by itself.
+        // On a full disk, tolerate less unused space, so that more segments are emptied now.
         if self.log.space().full {
             options.slack_bytes = 0;
         }
-        let chosen = choose(&candidates, &self.estimates, spilled_bytes, &options);
-        if chosen.is_empty() {
+        let chosen_segments = choose(&candidates, &self.estimates, spilled_bytes, &options);
+        if chosen_segments.is_empty() {
             return Ok(0);
         }
-        let mut emptied = BTreeSet::new();
+        let mut emptied_ids = BTreeSet::new();
         for group in self.groups.clone() {
-            let live = group.live();
-            let is_used = |candidate: &&Candidate| live.contains_key(&candidate.id);
-            let segments: Vec<_> = chosen.iter().filter(is_used).copied().collect();
+            let segment_refs = group.live();
+            let is_used = |candidate: &&Candidate| segment_refs.contains_key(&candidate.id);
+            let segments: Vec<_> = chosen_segments.iter().filter(is_used).copied().collect();
             if !segments.is_empty() {
-                emptied.extend(self.empty(&group, &segments)?);
+                emptied_ids.extend(self.empty_segments(&group, &segments)?);
             }
         }
         self.counters
             .segments
-            .fetch_add(emptied.len() as u64, Relaxed);
-        Ok(emptied.len())
+            .fetch_add(emptied_ids.len() as u64, Relaxed);
+        Ok(emptied_ids.len())
     }
 
     /// Reclaims the space of deleted payloads and rows with [`TableHandle::compact`]. Does nothing
@@ -125,9 +125,8 @@ impl Spiller {
     /// # Errors
     /// A write failed, or the tables are closed.
     pub fn compact(&mut self, slack_bytes: u64) -> Result<(), Fault> {
-        if self
-            .compacted_at
-            .is_some_and(|at| at.elapsed() < COMPACTION_INTERVAL)
+        if let Some(compacted_at) = self.compacted_at
+            && compacted_at.elapsed() < COMPACTION_INTERVAL
         {
             return Ok(());
         }
@@ -139,59 +138,60 @@ impl Spiller {
         Ok(())
     }
 
-    /// Moves one group's payloads out of those `segments` that are still worth it after measuring.
-    /// Returns the emptied segments.
-    fn empty(
+    /// Moves one group's payloads out of those `segments` that still qualify once their live bytes
+    /// are measured. Returns the emptied segments.
+    fn empty_segments(
         &mut self,
         group: &TableHandle,
         segments: &[Candidate],
     ) -> Result<Vec<SegmentId>, Fault> {
         let ids = segments.iter().map(|candidate| candidate.id).collect();
         let mut round = Round::begin(group, self.log.group(group.id()), ids)?;
-        let Some(live) = round.collect(self.references, self.options.round_payloads_max)? else {
+        let payloads_max = self.options.round_payloads_max;
+        let Some(measured_bytes) = round.collect(self.references, payloads_max)? else {
             // Too many payloads: try the first segment alone. A segment that has too many by itself
             // counts as full.
             drop(round);
             return match segments {
-                [one] => {
-                    self.estimates.record_measurement(one, one.size);
+                [segment] => {
+                    self.estimates.record_measurement(segment, segment.size);
                     Ok(Vec::new())
                 }
-                [first, ..] => self.empty(group, &[*first]),
+                [first, ..] => self.empty_segments(group, &[*first]),
                 [] => Ok(Vec::new()),
             };
         };
+        // The first choice used estimates, and has considered the waiting time and the node's total
+        // disk use. Now judge each segment alone, by its measured live bytes.
         let options = SpillOptions {
             slack_bytes: 0,
             rest: Duration::ZERO,
             ..self.options
         };
-        let mut worthwhile = Vec::new();
+        let mut confirmed_ids = Vec::new();
         for candidate in segments {
-            let live = live.get(&candidate.id).copied().unwrap_or(0);
-            self.estimates.record_measurement(candidate, live);
-            let rechosen = choose(&[*candidate], &self.estimates, 0, &options);
-            worthwhile.extend(rechosen.iter().map(|candidate| candidate.id));
+            let live_bytes = measured_bytes.get(&candidate.id).copied().unwrap_or(0);
+            self.estimates.record_measurement(candidate, live_bytes);
+            let spilled_bytes = 0;
+            if !choose(&[*candidate], &self.estimates, spilled_bytes, &options).is_empty() {
+                confirmed_ids.push(candidate.id);
+            }
         }
-        if worthwhile.is_empty() {
-            return Ok(worthwhile);
+        if confirmed_ids.is_empty() {
+            return Ok(confirmed_ids);
         }
-        let present = self
-            .log
-            .segments()
-            .iter()
-            .map(|segment| segment.id)
-            .collect();
-        let SpilledTotals { payloads, bytes } = round.move_out(&worthwhile, &present)?;
+        let log_segments = self.log.segments().iter().map(|it| it.id).collect();
+        let SpilledTotals { payloads, bytes } = round.move_out(&confirmed_ids, &log_segments)?;
         self.counters.payloads.fetch_add(payloads, Relaxed);
         self.counters.bytes.fetch_add(bytes, Relaxed);
         tracing::info!(
-            group = %group.id(), segments = worthwhile.len(), payloads, bytes,
+            group = %group.id(), segments = confirmed_ids.len(), payloads, bytes,
             "moved payloads out of sparse segments"
         );
-        Ok(worthwhile)
+        Ok(confirmed_ids)
     }
 
+    /// Returns the segments that only payloads keep alive, with the references of all groups.
     fn candidates(&self) -> Vec<Candidate> {
         let segments = self.log.retained_for_payloads();
         if segments.is_empty() {
@@ -208,7 +208,7 @@ impl Spiller {
             Some(Candidate {
                 id,
                 size,
-                referred: total.bytes,
+                referenced_bytes: total.bytes,
                 references: total.references,
             })
         };

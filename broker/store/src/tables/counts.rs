@@ -40,6 +40,7 @@ impl SegmentRefs {
         Some(Self { references, bytes })
     }
 
+    /// Returns the counts after `change`, or `None` if the references would become negative.
     fn changed(self, change: Change) -> Option<Self> {
         Some(Self {
             references: self.references.checked_add_signed(change.references)?,
@@ -52,10 +53,10 @@ impl SegmentRefs {
 ///
 /// # Invariants
 /// 1. A segment is in `counts` exactly if its count is not zero.
-/// 2. A segment is in `zeroed` if its count became zero after the last synced commit. No segment is
-///    in both maps.
-/// 3. `changed` holds every segment whose row in fjall differs, or will once the overlay in flight
-///    is written.
+/// 2. A segment is in `zeroed`, with the commit's number, if its count became zero after the last
+///    synced commit. No segment is in both maps.
+/// 3. `changed` holds every segment whose row in fjall is outdated, or will be once the current
+///    flush has finished.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     counts: BTreeMap<SegmentId, SegmentRefs>,
@@ -82,22 +83,22 @@ impl Counts {
         change: Change,
         seq: u64,
     ) -> Result<(), Fault> {
-        let before = self.counts.get(&segment).copied().unwrap_or_default();
-        let Some(after) = before.changed(change) else {
+        let old_count = self.counts.get(&segment).copied().unwrap_or_default();
+        let Some(new_count) = old_count.changed(change) else {
             let reason = format!(
                 "segment {} has {} references, {} were added",
-                segment.0, before.references, change.references
+                segment.0, old_count.references, change.references
             );
             return Err(Fault::new("count references", reason));
         };
-        if after.references == 0 && before.references > 0 {
+        if new_count.references == 0 && old_count.references > 0 {
             self.counts.remove(&segment);
             self.zeroed.insert(segment, seq);
-        } else if after.references > 0 {
-            self.counts.insert(segment, after);
+        } else if new_count.references > 0 {
+            self.counts.insert(segment, new_count);
             self.zeroed.remove(&segment);
         }
-        if after != before {
+        if new_count != old_count {
             self.changed.insert(segment);
         }
         Ok(())
@@ -116,8 +117,8 @@ impl Counts {
         &mut self,
     ) -> impl Iterator<Item = (SegmentId, Option<SegmentRefs>)> {
         let changed = std::mem::take(&mut self.changed);
-        let count = |segment| (segment, self.counts.get(&segment).copied());
-        changed.into_iter().map(count)
+        let with_count = |segment| (segment, self.counts.get(&segment).copied());
+        changed.into_iter().map(with_count)
     }
 
     /// Records that all commits up to number `seq` are synced.

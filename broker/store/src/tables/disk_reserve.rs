@@ -13,6 +13,9 @@ use crate::disk::{File, OpenOptions, fallocate, statvfs};
 /// stops the node.
 const MARGIN_BYTES: u64 = 24 << 20;
 
+/// The free space that must remain after the reserve has grown, so that flushes still fit.
+const REFILL_MARGIN_BYTES: u64 = 3 * MARGIN_BYTES;
+
 /// The reserve of small tables. It is enough for a last flush and for removing all their rows.
 const INITIAL_BYTES: u64 = 40 << 20;
 
@@ -37,7 +40,7 @@ pub(crate) struct DiskReserve {
     target_bytes: u64,
     bytes_max: u64,
     /// The bytes of rows written since the tables were opened.
-    written: u64,
+    written_bytes: u64,
 }
 
 impl DiskReserve {
@@ -54,42 +57,43 @@ impl DiskReserve {
             .map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len().min(bytes_max);
         let has_grown = bytes > INITIAL_BYTES;
-        let initial = INITIAL_BYTES.min(bytes_max);
+        let initial_bytes = INITIAL_BYTES.min(bytes_max);
         file.set_len(bytes).map_err(failed)?;
         let mut reserve = Self {
             dir: dir.to_path_buf(),
             file,
             bytes,
-            target_bytes: if has_grown { bytes_max } else { initial },
+            target_bytes: if has_grown { bytes_max } else { initial_bytes },
             bytes_max,
-            written: 0,
+            written_bytes: 0,
         };
         reserve.refill()?;
         Ok(reserve)
     }
 
-    /// Returns whether `bytes` of rows can be written, shrinking the reserve if necessary. `stored`
-    /// returns the tables' current size on disk.
+    /// Returns whether `bytes` of rows can be written, shrinking the reserve if necessary.
+    /// `stored_bytes` returns the tables' current size on disk.
     pub(crate) fn make_space(
         &mut self,
         bytes: usize,
-        stored: impl FnOnce() -> u64,
+        stored_bytes: impl FnOnce() -> u64,
     ) -> Result<bool, Fault> {
-        self.written += bytes as u64;
+        self.written_bytes += bytes as u64;
         let is_initial = self.target_bytes < self.bytes_max;
-        if is_initial && (self.written > SMALL_TABLES_BYTES || stored() > SMALL_TABLES_BYTES) {
+        if is_initial
+            && (self.written_bytes > SMALL_TABLES_BYTES || stored_bytes() > SMALL_TABLES_BYTES)
+        {
             self.target_bytes = self.bytes_max;
         }
         self.refill()?;
-        let needed = MARGIN_BYTES + 2 * bytes as u64;
-        let lacking = needed.saturating_sub(self.free_bytes()?);
-        if lacking == 0 || self.bytes == 0 {
-            return Ok(lacking == 0);
+        let needed_bytes = flush_bytes(bytes);
+        let missing_bytes = needed_bytes.saturating_sub(free_bytes(&self.dir)?);
+        if missing_bytes == 0 || self.bytes == 0 {
+            return Ok(missing_bytes == 0);
         }
         // File systems free only whole blocks.
-        self.bytes = self
-            .bytes
-            .saturating_sub(lacking.next_multiple_of(STEP_BYTES));
+        let released_bytes = missing_bytes.next_multiple_of(STEP_BYTES);
+        self.bytes = self.bytes.saturating_sub(released_bytes);
         tracing::warn!(
             left = self.bytes,
             "the disk is full: the tables are using their reserve"
@@ -100,7 +104,7 @@ impl DiskReserve {
         // If it does, the rows stay in memory.
         #[cfg(not(simulation))]
         std::thread::sleep(std::time::Duration::from_millis(250));
-        Ok(self.free_bytes()? >= needed)
+        Ok(free_bytes(&self.dir)? >= needed_bytes)
     }
 
     /// Returns whether the reserve is below its target size.
@@ -110,8 +114,8 @@ impl DiskReserve {
 
     /// Grows the reserve to its target size, if that leaves enough space for a flush.
     pub(crate) fn refill(&mut self) -> Result<(), Fault> {
-        let lacking = self.target_bytes - self.bytes;
-        if lacking == 0 || self.free_bytes()? < lacking + 3 * MARGIN_BYTES {
+        let missing_bytes = self.target_bytes - self.bytes;
+        if missing_bytes == 0 || free_bytes(&self.dir)? < missing_bytes + REFILL_MARGIN_BYTES {
             return Ok(());
         }
         match fallocate(&self.file, FallocateFlags::empty(), 0, self.target_bytes) {
@@ -127,15 +131,16 @@ impl DiskReserve {
         }
         Ok(())
     }
-
-    fn free_bytes(&self) -> Result<u64, Fault> {
-        free_bytes(&self.dir)
-    }
 }
 
 /// Returns whether the disk has space for writing `bytes` to fjall without using the reserve.
 pub(crate) fn has_space(dir: &Path, bytes: usize) -> Result<bool, Fault> {
-    Ok(free_bytes(dir)? >= MARGIN_BYTES + 2 * bytes as u64)
+    Ok(free_bytes(dir)? >= flush_bytes(bytes))
+}
+
+/// Returns the free space that is needed to flush `row_bytes`. See [`MARGIN_BYTES`].
+fn flush_bytes(row_bytes: usize) -> u64 {
+    MARGIN_BYTES + 2 * row_bytes as u64
 }
 
 fn free_bytes(dir: &Path) -> Result<u64, Fault> {
@@ -158,7 +163,7 @@ mod tests {
             bytes: 0,
             target_bytes: STEP_BYTES,
             bytes_max: 2 * STEP_BYTES,
-            written: 0,
+            written_bytes: 0,
         };
         reserve.refill().expect("no fault");
         assert!(!reserve.is_depleted());

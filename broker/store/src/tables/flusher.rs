@@ -1,4 +1,7 @@
-//! The thread that writes frozen rows to fjall and syncs it.
+//! The thread that writes rows to fjall, the key-value store on disk, and syncs it.
+//!
+//! A group collects changed rows in memory, in an *overlay*. A *frozen* overlay takes no more
+//! changes, and waits to be written. One pass of the flusher over all groups is a *turn*.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -92,9 +95,10 @@ impl FlusherControl {
     /// Returns whether the flusher or any group has failed. Failed groups stay registered.
     pub(crate) fn has_failed(&self) -> bool {
         let inner = self.lock();
-        let (fault, groups) = (inner.fault.is_some(), inner.groups.clone());
+        let has_fault = inner.fault.is_some();
+        let groups = inner.groups.clone();
         drop(inner);
-        fault || groups.iter().any(|shared| shared.lock().check().is_err())
+        has_fault || groups.iter().any(|shared| shared.lock().check().is_err())
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, ControlState> {
@@ -182,11 +186,12 @@ impl Flusher {
         Ok(())
     }
 
+    /// Returns whether the disk has space for `frozen`, using the tables' reserve if necessary.
     fn make_space(&mut self, frozen: &FrozenOverlay) -> Result<bool, Fault> {
-        let stored = || frozen.keyspaces.rows.disk_space();
-        let has_space = self.reserve.make_space(frozen.rows.bytes(), stored)?;
-        let short = !has_space || self.reserve.is_depleted();
-        self.metrics.short.store(u64::from(short), Relaxed);
+        let stored_bytes = || frozen.keyspaces.rows.disk_space();
+        let has_space = self.reserve.make_space(frozen.rows.bytes(), stored_bytes)?;
+        let is_short = !has_space || self.reserve.is_depleted();
+        self.metrics.short.store(u64::from(is_short), Relaxed);
         Ok(has_space)
     }
 
@@ -195,8 +200,8 @@ impl Flusher {
     fn refill(&mut self) -> Result<(), Fault> {
         if self.reserve.is_depleted() {
             self.reserve.refill()?;
-            let short = u64::from(self.reserve.is_depleted());
-            self.metrics.short.store(short, Relaxed);
+            let is_short = u64::from(self.reserve.is_depleted());
+            self.metrics.short.store(is_short, Relaxed);
         }
         Ok(())
     }
@@ -227,8 +232,8 @@ impl Flusher {
         if self.reserve.is_depleted() {
             return Ok(());
         }
-        let before = std::mem::replace(&mut self.journals, journals);
-        if journals <= before.max(JOURNALS_MAX) {
+        let previous_count = std::mem::replace(&mut self.journals, journals);
+        if journals <= previous_count.max(JOURNALS_MAX) {
             return Ok(());
         }
         for shared in groups {
@@ -245,20 +250,20 @@ impl Flusher {
 
     fn sync_is_due(&self, groups: &[Arc<SharedState>]) -> bool {
         let now = Instant::now();
-        let urgent = groups.iter().any(|shared| shared.lock().sync_is_urgent());
-        urgent || self.sync_at(groups, now).is_some_and(|at| at <= now)
+        let is_urgent = groups.iter().any(|shared| shared.lock().sync_is_urgent());
+        is_urgent || self.sync_at(groups, now).is_some_and(|at| at <= now)
     }
 
+    /// Returns when the next sync is due, or `None` if everything is synced.
     fn sync_at(&self, groups: &[Arc<SharedState>], now: Instant) -> Option<Instant> {
-        let due = groups
-            .iter()
-            .filter_map(|shared| shared.lock().sync_at(now, &self.options));
-        Some(due.min()?.max(self.synced_at + self.options.sync_pause))
+        let due_at = |shared: &Arc<SharedState>| shared.lock().sync_at(now, &self.options);
+        let earliest_due = groups.iter().filter_map(due_at).min()?;
+        Some(earliest_due.max(self.synced_at + self.options.sync_pause))
     }
 
     fn sync(&mut self, groups: &[Arc<SharedState>]) -> Result<(), Fault> {
         // Read the positions first, because the sync may not cover later writes.
-        let written: Vec<_> = groups.iter().map(|shared| shared.lock().written).collect();
+        let written_positions: Vec<_> = groups.iter().map(|shared| shared.lock().written).collect();
         let start = Instant::now();
         self.db
             .persist(PersistMode::SyncAll)
@@ -268,7 +273,7 @@ impl Flusher {
         self.metrics
             .sync_nanos
             .fetch_add(nanos_since(start), Relaxed);
-        for (shared, at) in groups.iter().zip(written) {
+        for (shared, at) in groups.iter().zip(written_positions) {
             shared.synced(at, &*self.options.segments);
         }
         Ok(())
@@ -280,12 +285,10 @@ impl Flusher {
         let now = Instant::now();
         let next_check =
             |shared: &Arc<SharedState>| shared.lock().next_check_at(now, &self.options);
-        let freezes = groups.iter().filter_map(next_check).min();
-        let refill = self
-            .reserve
-            .is_depleted()
-            .then(|| now + SPACE_CHECK_INTERVAL);
-        let others = self.sync_at(groups, now).into_iter().chain(refill);
-        freezes.into_iter().chain(others).min()
+        let freeze_at = groups.iter().filter_map(next_check).min();
+        let needs_refill = self.reserve.is_depleted();
+        let refill_at = needs_refill.then(|| now + SPACE_CHECK_INTERVAL);
+        let deadlines = [freeze_at, self.sync_at(groups, now), refill_at];
+        deadlines.into_iter().flatten().min()
     }
 }

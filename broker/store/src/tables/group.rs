@@ -1,4 +1,7 @@
 //! [`GroupTables`]: the interface through which the apply thread reads and writes a group's rows.
+//!
+//! Writes collect in memory, in the active *overlay*. Between two commits it may be *frozen*, and
+//! is then *in flight* until the flusher thread has written it to fjall, the store on disk.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,7 +126,7 @@ impl GroupTables {
         let now = Instant::now();
         let mut state = self.shared.lock();
         let seq = state.committed.seq + 1;
-        if let Err(fault) = references::settle(
+        if let Err(fault) = references::update_counts(
             &self.store,
             self.shared.id,
             &mut state,
@@ -139,8 +142,8 @@ impl GroupTables {
         };
         let was_clean = state.dirty_since.is_none();
         state.dirty_since.get_or_insert(now);
-        let frozen = state.freeze_if_due(now, &self.store.options);
-        if was_clean || frozen {
+        let has_frozen = state.freeze_if_due(now, &self.store.options);
+        if was_clean || has_frozen {
             self.store.control.wake();
         }
         self.wait_for_flusher(state);
@@ -175,9 +178,9 @@ impl GroupTables {
     /// # Panics
     /// In the middle of a batch.
     pub fn flush(&mut self) -> Result<(), Fault> {
-        let mut state = self.between_commits();
+        let mut state = self.lock_between_commits();
         state.sync_urgent = state.committed.seq;
-        self.drain(state, |state| state.synced.seq)
+        self.wait_until_reached(state, |state| state.synced.seq)
     }
 
     /// Requests a flush and a sync without waiting, so that the log can recycle segments. Syncs
@@ -224,7 +227,7 @@ impl GroupTables {
     /// # Panics
     /// In the middle of a batch.
     pub fn install(&mut self, mut staging: Staging) -> Result<(), Fault> {
-        self.between_commits().check()?;
+        self.lock_between_commits().check()?;
         let staged = staging.complete(self.id())?;
         let old = self.switch(staged)?;
         if let Err(fault) = self.store.delete_keyspaces(old) {
@@ -245,8 +248,7 @@ impl GroupTables {
             spilled,
         } = staged;
         let state = self.shared.lock();
-        let writing = |state: &State| state.in_flight.is_some() && !state.awaits_space;
-        let mut state = self.shared.wait(state, writing);
+        let mut state = self.shared.wait(state, State::is_being_written);
         state.check()?;
         let at = Position {
             seq: state.committed.seq + 1,
@@ -255,9 +257,9 @@ impl GroupTables {
         self.shared.set_floor(spilled.floor);
         self.keyspaces = keyspaces.clone();
         self.recent.replace(RecentPages::new());
-        let new = State::new(keyspaces, at.applied, Counts::default(), spilled);
-        let old = std::mem::replace(&mut *state, new);
-        state.replace(&old, at);
+        let new_state = State::new(keyspaces, at.applied, Counts::default(), spilled);
+        let old = std::mem::replace(&mut *state, new_state);
+        state.inherit_from(&old, at);
         self.store.metrics.report(&mut state);
         drop(state);
         self.shared.synced(at, &*self.store.options.segments);
@@ -273,7 +275,7 @@ impl GroupTables {
 
     /// Waits until the position that `reached` selects is at the last commit. Fails without
     /// recording a fault if the disk is full.
-    fn drain(
+    fn wait_until_reached(
         &self,
         mut state: MutexGuard<'_, State>,
         reached: fn(&State) -> u64,
@@ -281,18 +283,18 @@ impl GroupTables {
         let (target, space_waits) = (state.committed.seq, state.space_waits);
         state.freeze_wanted = target;
         self.store.control.wake();
-        let behind = |state: &State| reached(state) < target;
+        let is_behind = |state: &State| reached(state) < target;
         let state = self.shared.wait(state, |state| {
-            behind(state) && state.space_waits == space_waits
+            is_behind(state) && state.space_waits == space_waits
         });
         state.check()?;
-        if behind(&state) {
+        if is_behind(&state) {
             return Err(Fault::new("flush tables", "the disk is full"));
         }
         Ok(())
     }
 
-    fn between_commits(&self) -> MutexGuard<'_, State> {
+    fn lock_between_commits(&self) -> MutexGuard<'_, State> {
         let state = self.shared.lock();
         assert!(
             !state.in_batch && self.references.is_empty(),
@@ -301,15 +303,15 @@ impl GroupTables {
         state
     }
 
-    fn wait_for_flusher(&self, state: MutexGuard<'_, State>) {
+    /// Blocks while the active overlay is full and the previous one is still being written.
+    fn wait_for_flusher<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         let options = &self.store.options;
-        let full = |state: &State| state.active.bytes() >= options.flush_bytes_max;
-        let mut state = state;
-        if full(&state) && state.in_flight.is_some() {
+        let is_full = |state: &State| state.active.bytes() >= options.flush_bytes_max;
+        if is_full(&state) && state.in_flight.is_some() {
             let start = Instant::now();
             state = self
                 .shared
-                .wait(state, |state| full(state) && state.in_flight.is_some());
+                .wait(state, |state| is_full(state) && state.in_flight.is_some());
             if state.freeze_if_due(Instant::now(), options) {
                 self.store.control.wake();
             }
@@ -326,7 +328,7 @@ impl GroupTables {
             self.shared.lock().in_batch = true;
         }
         match self.references.last_mut() {
-            Some(last) if last.0 == payload => last.1 += change,
+            Some((last_payload, sum)) if *last_payload == payload => *sum += change,
             _ => self.references.push((payload, change)),
         }
     }
@@ -341,20 +343,19 @@ impl GroupTables {
         let key = Key::new(bytes);
         let state = self.shared.lock();
         state.check()?;
-        let in_flight = || state.in_flight.as_ref()?.rows.get(&key);
-        if let Some(slot) = state.active.get(&key).or_else(in_flight) {
-            return Ok(slot.value().cloned());
+        if let Some(value) = state.in_memory(&key) {
+            return Ok(value.cloned());
         }
-        let written = state.written.seq;
+        let written_seq = state.written.seq;
         // The key is in no overlay, so the flusher cannot change it while the lock is released.
         drop(state);
         self.recent
             .borrow_mut()
-            .get(&self.keyspaces, written, bytes)
-            .map_err(|fault| self.failed(fault))
+            .get(&self.keyspaces, written_seq, bytes)
+            .map_err(|fault| self.record_fault(fault))
     }
 
-    fn failed(&self, fault: Fault) -> Fault {
+    fn record_fault(&self, fault: Fault) -> Fault {
         self.shared.fail(fault.clone());
         fault
     }
@@ -388,15 +389,12 @@ impl Tables for GroupTables {
         // Hold the lock throughout, so that the rows in flight stay in memory until fjall is read.
         let state = self.shared.lock();
         state.check()?;
-        let older = state
-            .in_flight
-            .as_ref()
-            .map_or(&empty, |frozen| &frozen.rows);
+        let older = state.in_flight.as_ref().map_or(&empty, |it| &it.rows);
         let overlay = merge::overlays(state.active.range(&first, &end), older.range(&first, &end));
         let stored = self.keyspaces.range(from, until);
-        let found = merge::rows(overlay, stored, limit);
+        let result = merge::rows(overlay, stored, limit);
         drop(state);
-        found.map_err(|fault| self.failed(fault))
+        result.map_err(|fault| self.record_fault(fault))
     }
 
     fn insert(&mut self, key: &[u8], value: Vec<u8>) {
@@ -434,10 +432,8 @@ impl Drop for GroupTables {
         state.in_batch = true;
         state.closed = true;
         self.shared.notify_all();
-        let writing = |state: &State| {
-            state.move_tracker.is_some() || (state.in_flight.is_some() && !state.awaits_space)
-        };
-        let mut state = self.shared.wait(state, writing);
+        let is_busy = |state: &State| state.move_tracker.is_some() || state.is_being_written();
+        let mut state = self.shared.wait(state, is_busy);
         // Drop the rows that are waiting for disk space, because that wait might never end.
         state.in_flight = None;
         // A failed group stays registered, so that it cannot be reopened.

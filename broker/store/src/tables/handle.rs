@@ -16,8 +16,9 @@ use crate::tables::shared::SharedState;
 use crate::tables::store::StoreInner;
 use crate::tables::{Staging, TableSnapshot, payload, rows};
 
-/// Reads spilled payloads, and takes or receives snapshots. Clones are cheap. A handle does not
-/// keep the tables open: once their owner has dropped them, every call fails.
+/// Reads *spilled* payloads, which were moved from the log into the tables, and takes or receives
+/// snapshots. Clones are cheap. A handle does not keep the tables open: once their owner has
+/// dropped them, every call fails.
 #[derive(Clone)]
 pub struct TableHandle {
     id: GroupId,
@@ -118,16 +119,17 @@ impl TableHandle {
     /// A write failed, or the tables are closed.
     pub fn compact(&self, slack_bytes: u64) -> Result<bool, Fault> {
         let (_store, shared) = self.upgrade()?;
-        let (keyspaces, live, removed) = {
-            let state = shared.lock();
-            (state.keyspaces.clone(), state.spilled.bytes, state.removed)
-        };
-        let compacts_payloads = keyspaces.payloads.disk_space() > live + live / 2 + slack_bytes;
+        let state = shared.lock();
+        let keyspaces = state.keyspaces.clone();
+        let (live_bytes, removed_rows) = (state.spilled.bytes, state.removed);
+        drop(state);
+        let payload_bytes_max = live_bytes + live_bytes / 2 + slack_bytes;
+        let compacts_payloads = keyspaces.payloads.disk_space() > payload_bytes_max;
         if compacts_payloads {
             compact_keyspace(&keyspaces.payloads)?;
         }
-        let compacts_rows = removed >= COMPACTION_ROWS_MIN
-            && removed >= keyspaces.rows.approximate_len() as u64 / 4;
+        let compacts_rows = removed_rows >= COMPACTION_ROWS_MIN
+            && removed_rows >= keyspaces.rows.approximate_len() as u64 / 4;
         if compacts_rows {
             shared.lock().removed = 0;
             compact_keyspace(&keyspaces.rows)?;
@@ -142,13 +144,13 @@ impl TableHandle {
 
     /// Returns the references to each segment of the log.
     pub(crate) fn live(&self) -> BTreeMap<SegmentId, SegmentRefs> {
-        let upgraded = self.upgrade();
-        upgraded.map_or_else(
-            |_| BTreeMap::new(),
-            |(_store, shared)| shared.lock().counts.live().clone(),
-        )
+        let Ok((_store, shared)) = self.upgrade() else {
+            return BTreeMap::new();
+        };
+        shared.lock().counts.live().clone()
     }
 
+    /// Returns strong references to the store and the group's state, unless the tables are closed.
     pub(crate) fn upgrade(&self) -> Result<(Arc<StoreInner>, Arc<SharedState>), Fault> {
         let closed = || Fault::new("inspect tables", "they are closed");
         let store = self.store.upgrade().ok_or_else(closed)?;

@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use bytes::Buf as _;
 use millrace_model::Fault;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -19,7 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 /// synced before the next one began, so damage in them is real, and they are never truncated.
 pub(crate) fn cut_torn_end(dir: &Path) -> Result<u64, Fault> {
     let failed = |error| Fault::new("read the newest journal of tables", error);
-    let Some(path) = newest(dir).map_err(failed)? else {
+    let Some(path) = newest_journal(dir).map_err(failed)? else {
         return Ok(0);
     };
     let file = OpenOptions::new()
@@ -28,22 +29,22 @@ pub(crate) fn cut_torn_end(dir: &Path) -> Result<u64, Fault> {
         .open(path)
         .map_err(failed)?;
     let len = file.metadata().map_err(failed)?.len();
-    let valid = valid_bytes(&file).map_err(failed)?;
-    file.set_len(valid)
+    let valid_len = valid_bytes(&file).map_err(failed)?;
+    file.set_len(valid_len)
         .and_then(|()| file.sync_all())
         .map_err(failed)?;
-    Ok(len - valid)
+    Ok(len - valid_len)
 }
 
-fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
+fn newest_journal(dir: &Path) -> io::Result<Option<PathBuf>> {
     let mut journals = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         let is_journal = path.extension().is_some_and(|kind| kind == "jnl");
-        let number = path
-            .file_stem()
-            .and_then(|stem| stem.to_str()?.parse::<u64>().ok());
-        journals.extend(number.filter(|_| is_journal).map(|number| (number, path)));
+        let stem = path.file_stem().and_then(|stem| stem.to_str());
+        if is_journal && let Some(Ok(number)) = stem.map(str::parse::<u64>) {
+            journals.push((number, path));
+        }
     }
     Ok(journals.into_iter().max().map(|(_, path)| path))
 }
@@ -51,17 +52,18 @@ fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
 /// Returns the total length of the valid batches at the start of a journal.
 fn valid_bytes(file: &File) -> io::Result<u64> {
     let mut reader = BufReader::new(file);
-    let mut valid = 0;
+    let mut valid_len = 0;
     loop {
         match read_batch(&mut reader) {
-            Ok(Some(bytes)) => valid += bytes,
-            Ok(None) => return Ok(valid),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(valid),
+            Ok(Some(bytes)) => valid_len += bytes,
+            Ok(None) => return Ok(valid_len),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(valid_len),
             Err(error) => return Err(error),
         }
     }
 }
 
+// The tags of a journal's entries. A batch is a start entry, its items, and an end entry.
 const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
@@ -78,15 +80,15 @@ const END_BYTES: usize = 1 + 8 + 4;
 fn read_batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
     let mut start = [0; START_BYTES];
     reader.read_exact(&mut start)?;
-    let [START, items @ ..] = start else {
+    let mut fields = &start[..];
+    if fields.get_u8() != START {
         return Ok(None);
-    };
-    let [a, b, c, d, ..] = items;
+    }
     let mut checksum = Xxh3::new();
     let mut bytes = (START_BYTES + END_BYTES) as u64;
-    for _ in 0..u32::from_le_bytes([a, b, c, d]) {
+    for _ in 0..fields.get_u32_le() {
         match read_item(reader, &mut checksum)? {
-            Some(more) => bytes += more,
+            Some(item_bytes) => bytes += item_bytes,
             None => return Ok(None),
         }
     }
@@ -98,26 +100,30 @@ fn read_batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
     Ok((end == expected).then_some(bytes))
 }
 
+/// Adds one item to `checksum`, and returns its length, or `None` if it is invalid.
 fn read_item(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<Option<u64>> {
     let mut head = [0; ITEM_BYTES];
     reader.read_exact(&mut head)?;
-    let [ITEM, _, 0, _, _, _, _, _, _, _, _, rest @ ..] = head else {
+    let mut fields = &head[..];
+    let (tag, _kind, compression) = (fields.get_u8(), fields.get_u8(), fields.get_u8());
+    if tag != ITEM || compression != 0 {
         return Ok(None);
-    };
-    let [k0, k1, _, _, _, _, v0, v1, v2, v3] = rest;
-    let key = u16::from_le_bytes([k0, k1]);
-    let value = u32::from_le_bytes([v0, v1, v2, v3]);
-    let body = u64::from(key) + u64::from(value);
+    }
+    let _keyspace = fields.get_u64_le();
+    let key_len = fields.get_u16_le();
+    let _uncompressed_len = fields.get_u32_le();
+    let value_len = fields.get_u32_le();
+    let body_len = u64::from(key_len) + u64::from(value_len);
     checksum.update(&head);
-    let mut left = body;
+    let mut remaining_bytes = body_len;
     let mut block = [0; 4096];
-    while left > 0 {
-        let part = usize::try_from(left)
+    while remaining_bytes > 0 {
+        let part_len = usize::try_from(remaining_bytes)
             .unwrap_or(block.len())
             .min(block.len());
-        reader.read_exact(&mut block[..part])?;
-        checksum.update(&block[..part]);
-        left -= part as u64;
+        reader.read_exact(&mut block[..part_len])?;
+        checksum.update(&block[..part_len]);
+        remaining_bytes -= part_len as u64;
     }
-    Ok(Some(ITEM_BYTES as u64 + body))
+    Ok(Some(ITEM_BYTES as u64 + body_len))
 }

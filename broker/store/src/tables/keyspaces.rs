@@ -1,4 +1,7 @@
 //! A group's two keyspaces in fjall, and reading rows from them.
+//!
+//! Rows of the kinds in [`SEQUENCES`] have consecutive keys, and are packed into *pages*, which
+//! sort after all other rows. The first byte of a key is the row's kind.
 
 use millrace_model::Fault;
 use millrace_model::tables::{Row, SEQUENCES};
@@ -32,18 +35,18 @@ impl Keyspaces {
         until: &'a [u8],
     ) -> impl Iterator<Item = Result<Row, Fault>> + use<'a> {
         let end = until.min(page::FIRST);
-        let unpaged = from < end && !only_sequences(from, end);
-        let unpaged = unpaged.then(|| self.rows.range(from.to_vec()..end.to_vec()));
-        let pages = some_sequences(from, until).then(|| page::first(from)..page::end(until));
-        let pages = pages.map(|pages| self.rows.range(pages));
-        let within = move |row: &Result<Row, Fault>| match row {
+        let has_unpaged = from < end && !only_sequences(from, end);
+        let unpaged = has_unpaged.then(|| self.rows.range(from.to_vec()..end.to_vec()));
+        let pages = some_sequences(from, until)
+            .then(|| self.rows.range(page::first(from)..page::end(until)));
+        let is_in_range = move |row: &Result<Row, Fault>| match row {
             Ok((key, _)) => &key[..] >= from && &key[..] < until,
             Err(_) => true,
         };
-        let pages = PageRows::new(pages.into_iter().flatten())
+        let paged = PageRows::new(pages.into_iter().flatten())
             .starting_at(from)
-            .filter(within);
-        merged(unpaged.into_iter().flatten(), pages)
+            .filter(is_in_range);
+        merge_rows(unpaged.into_iter().flatten(), paged)
     }
 
     /// Returns the rows of `view` that have no reserved key, in key order.
@@ -53,26 +56,28 @@ impl Keyspaces {
     ) -> impl Iterator<Item = Result<Row, Fault>> + Send + use<> {
         let unpaged = view.range(&self.rows, rows::FIRST..page::FIRST);
         let pages = view.range(&self.rows, page::FIRST..);
-        merged(unpaged, PageRows::new(pages))
+        merge_rows(unpaged, PageRows::new(pages))
     }
 }
 
 /// Returns whether all keys in `from..until` belong to one kind of sequence.
 fn only_sequences(from: &[u8], until: &[u8]) -> bool {
-    let (first, last) = (from.first().copied(), until.first().copied());
-    let one_kind =
-        first == last || (until.len() == 1 && first.map(|first| first.wrapping_add(1)) == last);
-    one_kind && first.is_some_and(|first| SEQUENCES.contains(&first))
+    let (Some(&kind), Some(&end_kind)) = (from.first(), until.first()) else {
+        return false;
+    };
+    let ends_at_next_kind = until == [kind.wrapping_add(1)];
+    (kind == end_kind || ends_at_next_kind) && SEQUENCES.contains(&kind)
 }
 
 /// Returns whether any key in `from..until` may belong to a sequence.
 fn some_sequences(from: &[u8], until: &[u8]) -> bool {
+    // An empty key has no kind, and `None` sorts before all kinds, as that key does.
     let kinds = from.first()..=until.first();
     SEQUENCES.iter().any(|kind| kinds.contains(&Some(kind)))
 }
 
 /// Merges unpaged and paged rows in key order. No key is in both.
-fn merged(
+fn merge_rows(
     unpaged: impl Iterator<Item = Guard>,
     paged: impl Iterator<Item = Result<Row, Fault>>,
 ) -> impl Iterator<Item = Result<Row, Fault>> {
@@ -82,7 +87,9 @@ fn merged(
     });
     let (mut unpaged, mut paged) = (unpaged.peekable(), paged.peekable());
     std::iter::from_fn(move || match (unpaged.peek(), paged.peek()) {
-        (Some(Ok((one, _))), Some(Ok((other, _)))) if one > other => paged.next(),
+        (Some(Ok((unpaged_key, _))), Some(Ok((paged_key, _)))) if unpaged_key > paged_key => {
+            paged.next()
+        }
         (None, Some(_)) => paged.next(),
         _ => unpaged.next(),
     })

@@ -39,40 +39,40 @@ pub(crate) fn rows<'a>(
     limit: usize,
 ) -> Result<Vec<Row>, Fault> {
     let mut overlay = overlay.peekable();
-    let mut found = Vec::new();
+    let mut merged_rows = Vec::new();
     for row in stored {
         // Checked before the limit, so that an error is not mistaken for the end.
         let (key, value) = row?;
         let key_words = Key::new(&key);
-        let shadowed = take_until(&mut overlay, &key_words, limit, &mut found);
-        if found.len() >= limit {
-            return Ok(found);
+        let is_shadowed = take_until(&mut overlay, &key_words, limit, &mut merged_rows);
+        if merged_rows.len() >= limit {
+            return Ok(merged_rows);
         }
-        if !shadowed {
-            found.push((key, value));
-            if found.len() >= limit {
-                return Ok(found);
+        if !is_shadowed {
+            merged_rows.push((key, value));
+            if merged_rows.len() >= limit {
+                return Ok(merged_rows);
             }
         }
     }
     let rest = overlay.filter_map(|(key, slot)| to_row(key, slot));
-    found.extend(rest.take(limit - found.len()));
-    Ok(found)
+    merged_rows.extend(rest.take(limit - merged_rows.len()));
+    Ok(merged_rows)
 }
 
-/// Moves the rows of `overlay` up to `key` into `found`, until that has `limit` rows. Returns
+/// Moves the rows of `overlay` up to `key` into `merged_rows`, until that has `limit` rows. Returns
 /// whether `overlay` contained `key` itself.
 fn take_until<'a>(
     overlay: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Slot)>>,
     key: &Key,
     limit: usize,
-    found: &mut Vec<Row>,
+    merged_rows: &mut Vec<Row>,
 ) -> bool {
-    while found.len() < limit {
+    while merged_rows.len() < limit {
         let Some((next, slot)) = overlay.next_if(|(next, _)| *next <= key) else {
             return false;
         };
-        found.extend(to_row(next, slot));
+        merged_rows.extend(to_row(next, slot));
         if next == key {
             return true;
         }

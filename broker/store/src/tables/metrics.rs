@@ -24,7 +24,7 @@ pub struct TableMetrics {
 /// A copy of the current values of [`TableMetrics`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableStats {
-    /// Overlays written to fjall.
+    /// Write buffers (overlays) that were flushed to fjall, the store on disk.
     pub flushes: u64,
     /// The total time of those flushes.
     pub flush_time: Duration,
@@ -45,7 +45,7 @@ pub struct TableStats {
     /// fjall's journals at the last flush; should stay below 4.
     pub journals: u64,
     /// Whether the disk was too full at the last flush:
-    /// [`TableStore::is_low_on_space`](crate::tables::TableStore::is_short).
+    /// [`TableStore::is_low_on_space`](crate::tables::TableStore::is_low_on_space).
     pub short: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The options of the tables.
+//! The options of the tables. A group's changed rows collect in memory, in an *overlay*, until the
+//! flusher thread writes them to fjall, the store on disk.
 
 use std::fmt;
 use std::sync::Arc;

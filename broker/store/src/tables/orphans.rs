@@ -1,4 +1,5 @@
-//! Removes the orphaned payloads and counts that an interrupted spill left behind.
+//! Cleans up after an interrupted *spill*, which copies payloads from the log into the tables. The
+//! copies and their reference counts are *orphans* if the spill did not take effect.
 
 use crate::kv::{Guard, PersistMode};
 use millrace_model::{Fault, GroupId, PayloadRef};
@@ -24,34 +25,35 @@ pub(crate) fn sweep(
         return Ok(());
     }
     let segment_of = |index| store.options.segments.segment_of(group, index);
-    let uncounted = keyspaces.rows.prefix(rows::PAYLOADS).map(count_key);
-    let uncounted = uncounted.filter(|found| match found {
+    // Both filters keep read errors, so that `remove` returns them.
+    let counted_payloads = keyspaces.rows.prefix(rows::PAYLOADS).map(count_key);
+    let still_in_log = counted_payloads.filter(|payload| match payload {
         Ok(payload) => !spilled.is_spilled(payload.index, segment_of(payload.index)),
         Err(_) => true,
     });
-    let counts = remove(store, keyspaces, uncounted, true)?;
-    let stored = keyspaces.payloads.iter().map(payload_key);
-    let unreferred = stored.filter_map(|found| match found {
-        Ok(payload) => match keyspaces
-            .rows
-            .contains_key(rows::payload_count_key(payload))
-        {
-            Ok(true) => None,
-            Ok(false) => Some(Ok(payload)),
-            Err(error) => Some(Err(fault("find orphaned payloads")(error))),
-        },
-        Err(fault) => Some(Err(fault)),
-    });
-    let bytes = remove(store, keyspaces, unreferred, false)?;
+    let removed_counts = remove(store, keyspaces, still_in_log, true)?;
+    let stored_payloads = keyspaces.payloads.iter();
+    let without_count =
+        stored_payloads.filter_map(|row| uncounted_payload(keyspaces, row).transpose());
+    let removed_payloads = remove(store, keyspaces, without_count, false)?;
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
     batch.insert(&keyspaces.rows, rows::SPILLED, spilled.encode());
     batch.commit().map_err(fault("remove orphaned payloads"))?;
     tracing::info!(
-        %group, counts, payloads = bytes,
+        %group, counts = removed_counts, payloads = removed_payloads,
         "removed data left by an interrupted move out of the log"
     );
     Ok(())
+}
+
+/// Returns the payload that `row` stores, unless it has a reference count.
+fn uncounted_payload(keyspaces: &Keyspaces, row: Guard) -> Result<Option<PayloadRef>, Fault> {
+    let payload = payload_key(row)?;
+    let key = rows::payload_count_key(payload);
+    let lookup = keyspaces.rows.contains_key(key);
+    let has_count = lookup.map_err(fault("find orphaned payloads"))?;
+    Ok((!has_count).then_some(payload))
 }
 
 /// Parses the key of a payload's count row.
@@ -66,30 +68,30 @@ pub(crate) fn count_key(guard: Guard) -> Result<PayloadRef, Fault> {
 /// Parses the key of a stored payload.
 pub(crate) fn payload_key(guard: Guard) -> Result<PayloadRef, Fault> {
     let key = guard.key().map_err(fault("read the keys of payloads"))?;
-    let bad = || Fault::new("read the keys of payloads", "a key has a wrong length");
-    rows::read_payload_key(&key).ok_or_else(bad)
+    let malformed = || Fault::new("read the keys of payloads", "a key has a wrong length");
+    rows::read_payload_key(&key).ok_or_else(malformed)
 }
 
-/// Removes the stored `payloads` and, if `counted` is set, their counts. Returns their number.
+/// Removes the stored `payloads` and, if `with_counts` is set, their counts. Returns their number.
 pub(crate) fn remove(
     store: &StoreInner,
     keyspaces: &Keyspaces,
     payloads: impl Iterator<Item = Result<PayloadRef, Fault>>,
-    counted: bool,
+    with_counts: bool,
 ) -> Result<u64, Fault> {
-    let (mut removed, mut batch) = (0, store.db.batch());
+    let (mut removed_count, mut batch) = (0, store.db.batch());
     for payload in payloads {
         let payload = payload?;
-        if counted {
+        if with_counts {
             batch.remove(&keyspaces.rows, rows::payload_count_key(payload));
         }
         batch.remove(&keyspaces.payloads, rows::payload_key(payload));
-        removed += 1;
+        removed_count += 1;
         if batch.len() >= BATCH_ROWS {
-            let full = std::mem::replace(&mut batch, store.db.batch());
-            full.commit().map_err(fault("remove orphaned payloads"))?;
+            batch.commit().map_err(fault("remove orphaned payloads"))?;
+            batch = store.db.batch();
         }
     }
     batch.commit().map_err(fault("remove orphaned payloads"))?;
-    Ok(removed)
+    Ok(removed_count)
 }

@@ -29,11 +29,12 @@ impl Slot {
     }
 }
 
-/// An ordered map of changes that takes precedence over the older layers: the overlay in flight,
-/// and fjall.
+/// An ordered map of changes that takes precedence over the older layers: the previous overlay
+/// while it is being flushed, and fjall.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
-    /// One map per tag, so that short-lived rows are not searched among those of a backlog.
+    /// One map for each first byte of a key, so that short-lived rows are not searched among those
+    /// of a backlog.
     rows: Vec<BTreeMap<Key, Slot>>,
     bytes: usize,
     elided: u64,
@@ -89,12 +90,11 @@ impl Overlay {
             }
             Entry::Occupied(mut entry) => {
                 self.bytes -= ROW_BYTES + entry.key().heap_bytes() + entry.get().bytes();
-                let fresh = matches!(entry.get(), Slot::Fresh(_));
-                entry.insert(if fresh {
-                    Slot::Fresh(value)
-                } else {
-                    Slot::Value(value)
-                });
+                let slot = match entry.get() {
+                    Slot::Fresh(_) => Slot::Fresh(value),
+                    _ => Slot::Value(value),
+                };
+                entry.insert(slot);
             }
         }
     }
@@ -126,6 +126,7 @@ impl Overlay {
     }
 }
 
+/// Returns the entry of `key`, adding a map for its first byte if necessary.
 fn entry(rows: &mut Vec<BTreeMap<Key, Slot>>, key: Key) -> Entry<'_, Key, Slot> {
     if rows.len() <= key.tag() {
         rows.resize_with(key.tag() + 1, BTreeMap::new);

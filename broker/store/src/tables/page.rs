@@ -23,13 +23,13 @@ const POSITION_BITS: u32 = 6;
 const POSITION_MASK: u8 = (1 << POSITION_BITS) - 1;
 
 /// The bit of a key's first byte that is set only for pages.
-const MARK: u8 = 0x80;
+const PAGE_BIT: u8 = 0x80;
 
 /// The first byte of a page's value.
 const FORMAT: u8 = 1;
 
 /// The lowest possible key of a page.
-pub(crate) const FIRST: &[u8] = &[MARK];
+pub(crate) const FIRST: &[u8] = &[PAGE_BIT];
 
 /// The length byte that announces a four-byte length.
 const LONG: u8 = u8::MAX;
@@ -47,7 +47,7 @@ impl PageKey {
             return None;
         }
         let position = *last & POSITION_MASK;
-        *first |= MARK;
+        *first |= PAGE_BIT;
         *last &= !POSITION_MASK;
         Some((Self(page), position))
     }
@@ -57,7 +57,7 @@ impl PageKey {
     pub(crate) fn fits(key: &[u8]) -> bool {
         match key.first() {
             Some(first) if SEQUENCES.contains(first) => key.len() == SEQUENCE_KEY_BYTES,
-            Some(first) => first & MARK == 0,
+            Some(first) => first & PAGE_BIT == 0,
             None => true,
         }
     }
@@ -70,7 +70,7 @@ impl PageKey {
     fn row(self, position: u8) -> [u8; SEQUENCE_KEY_BYTES] {
         let mut key = self.0;
         let [first, .., last] = &mut key;
-        *first &= !MARK;
+        *first &= !PAGE_BIT;
         *last |= position;
         key
     }
@@ -85,7 +85,7 @@ impl AsRef<[u8]> for PageKey {
 /// Returns the key of the first page that may hold rows at or after `from`, which may have any
 /// length.
 pub(crate) fn first(from: &[u8]) -> Vec<u8> {
-    let mut first = marked(from);
+    let mut first = with_page_bit(from);
     first.truncate(SEQUENCE_KEY_BYTES);
     if let Some(last) = first.get_mut(SEQUENCE_KEY_BYTES - 1) {
         *last &= !POSITION_MASK;
@@ -95,13 +95,13 @@ pub(crate) fn first(from: &[u8]) -> Vec<u8> {
 
 /// Returns the exclusive end of the pages that may hold rows before `until`.
 pub(crate) fn end(until: &[u8]) -> Vec<u8> {
-    marked(until)
+    with_page_bit(until)
 }
 
-fn marked(key: &[u8]) -> Vec<u8> {
+fn with_page_bit(key: &[u8]) -> Vec<u8> {
     let mut key = key.to_vec();
     if let Some(first) = key.first_mut() {
-        *first |= MARK;
+        *first |= PAGE_BIT;
     }
     key
 }
@@ -114,13 +114,14 @@ struct PageRow<'a> {
 /// Takes the next row off the front of `rest`.
 fn take_row<'a>(rest: &mut &'a [u8]) -> Option<PageRow<'a>> {
     let (position, after) = rest.split_first()?;
-    let (short, after) = after.split_first()?;
-    let (length, after) = match *short {
+    let (length_byte, after) = after.split_first()?;
+    let (length, after) = match *length_byte {
         LONG => {
-            let (long, after) = after.split_first_chunk()?;
-            (usize::try_from(u32::from_le_bytes(*long)).ok()?, after)
+            let (length_bytes, after) = after.split_first_chunk()?;
+            let length = u32::from_le_bytes(*length_bytes);
+            (usize::try_from(length).ok()?, after)
         }
-        short => (usize::from(short), after),
+        length_byte => (usize::from(length_byte), after),
     };
     let (value, after) = after.split_at_checked(length)?;
     *rest = after;
@@ -130,24 +131,23 @@ fn take_row<'a>(rest: &mut &'a [u8]) -> Option<PageRow<'a>> {
     })
 }
 
-fn content(page: &[u8]) -> Result<&[u8], Fault> {
+/// Checks a page's format byte, and returns the encoded rows after it.
+fn strip_format(page: &[u8]) -> Result<&[u8], Fault> {
     match page.split_first() {
-        Some((&FORMAT, content)) => Ok(content),
+        Some((&FORMAT, rows)) => Ok(rows),
         _ => Err(damaged()),
     }
 }
 
 fn damaged() -> Fault {
-    Fault::new(
-        "read a page of rows",
-        "it is damaged, or newer than this broker",
-    )
+    let reason = "it is damaged, or newer than this broker";
+    Fault::new("read a page of rows", reason)
 }
 
 fn push(page: &mut Vec<u8>, position: u8, value: &[u8]) {
     page.push(position);
     match u8::try_from(value.len()) {
-        Ok(short) if short != LONG => page.push(short),
+        Ok(length_byte) if length_byte != LONG => page.push(length_byte),
         _ => {
             let length = u32::try_from(value.len()).expect("a row is smaller than 4 GiB");
             page.push(LONG);
@@ -166,11 +166,11 @@ pub(crate) struct IndexedPage<P> {
 
 impl<P: AsRef<[u8]>> IndexedPage<P> {
     pub(crate) fn new(page: P) -> Result<Self, Fault> {
-        let (mut rest, mut offsets) = (content(page.as_ref())?, [0; ROWS]);
+        let (mut rest, mut offsets) = (strip_format(page.as_ref())?, [0; ROWS]);
         while !rest.is_empty() {
             let offset = (page.as_ref().len() - rest.len()) as u32;
-            let slot =
-                take_row(&mut rest).and_then(|row| offsets.get_mut(usize::from(row.position)));
+            let row = take_row(&mut rest).ok_or_else(damaged)?;
+            let slot = offsets.get_mut(usize::from(row.position));
             *slot.ok_or_else(damaged)? = offset;
         }
         Ok(Self { page, offsets })
@@ -191,28 +191,29 @@ pub(crate) fn rewrite(
     page: Option<&[u8]>,
     changes: &[(u8, Option<&[u8]>)],
 ) -> Result<Option<Vec<u8>>, Fault> {
-    let mut rest = page.map_or(Ok(&[][..]), content)?;
+    let mut rest = page.map_or(Ok(&[][..]), strip_format)?;
     let mut changes = changes.iter().peekable();
-    let mut new = vec![FORMAT];
+    let mut new_page = vec![FORMAT];
     while !rest.is_empty() {
         let row = take_row(&mut rest).ok_or_else(damaged)?;
         while let Some((position, value)) =
             changes.next_if(|(position, _)| *position < row.position)
         {
-            push_some(&mut new, *position, *value);
+            push_unless_removed(&mut new_page, *position, *value);
         }
         match changes.next_if(|(position, _)| *position == row.position) {
-            Some((position, value)) => push_some(&mut new, *position, *value),
-            None => push(&mut new, row.position, row.value),
+            Some((position, value)) => push_unless_removed(&mut new_page, *position, *value),
+            None => push(&mut new_page, row.position, row.value),
         }
     }
     for (position, value) in changes {
-        push_some(&mut new, *position, *value);
+        push_unless_removed(&mut new_page, *position, *value);
     }
-    Ok((new.len() > 1).then_some(new))
+    let has_rows = new_page != [FORMAT];
+    Ok(has_rows.then_some(new_page))
 }
 
-fn push_some(page: &mut Vec<u8>, position: u8, value: Option<&[u8]>) {
+fn push_unless_removed(page: &mut Vec<u8>, position: u8, value: Option<&[u8]>) {
     if let Some(value) = value {
         push(page, position, value);
     }
@@ -226,13 +227,13 @@ impl Packer {
     /// Adds the row at `position` of `page`. Returns the previous page if this row starts a new
     /// one.
     pub(crate) fn add(&mut self, page: PageKey, position: u8, value: &[u8]) -> Option<Row> {
-        let before = match &self.0 {
-            Some((open, _)) if *open == page => None,
+        let previous_page = match &self.0 {
+            Some((current_page, _)) if *current_page == page => None,
             _ => self.end(),
         };
         let (_, rows) = self.0.get_or_insert_with(|| (page, vec![FORMAT]));
         push(rows, position, value);
-        before
+        previous_page
     }
 
     /// Returns the page being filled.
@@ -258,6 +259,15 @@ struct PageCursor {
     offset: usize,
 }
 
+impl PageCursor {
+    fn open(page: Guard) -> Result<Self, Fault> {
+        let (key, value) = page.into_inner().map_err(fault("read a page of rows"))?;
+        let offset = value.len() - strip_format(&value)?.len();
+        let key = PageKey::read(&key).ok_or_else(damaged)?;
+        Ok(Self { key, value, offset })
+    }
+}
+
 impl<I> PageRows<I> {
     pub(crate) fn new(pages: I) -> Self {
         Self {
@@ -279,6 +289,7 @@ impl<I> PageRows<I> {
         let PageCursor { key, value, offset } = self.current.as_mut()?;
         let mut rest = value.get(*offset..).filter(|rest| !rest.is_empty())?;
         let mut row = take_row(&mut rest);
+        // Skip the rows before the key that was given to `starting_at`.
         if let Some((page, position)) = self.first.take()
             && page == *key
         {
@@ -307,20 +318,7 @@ impl<I: Iterator<Item = Guard>> Iterator for PageRows<I> {
                 return Some(row);
             }
             self.current = None;
-            let page = self.pages.next()?.into_inner();
-            let opened = page
-                .map_err(fault("read a page of rows"))
-                .and_then(|(key, value)| {
-                    content(&value)?;
-                    let key = PageKey::read(&key).ok_or_else(damaged)?;
-                    // The rows start after the format byte.
-                    Ok(PageCursor {
-                        key,
-                        value,
-                        offset: 1,
-                    })
-                });
-            match opened {
+            match PageCursor::open(self.pages.next()?) {
                 Ok(cursor) => self.current = Some(cursor),
                 Err(fault) => return Some(Err(fault)),
             }
@@ -363,7 +361,7 @@ mod tests {
         assert!(&pages[0][..] > FIRST && FIRST > &b"z"[..]);
         let behind = [&key(b'e', 70)[..], &[0]].concat();
         assert_eq!(first(&behind), pages[1], "its page may hold more");
-        assert_eq!(first(b"e"), [b'e' | MARK]);
+        assert_eq!(first(b"e"), [b'e' | PAGE_BIT]);
     }
 
     #[test]

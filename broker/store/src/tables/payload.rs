@@ -1,4 +1,4 @@
-//! The encoding of a spilled payload in fjall.
+//! The encoding of a payload that was moved from the log into the tables.
 
 use bytes::Bytes;
 use millrace_model::{Fault, PayloadRef};
@@ -21,13 +21,13 @@ pub(crate) fn encode(payload: PayloadRef, bytes: &[u8]) -> Vec<u8> {
 /// # Errors
 /// The length or the checksum is wrong.
 pub(crate) fn decode(payload: PayloadRef, value: &[u8]) -> Result<Bytes, Fault> {
-    let valid = value
-        .split_first_chunk::<SUM_BYTES>()
-        .filter(|(expected, bytes)| {
-            bytes.len() == payload.len as usize && sum(payload, bytes).to_le_bytes() == **expected
-        });
-    let (_, bytes) = valid.ok_or_else(|| damaged(payload))?;
-    Ok(Bytes::copy_from_slice(bytes))
+    if let Some((stored_sum, bytes)) = value.split_first_chunk::<SUM_BYTES>()
+        && bytes.len() == payload.len as usize
+        && sum(payload, bytes).to_le_bytes() == *stored_sum
+    {
+        return Ok(Bytes::copy_from_slice(bytes));
+    }
+    Err(damaged(payload))
 }
 
 fn sum(payload: PayloadRef, bytes: &[u8]) -> u32 {

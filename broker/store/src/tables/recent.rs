@@ -1,5 +1,6 @@
-//! Caches recently read pages and rows. A queue with keys reads its entries one by one, and a
-//! lookup in fjall costs much more than finding a row in its page.
+//! Caches recently read rows and *pages*, which pack adjacent rows into one row of fjall. A queue
+//! with keys reads its entries one by one, and a lookup in fjall costs much more than finding a row
+//! in its page.
 
 use std::collections::HashMap;
 
@@ -18,11 +19,12 @@ const ROW_BYTES_MAX: usize = 512;
 
 pub(super) struct RecentPages {
     /// The last commit that was known to be in fjall when the pages were read. Rows that changed
-    /// later are in an overlay until this number changes.
-    written: u64,
+    /// later are read from the write buffer until this number changes.
+    written_seq: u64,
+    /// `None` records that the page does not exist.
     pages: Cache<PageKey, Option<Box<IndexedPage<Value>>>>,
     /// The last unpaged key that was not found. A new idempotency key is looked up twice.
-    missing: Vec<u8>,
+    missing_key: Vec<u8>,
     /// Unpaged rows that were read once. A step of a cursor reads the state and timers of its
     /// plugin when it is planned, and again when it is applied.
     rows: HashMap<Vec<u8>, Vec<u8>>,
@@ -31,8 +33,8 @@ pub(super) struct RecentPages {
 impl RecentPages {
     pub(super) fn new() -> Self {
         Self {
-            written: 0,
-            missing: Vec::new(),
+            written_seq: 0,
+            missing_key: Vec::new(),
             rows: HashMap::new(),
             pages: Cache::with_options(
                 crate::read_cache::options(PAGES_MAX),
@@ -43,46 +45,43 @@ impl RecentPages {
         }
     }
 
-    /// Reads a row that is in no overlay.
+    /// Reads a row that is not in the write buffer. `written_seq` is the last commit in fjall.
     pub(super) fn get(
         &mut self,
         keyspaces: &Keyspaces,
-        written: u64,
+        written_seq: u64,
         key: &[u8],
     ) -> Result<Option<Vec<u8>>, Fault> {
-        if std::mem::replace(&mut self.written, written) != written {
+        if self.written_seq != written_seq {
+            self.written_seq = written_seq;
             self.pages.clear();
-            self.missing.clear();
+            self.missing_key.clear();
             self.rows.clear();
         }
-        let Some((key, position)) = PageKey::of(key) else {
+        let Some((page_key, position)) = PageKey::of(key) else {
             return self.get_unpaged(keyspaces, key);
         };
-        let find = |page: &Option<Box<IndexedPage<Value>>>| {
-            Ok(page.as_ref().and_then(|it| it.row(position)))
-        };
-        if let Some(page) = self.pages.get(&key) {
-            return find(page);
+        if let Some(page) = self.pages.get(&page_key) {
+            return Ok(page.as_ref().and_then(|page| page.row(position)));
         }
-        let page = keyspaces
-            .get(key.as_ref())?
-            .map(IndexedPage::new)
-            .transpose()?
-            .map(Box::new);
-        let row = find(&page);
-        self.pages.insert(key, page);
-        row
+        let page = match keyspaces.get(page_key.as_ref())? {
+            Some(bytes) => Some(Box::new(IndexedPage::new(bytes)?)),
+            None => None,
+        };
+        let row = page.as_ref().and_then(|page| page.row(position));
+        self.pages.insert(page_key, page);
+        Ok(row)
     }
 
     fn get_unpaged(&mut self, keyspaces: &Keyspaces, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        if self.missing == key {
+        if self.missing_key == key {
             return Ok(None);
         }
         if let Some(value) = self.rows.remove(key) {
             return Ok(Some(value));
         }
         let Some(value) = keyspaces.get(key)? else {
-            key.clone_into(&mut self.missing);
+            key.clone_into(&mut self.missing_key);
             return Ok(None);
         };
         if key.len() + value.len() <= ROW_BYTES_MAX {

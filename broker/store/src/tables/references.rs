@@ -1,10 +1,12 @@
-//! Applies a batch's changes of references to the counts of segments and of spilled payloads.
+//! Updates the reference counts of payloads when a batch commits.
+//!
+//! The payloads in one log segment share a count. A *spilled* payload, which was moved from the log
+//! into the tables, has a count of its own.
 
 use std::collections::BTreeMap;
 
 use millrace_model::{Fault, GroupId, PayloadRef};
 
-use crate::log::SegmentId;
 use crate::tables::counts::Change;
 use crate::tables::fjall_fault::fault;
 use crate::tables::key::Key;
@@ -18,7 +20,7 @@ use crate::tables::store::StoreInner;
 /// # Errors
 /// A count would become negative, a payload is neither in a segment nor spilled, or a row cannot be
 /// read.
-pub(crate) fn settle(
+pub(crate) fn update_counts(
     store: &StoreInner,
     group: GroupId,
     state: &mut State,
@@ -32,17 +34,25 @@ pub(crate) fn settle(
     // Consecutive references usually share an entry, so the last lookup is cached.
     let (mut last_index, mut segment) = (None, None);
     for (payload, change) in references.drain(..) {
-        if last_index.replace(payload.index) != Some(payload.index) {
-            segment = counted_segment(store, group, state, payload);
-        }
-        match segment {
-            Some(segment) => {
-                let sum: &mut Change = segment_changes.entry(segment).or_default();
-                sum.references += change;
-                sum.bytes += change * i64::from(payload.len);
-                track(state, segment, seq, payload, change);
+        if last_index != Some(payload.index) {
+            last_index = Some(payload.index);
+            segment = store.options.segments.segment_of(group, payload.index);
+            if state.spilled.is_spilled(payload.index, segment) {
+                segment = None;
             }
-            None => *spilled_changes.entry(payload).or_default() += change,
+        }
+        let Some(segment) = segment else {
+            *spilled_changes.entry(payload).or_default() += change;
+            continue;
+        };
+        let sum: &mut Change = segment_changes.entry(segment).or_default();
+        sum.references += change;
+        sum.bytes += change * i64::from(payload.len);
+        // A spill in progress has counted the references earlier, and must catch up on changes.
+        if let Some(tracker) = &mut state.move_tracker
+            && tracker.segments.contains(&segment)
+        {
+            tracker.record(seq, payload, change);
         }
     }
     for (segment, change) in segment_changes {
@@ -54,55 +64,37 @@ pub(crate) fn settle(
     Ok(())
 }
 
-/// Returns the segment whose count includes `payload`, or `None` if the payload is spilled.
-fn counted_segment(
-    store: &StoreInner,
-    group: GroupId,
-    state: &State,
-    payload: PayloadRef,
-) -> Option<SegmentId> {
-    let segment = store.options.segments.segment_of(group, payload.index);
-    segment.filter(|_| !state.spilled.is_spilled(payload.index, segment))
-}
-
-fn track(state: &mut State, segment: SegmentId, seq: u64, payload: PayloadRef, change: i64) {
-    if let Some(move_tracker) = &mut state.move_tracker
-        && move_tracker.segments.contains(&segment)
-    {
-        move_tracker.record(seq, payload, change);
-    }
-}
-
 /// Changes the count of a spilled payload. The last release removes the count's row.
-pub(crate) fn change_spilled_count(
-    state: &mut State,
-    payload: PayloadRef,
-    change: i64,
-) -> Result<(), Fault> {
+fn change_spilled_count(state: &mut State, payload: PayloadRef, change: i64) -> Result<(), Fault> {
     if change == 0 {
         return Ok(());
     }
-    let row = rows::payload_count_key(payload);
-    let key = Key::new(&row);
-    let count = match state.in_memory(&key) {
+    let key_bytes = rows::payload_count_key(payload);
+    let key = Key::new(&key_bytes);
+    let stored_value = match state.in_memory(&key) {
         Some(value) => value.cloned(),
         None => {
-            let value = state.keyspaces.rows.get(&row);
-            value
-                .map_err(fault("count references"))?
-                .map(|value| value.to_vec())
+            let lookup = state.keyspaces.rows.get(&key_bytes);
+            let value = lookup.map_err(fault("count references"))?;
+            value.map(|value| value.to_vec())
         }
     };
-    let bad = |reason: &str| {
+    let count_fault = |reason: &str| {
         let PayloadRef { index, offset, .. } = payload;
         let reason =
             format!("no segment holds entry {index}, and for the payload at {offset} {reason}");
         Fault::new("count references", reason)
     };
-    let count = count.ok_or_else(|| bad("there is no count outside the log"))?;
-    let count = rows::read_number(&count).ok_or_else(|| bad("the count is damaged"))?;
-    let count = count.checked_add_signed(change);
-    match count.ok_or_else(|| bad("more references were released than existed"))? {
+    let Some(stored_value) = stored_value else {
+        return Err(count_fault("there is no count outside the log"));
+    };
+    let Some(old_count) = rows::read_number(&stored_value) else {
+        return Err(count_fault("the count is damaged"));
+    };
+    let Some(new_count) = old_count.checked_add_signed(change) else {
+        return Err(count_fault("more references were released than existed"));
+    };
+    match new_count {
         0 => {
             state.active.remove(key);
             state.spilled.payloads = state.spilled.payloads.saturating_sub(1);

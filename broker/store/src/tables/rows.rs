@@ -1,4 +1,6 @@
 //! The reserved keys that the tables use for their own rows, and the names of keyspaces.
+//!
+//! A payload is *spilled* once it has been moved from the log into the tables.
 
 use millrace_model::{GroupId, PayloadRef};
 

@@ -1,4 +1,5 @@
-//! The lock and the condition variable around one group's [`State`].
+//! The lock and the condition variable around one group's [`State`]. The *owner* is the thread that
+//! applies the group's log, and the *flusher* is the thread that writes its rows to fjall.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,20 +62,19 @@ impl SharedState {
         self.changed.notify_all();
     }
 
-    /// Waits while `busy` returns true, or until a fault occurs. A flusher that makes no progress
-    /// becomes a fault, unless the disk is full.
+    /// Waits while `is_busy` returns true, or until a fault occurs. A flusher that makes no
+    /// progress becomes a fault, unless the disk is full.
     pub(crate) fn wait<'a>(
         &'a self,
-        state: MutexGuard<'a, State>,
-        busy: impl Fn(&State) -> bool,
+        mut state: MutexGuard<'a, State>,
+        is_busy: impl Fn(&State) -> bool,
     ) -> MutexGuard<'a, State> {
-        let waiting = |state: &mut State| state.fault.is_none() && busy(state);
-        let mut state = state;
+        let must_wait = |state: &mut State| state.fault.is_none() && is_busy(state);
         loop {
-            let (now, is_done) =
+            let is_done;
+            (state, is_done) =
                 self.changed
-                    .wait_while(&self.state, state, STALL_TIMEOUT, waiting);
-            state = now;
+                    .wait_while(&self.state, state, STALL_TIMEOUT, must_wait);
             if is_done {
                 return state;
             }
@@ -95,55 +95,40 @@ impl SharedState {
         wake_flusher: impl FnOnce(),
     ) -> Result<(View, Keyspaces), Fault> {
         let mut state = self.lock();
-        let wanted = state.commit_without_entry(Instant::now());
+        let wanted_seq = state.commit_without_entry(Instant::now());
         if synced {
-            state.sync_urgent = wanted;
+            state.sync_urgent = wanted_seq;
         }
         let generation = state.keyspaces.generation;
         state.views_wanted += 1;
         wake_flusher();
-        let mut state = self.wait_for_view(state, wanted, generation, synced);
+        let is_ready = |state: &State| {
+            let view = state.view.as_ref();
+            view.is_some_and(|view| view.at.seq >= wanted_seq)
+                && (!synced || state.synced.seq >= wanted_seq)
+        };
+        let is_gone = |state: &State| state.closed || state.keyspaces.generation != generation;
+        let must_wait = |state: &mut State| {
+            let is_stuck = state.fault.is_some() || state.awaits_space;
+            !is_ready(state) && !is_gone(state) && !is_stuck
+        };
+        (state, _) = self
+            .changed
+            .wait_while(&self.state, state, STALL_TIMEOUT, must_wait);
+        let has_succeeded = is_ready(&state) && !is_gone(&state);
+        let view = state.view.clone();
         state.views_wanted -= 1;
-        let found = state.view.clone().filter(|view| view.at.seq >= wanted);
         if state.views_wanted == 0 {
             state.view = None;
         }
         state.check()?;
-        let same = state.keyspaces.generation == generation && !state.closed;
-        let done = !synced || state.synced.seq >= wanted;
-        let view = found.filter(|_| same && done);
-        let none = || {
-            Fault::new(
+        match view {
+            Some(view) if has_succeeded => Ok((view, state.keyspaces.clone())),
+            _ => Err(Fault::new(
                 "read rows",
                 "the tables cannot be flushed now, or were replaced",
-            )
-        };
-        view.map(|view| (view, state.keyspaces.clone()))
-            .ok_or_else(none)
-    }
-
-    fn wait_for_view<'a>(
-        &'a self,
-        state: MutexGuard<'a, State>,
-        wanted: u64,
-        generation: u64,
-        synced: bool,
-    ) -> MutexGuard<'a, State> {
-        let waiting = |state: &mut State| {
-            let has_view = state
-                .view
-                .as_ref()
-                .is_some_and(|view| view.at.seq >= wanted);
-            let is_ready = has_view && (!synced || state.synced.seq >= wanted);
-            let is_aborted = state.fault.is_some()
-                || state.closed
-                || state.awaits_space
-                || state.keyspaces.generation != generation;
-            !is_ready && !is_aborted
-        };
-        self.changed
-            .wait_while(&self.state, state, STALL_TIMEOUT, waiting)
-            .0
+            )),
+        }
     }
 
     /// Returns the signal on which callers wait for the flusher.

@@ -1,10 +1,11 @@
-//! A consistent, read-only view of a group's tables.
+//! A consistent, read-only view of a group's tables, including the *spilled* payloads, which were
+//! moved from the log into the tables.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::kv::Readable;
+use crate::kv::{Guard, Readable};
 use bytes::Bytes;
 use millrace_model::tables::Row;
 use millrace_model::{Fault, GroupId, PayloadRef};
@@ -76,21 +77,16 @@ impl TableSnapshot {
     /// Returns the rows in key order, starting with the system rows under their reserved prefix.
     /// Omits node-local rows, such as reference counts.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, Fault>> + Send + use<> {
-        let system = self.view.snapshot.prefix(&self.keyspaces.rows, SYSTEM);
-        let system = system.map(|guard| {
+        let system_rows = self.with_prefix(SYSTEM).map(|guard| {
             let (key, value) = guard.into_inner().map_err(fault("read a snapshot"))?;
             Ok((key.to_vec(), value.to_vec()))
         });
-        system.chain(self.keyspaces.rows_at(&self.view.snapshot))
+        system_rows.chain(self.keyspaces.rows_at(&self.view.snapshot))
     }
 
     /// Returns the references to each segment of the log.
     pub(crate) fn live(&self) -> Result<BTreeMap<SegmentId, SegmentRefs>, Fault> {
-        let counts = self
-            .view
-            .snapshot
-            .prefix(&self.keyspaces.rows, rows::COUNTS);
-        counts.map(read_count).collect()
+        self.with_prefix(rows::COUNTS).map(read_count).collect()
     }
 
     pub(crate) fn spilled(&self) -> Result<SpillState, Fault> {
@@ -112,19 +108,18 @@ impl TableSnapshot {
     pub(crate) fn counted(
         &self,
     ) -> impl Iterator<Item = Result<(PayloadRef, u64), Fault>> + Send + use<> {
-        let counts = self
-            .view
-            .snapshot
-            .prefix(&self.keyspaces.rows, rows::PAYLOADS);
-        counts.map(|guard| {
+        self.with_prefix(rows::PAYLOADS).map(|guard| {
             let (key, value) = guard
                 .into_inner()
                 .map_err(fault("read counts of payloads"))?;
             let payload = key
                 .strip_prefix(rows::PAYLOADS)
                 .and_then(rows::read_payload_key);
-            let bad = || Fault::new("read counts of payloads", "a row has a wrong length");
-            payload.zip(rows::read_number(&value)).ok_or_else(bad)
+            let (Some(payload), Some(count)) = (payload, rows::read_number(&value)) else {
+                let reason = "a row has a wrong length";
+                return Err(Fault::new("read counts of payloads", reason));
+            };
+            Ok((payload, count))
         })
     }
 
@@ -132,6 +127,10 @@ impl TableSnapshot {
     pub(crate) fn stored(&self) -> impl Iterator<Item = Result<PayloadRef, Fault>> + Send + use<> {
         let stored = self.view.snapshot.iter(&self.keyspaces.payloads);
         stored.map(orphans::payload_key)
+    }
+
+    fn with_prefix(&self, prefix: &'static [u8]) -> impl Iterator<Item = Guard> + Send + use<> {
+        self.view.snapshot.prefix(&self.keyspaces.rows, prefix)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {

@@ -1,4 +1,5 @@
-//! The tables' record of spilled payloads, and the tracking of reference changes during a move.
+//! Records which payloads are *spilled*, that is, moved from the log into the tables. While such a
+//! *move* runs, it also tracks the references that rows add and release.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,30 +48,27 @@ impl SpillState {
     /// # Errors
     /// The row is damaged, or has a newer format.
     pub(crate) fn decode(row: &[u8]) -> Result<Self, Fault> {
-        let bad = |reason: String| Fault::new("read the state of payloads outside the log", reason);
-        let (version, rest) = row
-            .split_first()
-            .ok_or_else(|| bad("an empty row".into()))?;
-        if *version != VERSION {
-            return Err(bad(format!(
-                "format {version}, this broker reads {VERSION}"
-            )));
-        }
-        let (copying, numbers) = rest
-            .split_first()
-            .ok_or_else(|| bad("a short row".into()))?;
-        let (numbers, left) = numbers.as_chunks::<8>();
-        let mut numbers = numbers.iter().map(|bytes| u64::from_be_bytes(*bytes));
-        let (Some(floor), Some(payloads), Some(bytes), []) =
-            (numbers.next(), numbers.next(), numbers.next(), left)
-        else {
-            return Err(bad("a row of a wrong length".into()));
+        let invalid =
+            |reason: String| Fault::new("read the state of payloads outside the log", reason);
+        let [version, rest @ ..] = row else {
+            return Err(invalid("an empty row".into()));
         };
+        if *version != VERSION {
+            let reason = format!("format {version}, this broker reads {VERSION}");
+            return Err(invalid(reason));
+        }
+        let [copying, encoded_numbers @ ..] = rest else {
+            return Err(invalid("a short row".into()));
+        };
+        let ([floor, payloads, bytes, segments @ ..], []) = encoded_numbers.as_chunks::<8>() else {
+            return Err(invalid("a row of a wrong length".into()));
+        };
+        let segments = segments.iter().map(|id| SegmentId(u64::from_be_bytes(*id)));
         Ok(Self {
-            floor,
-            segments: numbers.map(SegmentId).collect(),
-            payloads,
-            bytes,
+            floor: u64::from_be_bytes(*floor),
+            segments: segments.collect(),
+            payloads: u64::from_be_bytes(*payloads),
+            bytes: u64::from_be_bytes(*bytes),
             copying: *copying != 0,
         })
     }

@@ -29,8 +29,9 @@ pub struct Staging {
     group: GroupId,
     /// `None` once the snapshot is installed.
     keyspaces: Option<Keyspaces>,
+    /// The key of the last row that was added, or empty before the first.
     last_row: Vec<u8>,
-    /// The page that is being filled.
+    /// Packs adjacent rows into *pages*, each of which is one row of fjall.
     packer: Packer,
     last_payload: Option<PayloadRef>,
     spilled: SpillState,
@@ -85,32 +86,27 @@ impl Staging {
     /// caller must then drop this value.
     pub fn add_payloads(
         &mut self,
-        run: &[(PayloadRef, u64, impl AsRef<[u8]>)],
+        items: &[(PayloadRef, u64, impl AsRef<[u8]>)],
     ) -> Result<(), Fault> {
-        let keyspaces =
-            self.writable(run.iter().map(|(_, _, bytes)| bytes.as_ref().len()).sum())?;
-        for (location, references, bytes) in run {
-            let ordered = self.last_payload.is_none_or(|last| last < *location);
-            let valid = bytes.as_ref().len() == location.len as usize && *references > 0;
-            if !ordered || !valid || !self.last_row.is_empty() {
+        let sizes = items.iter().map(|(_, _, bytes)| bytes.as_ref().len());
+        let keyspaces = self.keyspaces_with_space(sizes.sum())?;
+        for (location, references, bytes) in items {
+            let is_in_order =
+                self.last_row.is_empty() && self.last_payload.is_none_or(|last| last < *location);
+            let is_valid = bytes.as_ref().len() == location.len as usize && *references > 0;
+            if !is_in_order || !is_valid {
                 return Err(refused(format!("unexpected payload {location:?}")));
             }
             self.last_payload = Some(*location);
             self.spilled.payloads += 1;
             self.spilled.bytes += u64::from(location.len);
         }
-        let payloads = run.iter();
-        ingest_payloads(
-            &keyspaces.payloads,
-            payloads.map(|(location, _, bytes)| Ok((*location, bytes))),
-        )?;
-        let counts = run.iter();
-        ingest(
-            &keyspaces.rows,
-            counts.map(|(location, count, _)| {
-                Ok((rows::payload_count_key(*location), rows::number(*count)))
-            }),
-        )
+        let payloads = items.iter().map(|(at, _, bytes)| Ok((*at, bytes)));
+        ingest_payloads(&keyspaces.payloads, payloads)?;
+        let counts = items.iter().map(|(location, count, _)| {
+            Ok((rows::payload_count_key(*location), rows::number(*count)))
+        });
+        ingest(&keyspaces.rows, counts)
     }
 
     /// Adds rows in ascending order, system rows first.
@@ -118,20 +114,20 @@ impl Staging {
     /// # Errors
     /// A row is out of order or has a reserved key, or a write failed. The caller must then drop
     /// this value.
-    pub fn add_rows(&mut self, run: Vec<Row>) -> Result<(), Fault> {
-        let keyspaces =
-            self.writable(run.iter().map(|(key, value)| key.len() + value.len()).sum())?;
-        for (key, _) in &run {
-            let is_valid_key = key.starts_with(rows::SYSTEM)
-                || (key.first().is_some_and(|first| *first != rows::RESERVED)
-                    && PageKey::fits(key));
+    pub fn add_rows(&mut self, items: Vec<Row>) -> Result<(), Fault> {
+        let sizes = items.iter().map(|(key, value)| key.len() + value.len());
+        let keyspaces = self.keyspaces_with_space(sizes.sum())?;
+        for (key, _) in &items {
+            let is_unreserved = key.first().is_some_and(|first| *first != rows::RESERVED);
+            let is_valid_key =
+                key.starts_with(rows::SYSTEM) || (is_unreserved && PageKey::fits(key));
             if !is_valid_key || *key <= self.last_row {
                 return Err(refused(format!("unexpected row {key:02x?}")));
             }
             self.last_row.clone_from(key);
         }
         let (mut unpaged, mut pages) = (Vec::new(), Vec::new());
-        for (key, value) in run {
+        for (key, value) in items {
             match PageKey::of(&key) {
                 Some((page, position)) => pages.extend(self.packer.add(page, position, &value)),
                 None => unpaged.push((key, value)),
@@ -146,7 +142,7 @@ impl Staging {
     /// # Errors
     /// A write failed.
     pub fn finish(&mut self, applied: u64) -> Result<(), Fault> {
-        let keyspaces = self.writable(0)?;
+        let keyspaces = self.keyspaces_with_space(0)?;
         ingest(&keyspaces.rows, self.packer.end().into_iter().map(Ok))?;
         self.spilled.floor = applied;
         let mut batch = self.store.db.batch().durability(Some(PersistMode::SyncAll));
@@ -164,10 +160,8 @@ impl Staging {
         let Some(keyspaces) = &self.keyspaces else {
             return Ok(None);
         };
-        let value = keyspaces.rows.get(rows::system_key(name));
-        Ok(value
-            .map_err(fault("read a row"))?
-            .map(|value| value.to_vec()))
+        let value = keyspaces.get(&rows::system_key(name))?;
+        Ok(value.map(|value| value.to_vec()))
     }
 
     /// Returns the snapshot's last applied index, once [`Staging::finish`] has succeeded.
@@ -177,19 +171,16 @@ impl Staging {
 
     /// Marks this as the newest complete generation of `group`, so that a restart would load it.
     pub(crate) fn complete(&mut self, group: GroupId) -> Result<StagedTables, Fault> {
-        let Some(applied) = self.applied.filter(|_| self.group == group) else {
-            let reason = format!("it belongs to group {} or is incomplete", self.group);
-            return Err(Fault::new("install a snapshot", reason));
+        let applied = match self.applied {
+            Some(applied) if self.group == group => applied,
+            _ => {
+                let reason = format!("it belongs to group {} or is incomplete", self.group);
+                return Err(Fault::new("install a snapshot", reason));
+            }
         };
-        let keyspaces = self.writable(0)?;
-        let mut batch = self.store.db.batch().durability(Some(PersistMode::SyncAll));
-        batch.insert(
-            &keyspaces.rows,
-            rows::FORMAT,
-            rows::number(rows::FORMAT_MAX),
-        );
-        batch.insert(&keyspaces.rows, rows::APPLIED, rows::number(applied));
-        batch.commit().map_err(fault("install a snapshot"))?;
+        let keyspaces = self.keyspaces_with_space(0)?;
+        let result = self.store.mark_complete(&keyspaces, applied);
+        result.map_err(fault("install a snapshot"))?;
         self.keyspaces = None;
         Ok(StagedTables {
             keyspaces,
@@ -199,7 +190,7 @@ impl Staging {
     }
 
     /// Returns the keyspaces, if the disk has space for `bytes` more.
-    fn writable(&self, bytes: usize) -> Result<Keyspaces, Fault> {
+    fn keyspaces_with_space(&self, bytes: usize) -> Result<Keyspaces, Fault> {
         if !disk_reserve::has_space(&self.store.dir, bytes)? {
             return Err(Fault::new("receive a snapshot", "the disk is full"));
         }

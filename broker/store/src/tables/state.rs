@@ -1,5 +1,8 @@
 //! The state that two threads share: the *owner* of a group's tables, which applies log entries,
 //! and the *flusher*, which writes the rows to fjall.
+//!
+//! The owner writes rows to an *overlay* in memory. *Freezing* hands that overlay to the flusher,
+//! and it is then *in flight* until fjall has its rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +11,7 @@ use crate::clock::Instant;
 use crate::kv::Snapshot;
 use millrace_model::Fault;
 
-use crate::log::SegmentId;
-use crate::tables::counts::{Counts, SegmentRefs};
+use crate::tables::counts::Counts;
 use crate::tables::key::Key;
 use crate::tables::keyspaces::Keyspaces;
 use crate::tables::overlay::Overlay;
@@ -91,7 +93,7 @@ pub(crate) struct State {
     pub(crate) fault: Option<Fault>,
     /// The keyspaces of fjall that the rows are written to.
     pub(crate) keyspaces: Keyspaces,
-    /// Which payloads are spilled.
+    /// Which payloads were moved from the log into the tables.
     pub(crate) spilled: SpillState,
     /// Whether `spilled` has changed since the last freeze, so that its row must be written again.
     pub(crate) spilled_changed: bool,
@@ -157,17 +159,13 @@ impl State {
 
     /// Finishes the state for an installed snapshot: keeps the bookkeeping of `old`, the state that
     /// it replaces, and sets all positions to `at`, which is already synced.
-    pub(crate) fn replace(&mut self, old: &Self, at: Position) {
+    pub(crate) fn inherit_from(&mut self, old: &Self, at: Position) {
         (self.reported, self.views_wanted) = (old.reported, old.views_wanted);
         (self.staging, self.generations) = (old.staging, old.generations);
-        for position in [
-            &mut self.committed,
-            &mut self.frozen,
-            &mut self.written,
-            &mut self.synced,
-        ] {
-            *position = at;
-        }
+        self.committed = at;
+        self.frozen = at;
+        self.written = at;
+        self.synced = at;
     }
 
     /// Returns the first fault, if there was one.
@@ -183,13 +181,19 @@ impl State {
     /// Freezes the active rows, which hands them to the flusher, if that is due and possible.
     /// Returns whether the rows were frozen.
     pub(crate) fn freeze_if_due(&mut self, now: Instant, options: &TableOptions) -> bool {
-        let due = self.active.bytes() >= options.flush_bytes
+        let is_due = self.active.bytes() >= options.flush_bytes
             || self.freeze_at(now, options).is_some_and(|at| at <= now);
-        let freeze = due && !self.in_batch && self.in_flight.is_none() && self.fault.is_none();
-        if freeze {
-            self.freeze();
+        let can_freeze = !self.in_batch && self.in_flight.is_none() && self.fault.is_none();
+        if !is_due || !can_freeze {
+            return false;
         }
-        freeze
+        self.freeze();
+        true
+    }
+
+    /// Returns whether the flusher is writing rows of this group, or is about to.
+    pub(crate) fn is_being_written(&self) -> bool {
+        self.in_flight.is_some() && !self.awaits_space
     }
 
     /// Returns when the flusher must check this group again without being woken.
@@ -200,48 +204,51 @@ impl State {
             return self.awaits_space.then(|| now + SPACE_CHECK_INTERVAL);
         }
         // After a fault nothing is frozen, so a freeze that is due would stay due for ever.
-        self.check().ok()?;
-        let freeze = self.freeze_at(now, options)?;
+        if self.fault.is_some() {
+            return None;
+        }
+        let due_at = self.freeze_at(now, options)?;
         // Nothing can be frozen during a batch. The owner freezes at its commit only if the freeze
         // is due by then, so the flusher must check again.
-        let soonest = if self.in_batch {
+        let earliest = if self.in_batch {
             now + FREEZE_RETRY_INTERVAL
         } else {
             now
         };
-        Some(freeze.max(soonest))
+        Some(due_at.max(earliest))
     }
 
     /// Returns when a freeze is due, by `flush_age` or `freeze_wanted`, or `None` if nothing is
     /// dirty.
     fn freeze_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.dirty_since?;
-        let wanted = self.freeze_wanted > self.frozen.seq;
-        Some(if wanted {
-            now
-        } else {
-            since + options.flush_age
-        })
+        if self.freeze_wanted > self.frozen.seq {
+            return Some(now);
+        }
+        Some(since + options.flush_age)
     }
 
     fn freeze(&mut self) {
         assert!(!self.in_batch, "rows are frozen only between commits");
-        let mut rows = std::mem::take(&mut self.active);
+        let mut overlay = std::mem::take(&mut self.active);
         for (segment, count) in self.counts.take_changed() {
-            rows.set_count(segment, count);
+            let key = Key::new(&rows::count_key(segment));
+            match count {
+                None => overlay.remove(key),
+                Some(count) => overlay.put(key, count.encode()),
+            }
         }
         if std::mem::take(&mut self.spilled_changed) {
-            rows.put(Key::new(rows::SPILLED), self.spilled.encode());
+            overlay.put(Key::new(rows::SPILLED), self.spilled.encode());
         }
-        rows.set_applied(self.committed.applied);
+        let applied = rows::number(self.committed.applied);
+        overlay.put(Key::new(rows::APPLIED), applied);
         self.frozen = self.committed;
         self.dirty_since = None;
-        let keyspaces = self.keyspaces.clone();
-        let at = self.committed;
         self.in_flight = Some(Arc::new(FrozenOverlay {
-            rows,
-            keyspaces,
-            at,
+            rows: overlay,
+            keyspaces: self.keyspaces.clone(),
+            at: self.committed,
         }));
     }
 
@@ -274,7 +281,7 @@ impl State {
         let Some(frozen) = self.in_flight.take() else {
             return;
         };
-        assert_eq!(frozen.at, self.frozen, "only what is in flight is written");
+        assert_eq!(frozen.at, self.frozen, "a different overlay was frozen");
         self.awaits_space = false;
         self.written = frozen.at;
         self.removed += removals;
@@ -287,7 +294,10 @@ impl State {
         if at.seq < self.synced.seq {
             return;
         }
-        assert!(at.seq <= self.written.seq, "only what is written is synced");
+        assert!(
+            at.seq <= self.written.seq,
+            "commits are written before a sync"
+        );
         self.synced = at;
         self.counts.synced(at.seq);
         if self.synced == self.written {
@@ -298,12 +308,12 @@ impl State {
     /// Returns when a sync is due, ignoring `sync_pause`, or `None` if there is nothing to sync.
     pub(crate) fn sync_at(&self, now: Instant, options: &TableOptions) -> Option<Instant> {
         let since = self.unsynced_since?;
-        let wanted = self.sync_wanted > self.synced.seq && self.written.seq >= self.sync_wanted;
-        Some(if wanted {
-            now
-        } else {
-            since + options.sync_age
-        })
+        let is_requested =
+            self.sync_wanted > self.synced.seq && self.written.seq >= self.sync_wanted;
+        if is_requested {
+            return Some(now);
+        }
+        Some(since + options.sync_age)
     }
 
     /// Returns whether a caller is waiting for a sync that can be made now.
@@ -313,24 +323,7 @@ impl State {
 
     /// Returns the memory use of both overlays.
     pub(crate) fn bytes(&self) -> usize {
-        let in_flight = self
-            .in_flight
-            .as_ref()
-            .map_or(0, |frozen| frozen.rows.bytes());
-        self.active.bytes() + in_flight
-    }
-}
-
-impl Overlay {
-    fn set_count(&mut self, segment: SegmentId, count: Option<SegmentRefs>) {
-        let key = Key::new(&rows::count_key(segment));
-        match count {
-            None => self.remove(key),
-            Some(count) => self.put(key, count.encode()),
-        }
-    }
-
-    fn set_applied(&mut self, applied: u64) {
-        self.put(Key::new(rows::APPLIED), rows::number(applied));
+        let frozen_bytes = self.in_flight.as_ref().map_or(0, |it| it.rows.bytes());
+        self.active.bytes() + frozen_bytes
     }
 }

@@ -1,4 +1,7 @@
 //! [`TableStore`]: opens the node's fjall database, and loads each group's keyspaces from it.
+//!
+//! A group has a keyspace for rows and one for payloads. Each snapshot that it receives gets a new
+//! pair, called a *generation*.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +31,7 @@ use crate::tables::{GroupTables, TableMetrics, TableOptions, journal, rows};
 /// and the tables of all groups are dropped.
 pub struct TableStore {
     pub(crate) inner: Arc<StoreInner>,
-    new: bool,
+    is_new: bool,
 }
 
 /// The resources that the tables of all groups share.
@@ -63,14 +66,14 @@ impl TableStore {
         let db = with_low_priority(|| open_database(dir, &options))
             .map_err(|error| Fault::new("start a thread that opens tables", error))??;
         sync_parent(dir)?;
-        let new = db.keyspace_count() == 0;
+        let is_new = db.keyspace_count() == 0;
         // The recovered rows may be only in the page cache. Sync them, because they count as
         // durable from now on.
         db.persist(PersistMode::SyncAll)
             .map_err(fault("sync tables"))?;
         let reserve = DiskReserve::open(dir, options.reserve_bytes)?;
         let inner = Arc::new(StoreInner::start(db, dir, reserve, options)?);
-        Ok(Self { inner, new })
+        Ok(Self { inner, is_new })
     }
 
     /// Creates empty tables in `dir`. Existing files are deleted, because an interrupted creation
@@ -92,7 +95,7 @@ impl TableStore {
     /// Returns whether [`TableStore::open`] created new tables. If the log is not new too, data was
     /// lost.
     pub fn is_new(&self) -> bool {
-        self.new
+        self.is_new
     }
 
     /// Opens or creates the tables of `group`, and reports their synced state to the log. They have
@@ -148,6 +151,7 @@ fn try_open(dir: &Path, options: &TableOptions) -> crate::kv::Result<Database> {
         .open()
 }
 
+/// Makes the directory entry of `dir` durable.
 fn sync_parent(dir: &Path) -> Result<(), Fault> {
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))
@@ -187,28 +191,29 @@ impl StoreInner {
     /// Loads the newest complete generation of `group`. Other generations are leftovers of
     /// snapshots, and are deleted.
     pub(crate) fn load(&self, group: GroupId) -> Result<LoadedTables, Fault> {
-        let mut found = Vec::new();
+        let mut generations = Vec::new();
         for generation in self.generations(Part::Rows, group) {
             let keyspace = self.keyspace(Part::Rows, group, generation)?;
             check_format(&keyspace)?;
             let applied = read_applied(&keyspace)?;
-            found.push((generation, keyspace, applied));
+            generations.push((generation, keyspace, applied));
         }
         // Only a complete generation has an applied index.
-        found.sort_by_key(|(generation, _, applied)| (applied.is_some(), *generation));
-        let Some((generation, rows, applied)) = found.pop() else {
+        generations.sort_by_key(|(generation, _, applied)| (applied.is_some(), *generation));
+        let Some((generation, rows, applied)) = generations.pop() else {
             return self.create(group);
         };
         let Some(applied) = applied else {
-            let lone = generation == 0 && found.is_empty();
-            if lone && rows.is_empty().map_err(fault("open rows"))? {
+            // A crash during the creation of the tables leaves only an empty generation 0.
+            let is_only_first_generation = generation == 0 && generations.is_empty();
+            if is_only_first_generation && rows.is_empty().map_err(fault("open rows"))? {
                 return self.create(group);
             }
             let reason = format!("the tables are damaged: group {group} has no complete copy");
             return Err(Fault::new("open tables", reason));
         };
-        let leftovers = found.len();
-        for (_, keyspace, _) in found {
+        let leftovers = generations.len();
+        for (_, keyspace, _) in generations {
             self.delete(keyspace)?;
         }
         self.delete_other_payloads(group, generation)?;
@@ -302,21 +307,28 @@ impl StoreInner {
 
     /// Deletes both keyspaces of a generation.
     pub(crate) fn delete_keyspaces(&self, keyspaces: Keyspaces) -> Result<(), Fault> {
-        let rows = self.delete(keyspaces.rows);
-        self.delete(keyspaces.payloads).and(rows)
+        let rows_result = self.delete(keyspaces.rows);
+        self.delete(keyspaces.payloads).and(rows_result)
+    }
+
+    /// Durably writes the format and the applied index, which mark a generation as complete.
+    pub(crate) fn mark_complete(
+        &self,
+        keyspaces: &Keyspaces,
+        applied: u64,
+    ) -> crate::kv::Result<()> {
+        let mut batch = self.db.batch().durability(Some(PersistMode::SyncAll));
+        let format = rows::number(rows::FORMAT_MAX);
+        batch.insert(&keyspaces.rows, rows::FORMAT, format);
+        batch.insert(&keyspaces.rows, rows::APPLIED, rows::number(applied));
+        batch.commit()
     }
 
     fn create(&self, group: GroupId) -> Result<LoadedTables, Fault> {
         tracing::info!(%group, "new tables");
         let keyspaces = self.create_keyspaces(group, 0)?;
-        let mut batch = self.db.batch().durability(Some(PersistMode::SyncAll));
-        batch.insert(
-            &keyspaces.rows,
-            rows::FORMAT,
-            rows::number(rows::FORMAT_MAX),
-        );
-        batch.insert(&keyspaces.rows, rows::APPLIED, rows::number(0));
-        batch.commit().map_err(fault("create rows"))?;
+        self.mark_complete(&keyspaces, 0)
+            .map_err(fault("create rows"))?;
         Ok(LoadedTables {
             keyspaces,
             applied: 0,
@@ -371,14 +383,12 @@ fn check_format(keyspace: &Keyspace) -> Result<(), Fault> {
 }
 
 fn read_applied(keyspace: &Keyspace) -> Result<Option<u64>, Fault> {
-    let Some(value) = keyspace
-        .get(rows::APPLIED)
-        .map_err(fault("read a position"))?
-    else {
+    let row = keyspace.get(rows::APPLIED);
+    let Some(value) = row.map_err(fault("read a position"))? else {
         return Ok(None);
     };
-    let bad = || Fault::new("read a position", "it is damaged: not 8 bytes long");
-    rows::read_number(&value).ok_or_else(bad).map(Some)
+    let damaged = || Fault::new("read a position", "it is damaged: not 8 bytes long");
+    rows::read_number(&value).ok_or_else(damaged).map(Some)
 }
 
 fn read_counts(keyspace: &Keyspace) -> Result<BTreeMap<SegmentId, SegmentRefs>, Fault> {
@@ -389,16 +399,11 @@ fn read_counts(keyspace: &Keyspace) -> Result<BTreeMap<SegmentId, SegmentRefs>, 
 pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, SegmentRefs), Fault> {
     let (key, value) = guard.into_inner().map_err(fault("read reference counts"))?;
     let segment = key.get(rows::COUNTS.len()..).and_then(rows::read_number);
-    let count = segment.zip(SegmentRefs::decode(&value));
-    let bad = || {
-        Fault::new(
-            "read reference counts",
-            "a row is damaged: its length is wrong",
-        )
+    let (Some(segment), Some(count)) = (segment, SegmentRefs::decode(&value)) else {
+        let reason = "a row is damaged: its length is wrong";
+        return Err(Fault::new("read reference counts", reason));
     };
-    count
-        .map(|(segment, count)| (SegmentId(segment), count))
-        .ok_or_else(bad)
+    Ok((SegmentId(segment), count))
 }
 
 fn read_spilled(keyspace: &Keyspace) -> Result<SpillState, Fault> {

@@ -66,6 +66,18 @@ pub(super) fn open(dir: &Path, options: TableOptions) -> (TableStore, GroupTable
     (store, group)
 }
 
+/// Opens [`lazy`] tables in a new directory.
+pub(super) fn new_tables() -> (tempfile::TempDir, TableStore, GroupTables) {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let (store, tables) = open(dir.path(), lazy());
+    (dir, store, tables)
+}
+
+pub(super) fn commit_and_flush(tables: &mut GroupTables, index: u64) {
+    tables.commit(index);
+    tables.flush().unwrap();
+}
+
 pub(super) fn location(index: u64) -> PayloadRef {
     PayloadRef {
         index,

@@ -16,23 +16,21 @@ impl FlusherControl {
     pub(crate) fn next(&self, deadline: Option<Instant>) -> Option<Vec<Arc<SharedState>>> {
         let mut inner = self.lock();
         loop {
-            let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+            let timeout = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             if inner.stopped {
                 return None;
             }
-            if inner.woken || left.is_some_and(|left| left.is_zero()) {
+            if inner.woken || timeout.is_some_and(|timeout| timeout.is_zero()) {
                 inner.woken = false;
                 return Some(inner.groups.clone());
             }
-            inner = match left {
-                None => self
-                    .engine
-                    .0
-                    .wait(inner)
-                    .unwrap_or_else(PoisonError::into_inner),
-                Some(left) => {
-                    let waited = self.engine.0.wait_timeout(inner, left);
-                    waited.unwrap_or_else(PoisonError::into_inner).0
+            let condvar = &self.engine.0;
+            inner = match timeout {
+                None => condvar.wait(inner).unwrap_or_else(PoisonError::into_inner),
+                Some(timeout) => {
+                    let waited = condvar.wait_timeout(inner, timeout);
+                    let (guard, _) = waited.unwrap_or_else(PoisonError::into_inner);
+                    guard
                 }
             };
         }
@@ -53,8 +51,8 @@ pub(crate) fn with_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> io:
                 lower_priority();
                 work()
             })?;
-        let done = thread.join();
-        Ok(done.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        let result = thread.join();
+        Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }
 

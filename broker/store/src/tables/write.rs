@@ -1,4 +1,5 @@
-//! Writes a frozen overlay to fjall as one atomic batch.
+//! Writes a group's buffered changes (an [`Overlay`]) to fjall as one atomic batch. Adjacent rows
+//! of a sequence share one fjall row, called a *page*.
 
 use millrace_model::Fault;
 
@@ -54,7 +55,7 @@ impl<'a> Batch<'a> {
     fn put_unpaged(&mut self, key: &[u8], value: Option<&[u8]>) {
         let Some(value) = value else {
             self.remove(key);
-            // A spilled payload is deleted together with its count.
+            // A payload that was moved out of the log is deleted together with its count.
             if let Some(payload) = key.strip_prefix(rows::PAYLOADS) {
                 self.batch.remove(&self.keyspaces.payloads, payload);
             }
@@ -74,15 +75,17 @@ impl<'a> Batch<'a> {
             return Ok(());
         };
         // If every row of the page has changed, the old page need not be read.
-        let old = if self.changes.len() < page::ROWS {
-            let old = self.keyspaces.rows.get(page);
-            old.map_err(fault("read a page of rows"))?
-        } else {
+        let is_fully_replaced = self.changes.len() >= page::ROWS;
+        let old_page = if is_fully_replaced {
             None
+        } else {
+            let lookup = self.keyspaces.rows.get(page);
+            lookup.map_err(fault("read a page of rows"))?
         };
-        match page::rewrite(old.as_deref(), &self.changes)? {
-            Some(new) => self.batch.insert(&self.keyspaces.rows, page.as_ref(), new),
-            None if old.is_some() || self.changes.len() == page::ROWS => self.remove(page),
+        match page::rewrite(old_page.as_deref(), &self.changes)? {
+            Some(rows) => self.batch.insert(&self.keyspaces.rows, page.as_ref(), rows),
+            None if old_page.is_some() || is_fully_replaced => self.remove(page),
+            // The page never reached fjall, so it needs no tombstone.
             None => {}
         }
         self.changes.clear();

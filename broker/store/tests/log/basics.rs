@@ -8,9 +8,7 @@ use crate::support::*;
 
 #[test]
 fn a_new_log_is_empty_and_says_so() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (_dir, log, group) = new_log();
     assert!(log.is_new());
     assert_eq!(
         (group.last(), group.purged(), group.durable_index()),
@@ -171,9 +169,7 @@ fn a_purge_beyond_the_end_moves_the_end() {
 
 #[test]
 fn reads_keep_the_byte_budget_but_are_never_empty() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (_dir, _log, group) = new_log();
     fill(&group, 1, 10, 1000);
     let count = |range: std::ops::Range<u64>, budget| group.read(range, budget).unwrap().len();
     assert_eq!(count(1..11, 3500), 3);
@@ -186,9 +182,7 @@ fn reads_keep_the_byte_budget_but_are_never_empty() {
 
 #[test]
 fn entries_out_of_order_or_too_large_are_refused_and_leave_nothing() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (_dir, _log, group) = new_log();
     fill(&group, 5, 6, 10);
     for entries in [
         vec![entry(1, 8, *b"")],
@@ -289,9 +283,7 @@ fn the_cache_keeps_to_its_budget_and_to_the_newest() {
 
 #[test]
 fn waiters_are_called_once_their_index_is_durable() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (_dir, log, group) = new_log();
     let (done, receiver) = waiter();
     group.when_durable(3, done);
     fill(&group, 1, 2, 10);
@@ -309,9 +301,7 @@ fn waiters_are_called_once_their_index_is_durable() {
 
 #[test]
 fn after_close_writes_are_refused_and_reads_go_on() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (_dir, log, group) = new_log();
     fill(&group, 1, 2, 10);
     log.close().unwrap();
     log.close().unwrap();
@@ -328,8 +318,7 @@ fn after_close_writes_are_refused_and_reads_go_on() {
 
 #[test]
 fn one_process_at_a_time() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     let result = Log::open(dir.path(), options());
     assert!(matches!(result, Err(LogError::InUse(_))));
     assert!(Log::is_in_use(dir.path()));
@@ -368,25 +357,15 @@ fn groups_do_not_see_each_other() {
 #[test]
 fn invalid_options_are_refused() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    let bad = [
-        LogOptions {
-            segment_bytes: 4096,
-            ..options()
-        },
-        LogOptions {
-            segment_bytes: (64 << 10) + 8,
-            ..options()
-        },
-        LogOptions {
-            spare_segments: 0,
-            ..options()
-        },
-        LogOptions {
-            free_segments_max: 1,
-            ..options()
-        },
+    let mistakes: [fn(&mut LogOptions); 4] = [
+        |it| it.segment_bytes = 4096,
+        |it| it.segment_bytes = (64 << 10) + 8,
+        |it| it.spare_segments = 0,
+        |it| it.free_segments_max = 1,
     ];
-    for options in bad {
+    for mistake in mistakes {
+        let mut options = options();
+        mistake(&mut options);
         let result = Log::open(dir.path(), options);
         assert!(matches!(result, Err(LogError::Options(_))));
     }
@@ -396,14 +375,9 @@ fn invalid_options_are_refused() {
 fn a_log_is_read_with_another_segment_size_than_it_was_written_with() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).group(G), 1, 100, 3000);
-    let larger = LogOptions {
-        segment_bytes: 256 << 10,
-        ..options()
-    };
-    {
-        let log = Log::open(dir.path(), larger).unwrap();
-        fill(&log.group(G), 101, 200, 3000);
-    }
+    let log = open_with(dir.path(), |it| it.segment_bytes = 256 << 10);
+    fill(&log.group(G), 101, 200, 3000);
+    drop(log);
     let log = open(dir.path());
     assert_eq!(indexes(&log.group(G)), (1..=200).collect::<Vec<_>>());
     fill(&log.group(G), 201, 300, 3000);

@@ -25,9 +25,7 @@ fn assert_refused(dir: &Path, what: &str) {
 
 #[test]
 fn acknowledged_writes_survive_a_process_crash() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, _log, group) = new_log();
     vote(&group, b"vote");
     fill(&group, 1, 200, 1000);
     let crashed = copy(dir.path());
@@ -46,18 +44,13 @@ fn acknowledged_writes_survive_a_process_crash() {
 /// Wherever the records beyond the watermark are torn, the log opens with a prefix of them.
 #[test]
 fn a_torn_tail_is_cut_at_every_byte() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, log, group) = new_log();
     append(&group, vec![entry(1, 1, body(1, 64))]);
     let before = after_the_seal(&log, dir.path());
     // A follower can learn of a commit before it has synced the entries. The committed position
     // must not survive without them.
     group.save_committed(Some(LogId::new(1, 4)));
-    let entries = (2..=4)
-        .map(|index| entry(1, index, body(index, 64)))
-        .collect();
-    append(&group, entries);
+    append(&group, batch(2..=4, 64));
     let end = log.segments()[0].bytes as usize;
     // Wait for the seal, and then erase it as a power loss would, because it is never synced.
     eventually("the seal", || word_at(dir.path(), end) != 0);
@@ -86,11 +79,7 @@ fn a_torn_tail_is_cut_at_every_byte() {
         let log = open(second.path());
         assert_eq!(log.group(G).last(), Some(id(2, next)));
         std::fs::remove_file(crashed.path().join("watermark")).unwrap();
-        std::fs::copy(
-            dir.path().join("watermark"),
-            crashed.path().join("watermark"),
-        )
-        .unwrap();
+        copy_watermark(dir.path(), crashed.path());
     }
 }
 
@@ -101,6 +90,10 @@ fn after_the_seal(log: &Log, dir: &Path) -> usize {
     end + 40
 }
 
+fn copy_watermark(from: &Path, to: &Path) {
+    std::fs::copy(from.join("watermark"), to.join("watermark")).unwrap();
+}
+
 fn word_at(dir: &Path, offset: usize) -> u32 {
     let bytes = std::fs::read(&segment_files(dir)[0]).unwrap();
     u32::from_le_bytes(bytes[offset..offset + 4].try_into().unwrap())
@@ -109,17 +102,10 @@ fn word_at(dir: &Path, offset: usize) -> u32 {
 /// If an earlier record of the last batch is lost, the later ones are discarded permanently.
 #[test]
 fn later_records_of_a_torn_batch_never_reappear() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, log, group) = new_log();
     append(&group, vec![entry(1, 1, body(1, 64))]);
     let before = after_the_seal(&log, dir.path());
-    append(
-        &group,
-        (2..=4)
-            .map(|index| entry(1, index, body(index, 64)))
-            .collect(),
-    );
+    append(&group, batch(2..=4, 64));
     let end = log.segments()[0].bytes as usize;
     let crashed = copy(dir.path());
     let file = &segment_files(crashed.path())[0];
@@ -137,9 +123,7 @@ fn later_records_of_a_torn_batch_never_reappear() {
 
 #[test]
 fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, log, group) = new_log();
     vote(&group, b"vote");
     fill(&group, 1, 150, 1000);
     truncate(&group, Some(149));
@@ -182,8 +166,7 @@ fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
 
 #[test]
 fn a_seal_distinguishes_damage_in_the_last_batch_from_a_torn_tail() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     append(&log.group(G), vec![entry(1, 1, body(1, 64))]);
     let before = after_the_seal(&log, dir.path());
     append(&log.group(G), vec![entry(1, 2, body(2, 64))]);
@@ -203,8 +186,7 @@ fn a_seal_distinguishes_damage_in_the_last_batch_from_a_torn_tail() {
 
 #[test]
 fn the_loss_of_any_segment_is_detected() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     fill(&log.group(G), 1, 200, 1000);
     let count = segment_files(dir.path()).len();
     assert!(count >= 3);
@@ -220,8 +202,7 @@ fn the_loss_of_any_segment_is_detected() {
 
 #[test]
 fn a_log_that_was_lost_as_a_whole_is_not_a_new_one() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     vote(&log.group(G), b"vote");
     let crashed = copy(dir.path());
     for file in segment_files(crashed.path()) {
@@ -240,10 +221,7 @@ fn a_log_that_was_lost_as_a_whole_is_not_a_new_one() {
 #[test]
 fn a_log_shorter_than_the_watermark_is_refused_and_says_what_is_missing() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    {
-        let log = open(dir.path());
-        fill(&log.group(G), 1, 5, 100);
-    }
+    fill(&open(dir.path()).group(G), 1, 5, 100);
     let file = &segment_files(dir.path())[0];
     let mut bytes = std::fs::read(file).unwrap();
     // Simulate a file system that lost the last writes, including the seal.
@@ -328,10 +306,7 @@ fn a_segment_of_another_log_is_refused() {
 #[test]
 fn an_incompletely_created_segment_is_discarded() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
-    {
-        let log = open(dir.path());
-        fill(&log.group(G), 1, 100, 1000);
-    }
+    fill(&open(dir.path()).group(G), 1, 100, 1000);
     let last = segment_files(dir.path()).last().unwrap().clone();
     let number = u64::from_str_radix(last.file_stem().unwrap().to_str().unwrap(), 16).unwrap();
     let begun = dir.path().join(format!("{:016x}.seg", number + 1));
@@ -347,8 +322,7 @@ fn an_incompletely_created_segment_is_discarded() {
 /// Simulates a crash between the end record of a full segment and the start of the next.
 #[test]
 fn the_log_continues_after_a_full_segment_without_a_successor() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     fill(&log.group(G), 1, 30, 1000);
     let early = copy(dir.path());
     let mut index = 31;
@@ -359,11 +333,7 @@ fn the_log_continues_after_a_full_segment_without_a_successor() {
     let crashed = copy(dir.path());
     let files = segment_files(crashed.path());
     std::fs::remove_file(&files[1]).unwrap();
-    std::fs::copy(
-        early.path().join("watermark"),
-        crashed.path().join("watermark"),
-    )
-    .unwrap();
+    copy_watermark(early.path(), crashed.path());
     let log = open(crashed.path());
     let last = log.group(G).last().unwrap().index;
     assert_eq!(
@@ -383,8 +353,7 @@ fn the_log_continues_after_a_full_segment_without_a_successor() {
 /// segment are acknowledged, its damage must not be mistaken for an incomplete creation.
 #[test]
 fn damage_in_a_segment_that_missed_its_watermark_update_is_detected() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     fill(&log.group(G), 1, 1, 1000);
     let early = copy(dir.path());
     let mut index = 2;
@@ -393,8 +362,7 @@ fn damage_in_a_segment_that_missed_its_watermark_update_is_detected() {
         index += 1;
     }
     let crashed = copy(dir.path());
-    let watermark = |dir: &Path| dir.join("watermark");
-    std::fs::copy(watermark(early.path()), watermark(crashed.path())).unwrap();
+    copy_watermark(early.path(), crashed.path());
     let log = open(crashed.path());
     vote(&log.group(G), b"voted since");
     fill(&log.group(G), index, index, 1000);
@@ -405,8 +373,7 @@ fn damage_in_a_segment_that_missed_its_watermark_update_is_detected() {
 
 #[test]
 fn bodies_that_imitate_records_are_only_bodies() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     fill(&log.group(G), 1, 3, 200);
     // A client publishes bytes that it copied from a segment file.
     let stolen = std::fs::read(&segment_files(dir.path())[0]).unwrap();

@@ -41,8 +41,7 @@ fn settled(log: &Log) {
 
 #[test]
 fn a_segment_is_recycled_when_purged_flushed_and_unreferenced() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     let last = filled(&log);
     let before = segments(&log);
     purge(&log, last);
@@ -89,8 +88,7 @@ fn entries_that_are_not_purged_hold_their_segment() {
 
 #[test]
 fn any_group_with_entries_in_a_segment_retains_it() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     append(&log.group(GroupId(2)), vec![entry(1, 1, *b"here")]);
     let last = filled(&log);
     purge(&log, last);
@@ -135,15 +133,9 @@ fn votes_and_purges_outlive_their_segments() {
 /// The segment with the truncation's record is recycled, but the one with the entries is not.
 #[test]
 fn a_truncation_outlives_its_segment() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (dir, log, _) = new_log();
     let other = log.group(GroupId(2));
-    append(
-        &other,
-        (1..=10)
-            .map(|index| entry(1, index, body(index, 10)))
-            .collect(),
-    );
+    append(&other, batch(1..=10, 10));
     let first = other.segment_of(1).unwrap();
     while segments(&log).len() < 2 {
         let next = log.group(G).last().map_or(1, |last| last.index + 1);
@@ -165,9 +157,7 @@ fn a_truncation_outlives_its_segment() {
 
 #[test]
 fn old_records_of_a_reused_file_never_reappear() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, log, group) = new_log();
     let mut last = 0;
     for _ in 0..6 {
         fill(&group, last + 1, last + 100, 1000);
@@ -234,9 +224,7 @@ fn every_recoverable_table_state_finds_its_entries_and_payloads() {
         applied: u64,
         refs: std::collections::BTreeSet<u64>,
     }
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
-    let group = log.group(G);
+    let (dir, log, group) = new_log();
     let (mut tables, mut synced) = (Tables::default(), Tables::default());
     // A crash may restore the synced state, or any later one.
     let mut possible = vec![synced.clone()];
@@ -284,8 +272,7 @@ fn every_recoverable_table_state_finds_its_entries_and_payloads() {
 
 #[test]
 fn entries_before_the_retained_bytes_may_be_purged() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     let last = filled(&log);
     let (group, all) = (log.group(G), segments(&log));
     assert_eq!(group.before_last_bytes(u64::MAX), None);
@@ -301,8 +288,7 @@ fn entries_before_the_retained_bytes_may_be_purged() {
 #[test]
 fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
     for expires in [false, true] {
-        let dir = millrace_tests::fast_temp_dir().unwrap();
-        let log = open(dir.path());
+        let (_dir, log, _) = new_log();
         let last = filled(&log);
         let all = segments(&log);
         let mut pin = log.group(G).pin();
@@ -327,8 +313,7 @@ fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
 
 #[test]
 fn a_pin_keeps_segments_that_begin_after_it_until_it_is_narrowed() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     let mut pin = log.group(G).pin();
     let last = filled(&log);
     let all = segments(&log);

@@ -54,9 +54,7 @@ fn writes_wait_on_a_full_disk_and_fail_when_the_log_closes() {
     let mut outcomes = Vec::new();
     for index in 1..=300 {
         let (done, outcome) = waiter();
-        group
-            .append(vec![entry(1, index, body(index, 1000))], done)
-            .unwrap();
+        group.append(batch(index..=index, 1000), done).unwrap();
         outcomes.push(outcome);
     }
     eventually("the disk is full", || {
@@ -248,14 +246,8 @@ fn writes_resume_when_a_real_full_disk_has_space_again() {
     let last = fill_until_full(&log);
     let (done, receiver) = waiter();
     let group = log.group(G);
-    group
-        .append(
-            (last + 1..=last + 300)
-                .map(|index| entry(1, index, body(index, 1000)))
-                .collect(),
-            done,
-        )
-        .unwrap();
+    let entries = batch(last + 1..=last + 300, 1000);
+    group.append(entries, done).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(100));
     assert!(receiver.try_recv().is_err(), "it waits");
     std::fs::remove_file(&ballast).unwrap();

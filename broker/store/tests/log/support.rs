@@ -29,6 +29,14 @@ pub(crate) fn open(dir: &Path) -> Log {
     Log::open(dir, options()).unwrap()
 }
 
+/// Creates a log in a new directory, and returns both with the log of group [`G`].
+pub(crate) fn new_log() -> (tempfile::TempDir, Log, GroupLog) {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let log = open(dir.path());
+    let group = log.group(G);
+    (dir, log, group)
+}
+
 /// Opens the log with the test options, after `change` has adjusted them.
 pub(crate) fn open_with(dir: &Path, change: impl FnOnce(&mut LogOptions)) -> Log {
     let mut options = options();
@@ -50,6 +58,12 @@ pub(crate) fn body(index: u64, len: usize) -> Vec<u8> {
     (0..len as u64)
         .map(|at| (at.wrapping_mul(31) ^ index.wrapping_mul(97)) as u8)
         .collect()
+}
+
+/// Returns the entries `indexes` of term 1, with bodies of `len` bytes.
+pub(crate) fn batch(indexes: std::ops::RangeInclusive<u64>, len: usize) -> Vec<LogEntry> {
+    let to_entry = |index| entry(1, index, body(index, len));
+    indexes.map(to_entry).collect()
 }
 
 /// Returns a callback, and the receiver of its outcome.

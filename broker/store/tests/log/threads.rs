@@ -48,8 +48,7 @@ fn many_appends_share_a_sync() {
 
 #[test]
 fn callbacks_come_in_order_over_all_groups() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     let order = Arc::new(Mutex::new(Vec::new()));
     for index in 1..=100 {
         for group in 1..=3 {
@@ -111,9 +110,7 @@ fn a_full_queue_holds_up_the_caller_and_loses_nothing() {
     });
     let group = log.group(G);
     for index in 1..=1000 {
-        group
-            .append(vec![entry(1, index, body(index, 1000))], ignore())
-            .unwrap();
+        group.append(batch(index..=index, 1000), ignore()).unwrap();
         assert!(log.metrics().read().queue_bytes <= 7000);
     }
     group.wait_durable(1000).unwrap();
@@ -122,8 +119,7 @@ fn a_full_queue_holds_up_the_caller_and_loses_nothing() {
 
 #[test]
 fn an_idle_log_does_nothing() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let log = open(dir.path());
+    let (_dir, log, _) = new_log();
     fill(&log.group(G), 1, 10, 100);
     // At first, spare segments are still being allocated in the background.
     eventually("the log is idle", || {

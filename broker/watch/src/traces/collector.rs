@@ -37,17 +37,14 @@ impl Collector {
     }
 
     async fn send(self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let result = async {
-            let (head, body) = self
-                .client
-                .request(request.map(Full::new))
-                .await?
-                .into_parts();
+        let exchange = async {
+            let response = self.client.request(request.map(Full::new)).await?;
+            let (head, body) = response.into_parts();
             let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
             Ok(Response::from_parts(head, body.to_bytes()))
         };
-        let result = tokio::time::timeout(RESPONSE_TIMEOUT, result).await;
-        let result = result.unwrap_or_else(|late| Err(late.into()));
+        let timed_result = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
+        let result = timed_result.unwrap_or_else(|elapsed| Err(elapsed.into()));
         self.log_availability(&result);
         result
     }

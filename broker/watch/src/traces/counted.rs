@@ -46,6 +46,7 @@ impl SpanCounts {
         has_capacity
     }
 
+    /// Frees the queue slots of an exported batch, and counts its spans as sent or dropped.
     fn finish(&self, spans: usize, is_sent: bool) {
         self.queued.fetch_sub(spans, Ordering::Relaxed);
         let count = if is_sent { &self.sent } else { &self.dropped };
@@ -111,17 +112,17 @@ struct CountingExporter<E> {
 impl<E: SpanExporter> SpanExporter for CountingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
-        let sent = self.exporter.export(batch).await;
+        let result = self.exporter.export(batch).await;
         // The exporter has finished its retries here. Log only once per outage.
-        let was_dropping = self.is_dropping.swap(sent.is_err(), Ordering::Relaxed);
-        if sent.is_err() && !was_dropping {
+        let was_dropping = self.is_dropping.swap(result.is_err(), Ordering::Relaxed);
+        if result.is_err() && !was_dropping {
             tracing::warn!(
                 spans,
                 "dropping spans until the trace collector accepts them again"
             );
         }
-        self.counts.finish(spans, sent.is_ok());
-        sent
+        self.counts.finish(spans, result.is_ok());
+        result
     }
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {

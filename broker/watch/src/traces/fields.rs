@@ -33,7 +33,7 @@ impl Visit for Origin {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "otel.kind" => self.kind = (value == "server").then_some(SpanKind::Server),
-            name if is_origin(name) => {
+            name if is_trace_context_header(name) => {
                 self.headers.insert(name.to_owned(), value.to_owned());
             }
             _ => {}
@@ -41,13 +41,13 @@ impl Visit for Origin {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if is_origin(field.name()) {
+        if is_trace_context_header(field.name()) {
             self.record_str(field, &format!("{value:?}"));
         }
     }
 }
 
-fn is_origin(name: &str) -> bool {
+fn is_trace_context_header(name: &str) -> bool {
     matches!(name, "traceparent" | "tracestate")
 }
 
@@ -76,7 +76,7 @@ impl Visit for Fields {
         match field.name() {
             "otel.name" => self.name = Some(value.to_owned()),
             "otel.kind" => {}
-            name if is_origin(name) => {}
+            name if is_trace_context_header(name) => {}
             _ => self.add(field, value.to_owned()),
         }
     }

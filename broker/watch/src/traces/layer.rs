@@ -27,10 +27,11 @@ where
 {
     fn enabled(&self, metadata: &Metadata<'_>, context: &layer::Context<'_, S>) -> bool {
         let is_sampled = || {
-            let current = context.lookup_current();
-            current.map_or(metadata.is_span(), |current| {
-                current.extensions().get().is_some_and(Span::is_recording)
-            })
+            match context.lookup_current() {
+                Some(span) => span.extensions().get().is_some_and(Span::is_recording),
+                // A request's root span is always enabled, so that the SDK can decide on sampling.
+                None => metadata.is_span(),
+            }
         };
         metadata.target() == SPANS && is_sampled()
     }
@@ -65,11 +66,11 @@ where
         let Some(span) = context.span(id) else { return };
         let mut origin = Origin::default();
         attributes.record(&mut origin);
-        let parent = span.parent().and_then(|parent| {
-            let parent = parent.extensions().get::<Span>()?.span_context().clone();
-            Some(Context::new().with_remote_span_context(parent))
+        let local_parent = span.parent().and_then(|parent| {
+            let span_context = parent.extensions().get::<Span>()?.span_context().clone();
+            Some(Context::new().with_remote_span_context(span_context))
         });
-        let parent = parent.unwrap_or_else(|| origin.remote());
+        let parent = local_parent.unwrap_or_else(|| origin.remote());
         let mut sdk_span = self
             .0
             .span_builder(span.name())
@@ -87,42 +88,44 @@ where
     fn on_record(&self, id: &Id, values: &Record<'_>, context: layer::Context<'_, S>) {
         let Some(span) = context.span(id) else { return };
         let mut extensions = span.extensions_mut();
-        let known = extensions.get_mut::<Span>();
-        let Some(span) = known.filter(|span| span.is_recording()) else {
+        let Some(sdk_span) = extensions.get_mut::<Span>() else {
             return;
         };
+        if !sdk_span.is_recording() {
+            return;
+        }
         let mut fields = Fields::default();
         values.record(&mut fields);
         // Only a 5xx status is an error of the server.
         let mut attributes = fields.attributes.iter();
         if attributes.any(|it| it.key.as_str() == STATUS && it.value.as_str().starts_with('5')) {
-            span.set_status(Status::error(""));
+            sdk_span.set_status(Status::error(""));
         }
-        fields.apply_to(span);
+        fields.apply_to(sdk_span);
     }
 
+    /// Links the current span to the remote span that the event's trace headers name.
     fn on_event(&self, event: &Event<'_>, context: layer::Context<'_, S>) {
         let Some(span) = context.event_span(event) else {
             return;
         };
         let mut origin = Origin::default();
         event.record(&mut origin);
-        let other = origin.remote().span().span_context().clone();
-        if let Some(span) = span
-            .extensions_mut()
-            .get_mut::<Span>()
-            .filter(|_| other.is_valid())
+        let linked_span = origin.remote().span().span_context().clone();
+        if let Some(sdk_span) = span.extensions_mut().get_mut::<Span>()
+            && linked_span.is_valid()
         {
-            span.add_link(other, Vec::new());
+            sdk_span.add_link(linked_span, Vec::new());
         }
     }
 
     fn on_close(&self, id: Id, context: layer::Context<'_, S>) {
-        let ended = context
-            .span(&id)
-            .and_then(|span| span.extensions_mut().remove::<Span>());
-        if let Some(mut span) = ended {
-            span.end();
+        let Some(span) = context.span(&id) else {
+            return;
+        };
+        let sdk_span = span.extensions_mut().remove::<Span>();
+        if let Some(mut sdk_span) = sdk_span {
+            sdk_span.end();
         }
     }
 }

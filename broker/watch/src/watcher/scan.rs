@@ -1,4 +1,6 @@
-//! Reads the statistics of all resources, except for blocks of queues that have not changed.
+//! Reads the stats of all resources from the *boards*, the tables in memory on which groups and
+//! nodes publish them. A board keeps queues in versioned *blocks* of consecutive ids, and a block
+//! whose versions have not changed since the last scan is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
@@ -10,8 +12,14 @@ use millrace_model::{QueueId, Watch as _};
 use super::{Watcher, merge};
 use crate::sums::Sums;
 
-/// The sums of each block at the last scan, with the block's versions on all boards.
-pub(super) type BlockSums = BTreeMap<Block, (Vec<BlockVersion>, Sums)>;
+/// The blocks as of the last scan.
+pub(super) type BlockSums = BTreeMap<Block, CachedBlock>;
+
+pub(super) struct CachedBlock {
+    /// The block's version on each board that has it.
+    versions: Vec<BlockVersion>,
+    sums: Sums,
+}
 
 impl Watcher {
     /// Visits each resource once. Skips unchanged blocks, and returns their cached sums.
@@ -21,56 +29,58 @@ impl Watcher {
         mut visit: impl FnMut(StatsKey, &[u64]),
     ) -> Vec<(Block, Sums)> {
         // Two groups can have a queue or topic while it moves.
-        let (mut seen, mut uncached) = (Seen::default(), BTreeSet::new());
-        for (id, others) in &(self.partitions)() {
-            for partition in others.iter().chain([id]).copied().map(StatsKey::Queue) {
-                seen.insert(partition);
-                uncached.extend(Block::of(partition));
+        let (mut visited, mut partitioned_blocks) = (ResourceSet::default(), BTreeSet::new());
+        // A partitioned queue is visited as the sum of its partitions, so their blocks are not
+        // cached.
+        for (id, partitions) in &(self.partitions)() {
+            for partition in partitions.iter().chain([id]).copied().map(StatsKey::Queue) {
+                visited.insert(partition);
+                partitioned_blocks.extend(Block::of(partition));
             }
             if let Some(stats) = self.now(StatsKey::Queue(*id)) {
                 visit(StatsKey::Queue(*id), &stats);
             }
         }
-        let (boards, mut blocks) = ((self.boards)(), BTreeMap::<Block, Vec<BlockVersion>>::new());
+        let boards = (self.boards)();
         // Scan other resources first, because the queues can use up the history's memory.
-        let others = (
+        let other_resources = (
             Bound::Excluded(StatsKey::Queue(QueueId(u32::MAX))),
             Bound::Unbounded,
         );
-        self.scan_range(&boards, others, &mut seen, &mut visit);
-        for (block, version) in boards
-            .iter()
-            .chain([&self.reports])
-            .flat_map(|it| it.blocks())
-        {
+        self.scan_range(&boards, other_resources, &mut visited, &mut visit);
+        let mut blocks = BTreeMap::<Block, Vec<BlockVersion>>::new();
+        let all_boards = boards.iter().chain([&self.reports]);
+        for (block, version) in all_boards.flat_map(|board| board.blocks()) {
             blocks.entry(block).or_default().push(version);
         }
-        cache.retain(|block, (versions, _)| {
-            blocks.get(block) == Some(versions) && !uncached.contains(block)
+        cache.retain(|block, cached| {
+            blocks.get(block) == Some(&cached.versions) && !partitioned_blocks.contains(block)
         });
-        let skipped = cache
+        let skipped_blocks = cache
             .iter()
-            .map(|(block, (_, sums))| (*block, *sums))
+            .map(|(block, cached)| (*block, cached.sums))
             .collect();
         blocks.retain(|block, _| !cache.contains_key(block));
         for (block, versions) in blocks {
             let mut sums = Sums::default();
-            self.scan_range(&boards, block.queues(), &mut seen, |queue, stats| {
+            self.scan_range(&boards, block.queues(), &mut visited, |queue, stats| {
                 sums.add(queue, stats);
                 visit(queue, stats);
             });
-            if !uncached.contains(&block) {
-                cache.insert(block, (versions, sums));
+            if !partitioned_blocks.contains(&block) {
+                cache.insert(block, CachedBlock { versions, sums });
             }
         }
-        skipped
+        skipped_blocks
     }
 
+    /// Visits the resources in `range` that are not yet `visited`, adding the nodes' reports to the
+    /// groups' stats.
     fn scan_range(
         &self,
         boards: &[Arc<Board>],
         range: impl RangeBounds<StatsKey> + Clone,
-        seen: &mut Seen,
+        visited: &mut ResourceSet,
         mut visit: impl FnMut(StatsKey, &[u64]),
     ) {
         let mut reported = BTreeMap::new();
@@ -87,11 +97,11 @@ impl Watcher {
             });
         for board in boards {
             board.each_in(range.clone(), |resource, stats| {
-                if !seen.insert(resource) {
+                if !visited.insert(resource) {
                     return;
                 }
                 match reported.get(&resource) {
-                    Some(more) => visit(resource, &merge(stats, more)),
+                    Some(reported_stats) => visit(resource, &merge(stats, reported_stats)),
                     None => visit(resource, stats),
                 }
             });
@@ -101,23 +111,27 @@ impl Watcher {
 
 /// A set of resources. Queue ids are dense, so they are stored in a bitmap.
 #[derive(Default)]
-struct Seen {
+struct ResourceSet {
+    /// Keyed by the upper 16 bits of the id. Each bitmap covers the lower 16 bits.
     queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,
-    others: BTreeSet<StatsKey>,
+    other_resources: BTreeSet<StatsKey>,
 }
 
-impl Seen {
+impl ResourceSet {
     /// Returns whether the resource is new.
     fn insert(&mut self, resource: StatsKey) -> bool {
         let StatsKey::Queue(QueueId(id)) = resource else {
-            return self.others.insert(resource);
+            return self.other_resources.insert(resource);
         };
         let words = self
             .queues
             .entry(id >> 16)
             .or_insert_with(|| Box::new([0; _]));
-        let (word, bit) = (&mut words[usize::from(id as u16) / 64], 1 << (id % 64));
-        std::mem::replace(word, *word | bit) & bit == 0
+        let word = &mut words[usize::from(id as u16) / 64];
+        let bit = 1 << (id % 64);
+        let is_new = *word & bit == 0;
+        *word |= bit;
+        is_new
     }
 }
 

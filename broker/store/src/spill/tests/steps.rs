@@ -13,6 +13,13 @@ fn all_segments(node: &Node) -> BTreeSet<SegmentId> {
     node.log.segments().iter().map(|it| it.id).collect()
 }
 
+fn await_recycling(node: &mut Node) {
+    eventually("segments are recycled", || {
+        node.tables.flush().unwrap();
+        node.segments() <= 3
+    });
+}
+
 /// Creates ten sparse segments: two of every three entries keep one payload, and the third none.
 fn sparse(dir: &Path) -> Node {
     let mut node = Node::open(dir);
@@ -30,10 +37,7 @@ fn sparse_segments_are_recycled_and_their_payloads_stay_readable() {
     let mut spiller = node.spiller();
     while spiller.round().unwrap() > 0 {}
     node.check();
-    eventually("segments are recycled", || {
-        node.tables.flush().unwrap();
-        node.segments() <= 3
-    });
+    await_recycling(&mut node);
     node.check();
     // Restart, so that the newest entries are read from disk instead of the cache.
     drop((node, spiller));
@@ -100,10 +104,7 @@ fn a_crash_after_each_step_leaves_all_or_nothing() {
         assert_eq!(outside.payloads > 0, moved, "after {step}: {outside:?}");
         while node.spiller().round().unwrap() > 0 {}
         node.check();
-        eventually("segments are recycled", || {
-            node.tables.flush().unwrap();
-            node.segments() <= 3
-        });
+        await_recycling(&mut node);
         node.check();
     };
     let handle = node.tables.handle();
@@ -182,10 +183,7 @@ fn corrupt_spilled_payloads_are_a_fault_and_never_served() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     while node.spiller().round().unwrap() > 0 {}
-    eventually("segments are recycled", || {
-        node.tables.flush().unwrap();
-        node.segments() <= 3
-    });
+    await_recycling(&mut node);
     let live: Vec<_> = node.live().into_iter().collect();
     drop(node);
     // Flip a bit in the middle of every value file of the payloads keyspace.

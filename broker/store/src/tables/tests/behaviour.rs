@@ -7,8 +7,7 @@ use crate::spill::tests::eventually;
 
 #[test]
 fn flushed_commits_survive_a_restart_and_later_ones_do_not() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     assert!(store.is_new());
     assert_eq!((tables.applied(), tables.flushed()), (0, 0));
     tables.insert(b"a", b"1".to_vec());
@@ -33,11 +32,9 @@ fn flushed_commits_survive_a_restart_and_later_ones_do_not() {
 
 #[test]
 fn uncommitted_rows_are_never_stored() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     tables.put(b"a", b"1".to_vec());
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     tables.put(b"a", b"2".to_vec());
     assert_eq!(tables.get(b"a").unwrap().unwrap(), b"2");
     drop((store, tables));
@@ -47,8 +44,7 @@ fn uncommitted_rows_are_never_stored() {
 
 #[test]
 fn short_lived_rows_are_never_written() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (_dir, store, mut tables) = new_tables();
     for n in 0..1_000_u64 {
         let key = [b"m", &n.to_be_bytes()[..]].concat();
         tables.insert(&key, vec![1; 40]);
@@ -68,11 +64,9 @@ fn short_lived_rows_are_never_written() {
 
 #[test]
 fn removing_a_reinserted_row_does_not_restore_its_old_value() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     tables.insert(b"a", b"old".to_vec());
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     tables.remove(b"a");
     tables.insert(b"a", b"new".to_vec());
     tables.remove(b"a");
@@ -85,12 +79,10 @@ fn removing_a_reinserted_row_does_not_restore_its_old_value() {
 
 #[test]
 fn scans_merge_the_overlay_with_stored_rows() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     let key = |n: u8| vec![b'm', n];
     (0..20).for_each(|n| tables.insert(&key(n), vec![0]));
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     (0..20).step_by(3).for_each(|n| tables.remove(&key(n)));
     (0..20)
         .step_by(5)
@@ -111,8 +103,7 @@ fn scans_merge_the_overlay_with_stored_rows() {
 
 #[test]
 fn system_rows_are_invisible_to_machines() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     tables.set_system("vote", vec![1]);
     tables.retain(location(150), 2);
     tables.commit(200);
@@ -231,8 +222,7 @@ fn references_are_counted_by_segment_and_survive() {
         BTreeMap::from([(SegmentId(1), 4), (SegmentId(3), 1)])
     );
     tables.release(location(150), 4);
-    tables.commit(320);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 320);
     assert_eq!(log.reported(GROUP), (320, vec![3]));
     drop((store, tables));
     let (_store, tables) = open(dir.path(), options());
@@ -260,8 +250,7 @@ fn a_request_or_enough_log_bytes_trigger_a_sync() {
 
 #[test]
 fn groups_are_isolated_and_have_one_owner() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut one) = open(dir.path(), lazy());
+    let (dir, store, mut one) = new_tables();
     let mut two = store.group(GroupId(2)).unwrap();
     one.put(b"a", vec![1]);
     one.commit(1);
@@ -282,16 +271,14 @@ fn groups_are_isolated_and_have_one_owner() {
 
 #[test]
 fn a_snapshot_is_one_commit_and_restores_elsewhere() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (_dir, store, mut tables) = new_tables();
     (0..100_u8).for_each(|n| tables.insert(&[b'm', n], vec![n; 50]));
     tables.set_system("members", vec![9]);
     tables.retain(location(150), 3);
     tables.commit(150);
     let snapshot = tables.handle().snapshot(false).unwrap();
     tables.remove(&[b'm', 3]);
-    tables.commit(151);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 151);
     let rows: Vec<_> = snapshot.rows().collect::<Result<_, _>>().unwrap();
     assert_eq!((snapshot.applied(), rows.len()), (150, 101));
     assert!(rows.is_sorted());
@@ -332,13 +319,11 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
     assert_eq!(keyspaces, 2, "the old rows are gone");
     other.put(b"more", vec![1]);
     other.release(location(150), 2);
-    other.commit(151);
-    other.flush().unwrap();
+    commit_and_flush(&mut other, 151);
     let handle = other.handle();
     assert!(handle.payload(location(150)).unwrap().is_some());
     other.release(location(150), 1);
-    other.commit(152);
-    other.flush().unwrap();
+    commit_and_flush(&mut other, 152);
     assert_eq!(
         handle.payload(location(150)).unwrap(),
         None,
@@ -354,8 +339,7 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
 
 #[test]
 fn a_snapshot_that_is_not_in_order_is_refused_and_changes_nothing() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     tables.put(b"a", vec![1]);
     tables.commit(5);
     let row = |key: &[u8]| (key.to_vec(), vec![7]);
@@ -387,11 +371,9 @@ fn a_snapshot_that_is_not_in_order_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     tables.put(b"a", vec![1]);
-    tables.commit(5);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 5);
     // Leave the keyspaces of a snapshot that lacks its last batch.
     let half = store.inner.create_keyspaces(GROUP, 1).unwrap();
     half.rows.insert("b", "2").unwrap();
@@ -406,17 +388,14 @@ fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
 
 #[test]
 fn compaction_frees_the_space_of_removed_rows() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     let key = |n: u32| [b"m", &n.to_be_bytes()[..]].concat();
     (0..120_000).for_each(|n| tables.put(&key(n), vec![7; 40]));
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     let handle = tables.handle();
     assert!(!handle.compact(0).unwrap(), "nothing was removed");
     (0..119_000).for_each(|n| tables.remove(&key(n)));
-    tables.commit(2);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 2);
     assert!(handle.compact(0).unwrap());
     let rows = tables.keyspace();
     assert!(rows.disk_space() < 1 << 20, "{} bytes", rows.disk_space());

@@ -35,8 +35,7 @@ fn fill(tables: &mut GroupTables, rows: u64, from: u64) {
 
 #[test]
 fn damaged_rows_are_a_fault_that_stays() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     fill(&mut tables, 5_000, 0);
     tables.flush().unwrap();
     tables.keyspace().rotate_memtable_and_wait().unwrap();
@@ -103,8 +102,7 @@ fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
 /// After a fault, a freeze that stayed due would make the flusher busy-loop.
 #[test]
 fn the_flusher_sleeps_when_rows_of_a_failed_group_are_due() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (_dir, store, mut tables) = new_tables();
     fill(&mut tables, 1, 0);
     let shared = Arc::clone(&store.inner.control.lock().groups[0]);
     let options = lazy();
@@ -135,8 +133,7 @@ fn copy(from: &Path, to: &Path) {
 /// later blocks.
 #[test]
 fn a_journal_cut_anywhere_comes_back_at_a_commit() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     let mut states = BTreeMap::from([(0, Vec::new())]);
     for round in 1..8_u64 {
         // Use values smaller and larger than a block, including some that fjall could compress.
@@ -182,11 +179,9 @@ fn a_journal_cut_anywhere_comes_back_at_a_commit() {
 
 #[test]
 fn damage_of_a_synced_journal_is_refused() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     tables.put(b"m", vec![1; 9_000]);
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     drop((store, tables));
     let path = dir.path().join("tables/0.jnl");
     fs::OpenOptions::new()
@@ -305,8 +300,7 @@ fn the_reserve_fills_up_again_though_nothing_is_written() {
 #[test]
 fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
     for (retained, released) in [(2_000_000, 0), (150, 2)] {
-        let dir = millrace_tests::fast_temp_dir().unwrap();
-        let (_store, mut tables) = open(dir.path(), lazy());
+        let (_dir, _store, mut tables) = new_tables();
         tables.retain(location(retained), 1);
         tables.release(location(150), released);
         tables.commit(150);
@@ -317,8 +311,7 @@ fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
 
 #[test]
 fn references_within_one_batch_may_come_in_any_order() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     tables.release(location(150), 1);
     tables.retain(location(150), 2);
     tables.commit(150);
@@ -328,8 +321,7 @@ fn references_within_one_batch_may_come_in_any_order() {
 
 #[test]
 fn tables_without_a_position_are_refused() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, tables) = open(dir.path(), lazy());
+    let (_dir, store, tables) = new_tables();
     drop(tables);
     let keyspace = store
         .inner
@@ -344,8 +336,7 @@ fn tables_without_a_position_are_refused() {
 #[test]
 fn tables_of_a_newer_format_are_refused() {
     use crate::tables::rows::{self, Part};
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, tables) = open(dir.path(), lazy());
+    let (_dir, store, tables) = new_tables();
     drop(tables);
     let keyspace = store.inner.keyspace(Part::Rows, GROUP, 0).unwrap();
     keyspace.insert(rows::FORMAT, rows::number(2)).unwrap();
@@ -360,8 +351,7 @@ fn tables_of_a_newer_format_are_refused() {
 
 #[test]
 fn removed_tables_are_new_and_stand_at_zero() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     fill(&mut tables, 10, 0);
     tables.flush().unwrap();
     drop((store, tables));

@@ -44,28 +44,22 @@ fn freeze(tables: &mut GroupTables, shared: &SharedState, options: &TableOptions
 /// Waits until `generation` is complete, so that a restart would load it.
 fn complete(store: &TableStore, generation: u64) {
     let keyspace = store.inner.keyspace(Part::Rows, GROUP, generation).unwrap();
-    let began = std::time::Instant::now();
-    while keyspace.get(rows::APPLIED).unwrap().is_none() {
-        assert!(began.elapsed() < Duration::from_secs(60), "never complete");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let is_complete = || keyspace.get(rows::APPLIED).unwrap().is_some();
+    crate::spill::tests::eventually("the generation is complete", is_complete);
 }
 
 /// Asserts that the tables hold exactly the installed snapshot, before and after a restart.
 fn assert_installed(dir: &Path, store: TableStore, tables: GroupTables, applied: u64) {
-    let payload = |tables: &GroupTables| tables.handle().payload(location(applied)).unwrap();
-    assert_eq!(
-        (tables.applied(), all(&tables)),
-        (applied, vec![row(b"fresh")])
-    );
-    assert!(payload(&tables).is_some());
+    let check = |tables: &GroupTables| {
+        assert_eq!(tables.applied(), applied);
+        assert_eq!(all(tables), [row(b"fresh")]);
+        let payload = tables.handle().payload(location(applied));
+        assert!(payload.unwrap().is_some());
+    };
+    check(&tables);
     drop((store, tables));
     let (store, tables) = open(dir, lazy());
-    assert_eq!(
-        (tables.applied(), all(&tables)),
-        (applied, vec![row(b"fresh")])
-    );
-    assert!(payload(&tables).is_some());
+    check(&tables);
     for part in [Part::Rows, Part::Payloads] {
         assert_eq!(store.inner.generations(part, GROUP).len(), 1);
     }
@@ -110,8 +104,7 @@ fn begin_and_drop(handle: &TableHandle) {
 
 #[test]
 fn concurrent_staging_does_not_damage_an_installation() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     let handle = tables.handle();
     for applied in 1..=20 {
         // Leave an unflushed row for the snapshot to replace.
@@ -155,8 +148,7 @@ fn an_installation_does_not_wait_for_rows_that_await_disk_space() {
 /// Simulates an abandoned snapshot whose keyspace could not be deleted.
 #[test]
 fn rows_of_an_abandoned_snapshot_are_never_mixed_in() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (store, mut tables) = open(dir.path(), lazy());
+    let (dir, store, mut tables) = new_tables();
     let handle = tables.handle();
     let left = store.inner.keyspace(Part::Rows, GROUP, 1).unwrap();
     left.insert("left", "behind").unwrap();

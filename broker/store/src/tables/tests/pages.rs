@@ -20,45 +20,37 @@ fn stored(tables: &GroupTables) -> (usize, usize) {
 
 #[test]
 fn a_page_is_deleted_with_its_last_row() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     fill(&mut tables, 10..200);
-    tables.commit(1);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 1);
     assert_eq!(stored(&tables), (0, 4));
     // Remove a whole page, and one row each of two others.
     (64..129).for_each(|sequence| tables.remove(&key(sequence)));
     tables.remove(&key(10));
-    tables.commit(2);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 2);
     assert_eq!((stored(&tables), all(&tables).len()), ((0, 3), 124));
     (11..200).for_each(|sequence| tables.remove(&key(sequence)));
-    tables.commit(3);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 3);
     assert_eq!(stored(&tables), (0, 0));
 }
 
 #[test]
 #[should_panic(expected = "is not a valid row key")]
 fn a_sequence_key_of_the_wrong_length_panics() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     tables.put(b"e", vec![1]);
 }
 
 #[test]
 fn a_row_that_was_read_once_is_not_stale_after_a_change() {
-    let dir = millrace_tests::fast_temp_dir().unwrap();
-    let (_store, mut tables) = open(dir.path(), lazy());
+    let (_dir, _store, mut tables) = new_tables();
     for number in 1..=3 {
         tables.put(b"a", vec![number]);
-        tables.commit(number.into());
-        tables.flush().unwrap();
+        commit_and_flush(&mut tables, number.into());
         assert_eq!(tables.get(b"a").unwrap().unwrap(), [number]);
     }
     tables.remove(b"a");
     assert_eq!(tables.get(b"a").unwrap(), None);
-    tables.commit(4);
-    tables.flush().unwrap();
+    commit_and_flush(&mut tables, 4);
     assert_eq!(tables.get(b"a").unwrap(), None);
 }

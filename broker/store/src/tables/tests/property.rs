@@ -46,6 +46,14 @@ struct Model {
     applied: u64,
 }
 
+impl Model {
+    fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let rows = self.rows.clone().into_iter();
+        let in_range = rows.filter(|(key, _)| &key[..] >= from && &key[..] < until);
+        in_range.take(limit).collect()
+    }
+}
+
 struct World {
     dir: tempfile::TempDir,
     open: Option<(TableStore, GroupTables)>,
@@ -160,28 +168,12 @@ impl World {
     }
 
     fn scan(&mut self, from: &[u8], until: &[u8], limit: usize) {
-        let rows = self
-            .now
-            .rows
-            .iter()
-            .filter(|(key, _)| &key[..] >= from && &key[..] < until);
-        let expected: Vec<_> = rows
-            .take(limit)
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
+        let expected = self.now.scan(from, until, limit);
         assert_eq!(self.tables().scan(from, until, limit).unwrap(), expected);
         // Continue after the last returned row, as a paginating caller does.
-        if let Some(last) = expected.last() {
-            let from = [&last.0[..], &[0]].concat();
-            let rest = self
-                .now
-                .rows
-                .range(from.clone()..)
-                .take_while(|(key, _)| &key[..] < until);
-            let rest: Vec<_> = rest
-                .take(limit)
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect();
+        if let Some((last_key, _)) = expected.last() {
+            let from = [&last_key[..], &[0]].concat();
+            let rest = self.now.scan(&from, until, limit);
             assert_eq!(self.tables().scan(&from, until, limit).unwrap(), rest);
         }
     }
