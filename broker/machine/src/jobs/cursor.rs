@@ -1,8 +1,11 @@
 //! The cursors of asynchronous subscriptions: their positions in the retained events of a topic,
 //! and the commands that move them.
+//!
+//! `Cursor::step` counts the changes of a cursor, so that a command planned for an earlier position
+//! or state can be refused. A plan *fits* if all of its destinations have capacity for it.
 
 use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying, Start};
-use millrace_model::log::command::{Advance, Replanned, Replay};
+use millrace_model::log::command::{Advance, Park, Replanned, Replay};
 use millrace_model::log::query::{EventsWanted, MadeWanted};
 use millrace_model::messaging::decision::{EventOutputs, Verdict};
 use millrace_model::messaging::intake::Intake;
@@ -30,18 +33,20 @@ impl Record for Cursor {
 
     fn violation(&self) -> Option<&'static str> {
         if self.needs > self.next {
-            return Some("it needs less than its next event");
+            return Some("it does not pin its next event");
         }
-        let is_over = |it: Replaying| self.next > it.to || it.to >= it.then;
-        let is_over = self.replay.is_some_and(is_over);
-        is_over.then_some("its replay is over, or has no end")
+        let replay = self.replay?;
+        let is_invalid = self.next > replay.to || replay.to >= replay.then;
+        is_invalid.then_some("its replay is over, or has no end")
     }
 }
 
+const NOT_THE_NEXT_EVENT: &str = "it names an event that is not the next one";
+
 /// How much of a step was applied.
 struct Progress {
-    /// The last finished event.
-    done: u64,
+    /// The sequence of the last finished event.
+    last_done: u64,
     /// The number of timers that fired.
     fired: u64,
     stop: Option<Stop>,
@@ -55,6 +60,15 @@ enum Stop {
     NotDue,
 }
 
+/// Converts a refusal into the reason why a subscription or a redo is blocked.
+pub(crate) fn to_obstacle(refusal: &Refusal) -> Obstacle {
+    Obstacle {
+        code: refusal.code().to_owned(),
+        detail: refusal.to_string(),
+        plugin: None,
+    }
+}
+
 impl Machine<dyn Tables> {
     /// Creates the cursor of a subscription. If it starts at the next event, no event is skipped or
     /// delivered twice, because the plans of publishes follow the same revision.
@@ -65,16 +79,13 @@ impl Machine<dyn Tables> {
         start: Option<Start>,
     ) -> Result<(), Fault> {
         let (first, end) = (self.topics.first(topic), self.topics.last(topic) + 1);
-        let next = match start {
+        let next = match start.map(|it| (it.sequence, it.time)) {
             None => end,
-            Some(Start {
-                sequence: Some(sequence),
-                ..
-            }) => sequence.clamp(first, end),
-            Some(Start { time, .. }) => {
+            Some((Some(sequence), _)) => sequence.clamp(first, end),
+            Some((None, time)) => {
                 let since = EventsWanted::Since(time.unwrap_or_default());
-                let found = self.topics.page(&self.tables, topic, since, 1)?.events;
-                found.first().map_or(end, |event| event.sequence)
+                let events = self.topics.page(&self.tables, topic, since, 1)?.events;
+                events.first().map_or(end, |event| event.sequence)
             }
         };
         let cursor = Cursor {
@@ -111,6 +122,11 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
+    /// Returns a cursor that was just stored, as the outcome of a command.
+    pub(crate) fn cursor_outcome(&self, id: SubscriptionId) -> Outcome {
+        Outcome::Cursor(self.cursors.get(id).expect("the cursor was stored").clone())
+    }
+
     /// Executes the plans of the next events and moves the cursor past them, up to the first event
     /// that does not fit. A step that was planned for another position is refused, so a change of
     /// leader delivers nothing twice.
@@ -125,37 +141,34 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(refusal));
         }
         let id = advance.subscription;
-        let cursor = self.cursors.get(id).filter(|it| it.step == advance.step);
-        let cursor =
-            cursor.filter(|it| it.migration.is_none() && it.next >= self.topics.first(it.topic));
-        let Some(cursor) = cursor.cloned() else {
+        let can_advance = |cursor: &&Cursor| {
+            let is_next_retained = cursor.next >= self.topics.first(cursor.topic);
+            cursor.step == advance.step && cursor.migration.is_none() && is_next_retained
+        };
+        let Some(cursor) = self.cursors.get(id).filter(can_advance).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
         self.topics.write_pending(&mut self.tables);
-        let mut now = cursor.clone();
-        let Progress { done, fired, stop } =
-            self.run_events(advance, &cursor, &mut now.state, payloads)?;
-        let is_stuck = stop.is_none() && advance.obstacle.is_some();
-        let reached = done + u64::from(is_stuck);
-        if reached >= cursor.next {
-            self.expire_values(&mut now.state, cursor.topic, id, reached)?;
+        let mut updated = cursor.clone();
+        let progress = self.run_events(advance, &cursor, &mut updated.state, payloads)?;
+        // The event that blocks the plugin counts as reached, since expiry may unblock it.
+        let is_plugin_blocked = progress.stop.is_none() && advance.obstacle.is_some();
+        let last_reached = progress.last_done + u64::from(is_plugin_blocked);
+        if last_reached >= cursor.next {
+            self.expire_values(&mut updated.state, cursor.topic, id, last_reached)?;
         }
-        now.go_to(cursor.next.max(done + 1));
-        now.obstacle = match stop {
-            Some(Stop::Refused(refusal)) => Some(Obstacle {
-                code: refusal.code().to_owned(),
-                detail: refusal.to_string(),
-                plugin: None,
-            }),
+        updated.go_to(cursor.next.max(progress.last_done + 1));
+        updated.obstacle = match progress.stop {
+            Some(Stop::Refused(refusal)) => Some(to_obstacle(&refusal)),
             Some(Stop::NotDue) => None,
             None => advance.obstacle.clone(),
         };
-        if now != cursor || fired > 0 {
-            self.set_cursor(id, now)?;
+        if updated != cursor || progress.fired > 0 {
+            self.set_cursor(id, updated)?;
         }
         let cursor = self.cursors.get(id).expect("the cursor exists").clone();
         Ok(if advance.events.iter().any(|it| it.fired().is_some()) {
-            Outcome::Fired(cursor, fired)
+            Outcome::Fired(cursor, progress.fired)
         } else {
             Outcome::Cursor(cursor)
         })
@@ -174,8 +187,8 @@ impl Machine<dyn Tables> {
             return Ok(());
         }
         let wanted = EventsWanted::From(sequence);
-        let found = self.topics.page(&self.tables, topic, wanted, 1)?.events;
-        let Some(until) = found.first().map(|event| event.accepted_at) else {
+        let events = self.topics.page(&self.tables, topic, wanted, 1)?.events;
+        let Some(until) = events.first().map(|event| event.accepted_at) else {
             return Ok(());
         };
         // A timer that has yet to fire before the event needs the values of its own time.
@@ -184,7 +197,7 @@ impl Machine<dyn Tables> {
         values::expire(&mut self.tables, &mut self.state_gaps, state, at, 0)
     }
 
-    /// Delivers events and fires timers, in order.
+    /// Delivers events and fires timers, in order. A timer has the sequence of the event after it.
     fn run_events(
         &mut self,
         advance: &Advance,
@@ -193,31 +206,29 @@ impl Machine<dyn Tables> {
         payloads: &[PayloadRef],
     ) -> Result<Progress, Fault> {
         let (topic, next) = (cursor.topic, cursor.next);
-        let last = advance.events.last().map_or(0, |event| event.sequence);
-        let count = (last + 1).saturating_sub(next);
-        let count = count.min(limit::PAGE_ITEMS_MAX.into()) as u32;
-        let wanted = EventsWanted::From(next);
-        let retained = self
-            .topics
-            .page(&self.tables, topic, wanted, count as usize)?;
+        let last_planned = advance.events.last().map_or(0, |event| event.sequence);
+        let count = (last_planned + 1).saturating_sub(next);
+        let count = count.min(limit::PAGE_ITEMS_MAX.into()) as usize;
+        let from_next = EventsWanted::From(next);
+        let retained = self.topics.page(&self.tables, topic, from_next, count)?;
         let records = self.delivery_records(&MadeWanted {
             topic,
             subscription: advance.subscription,
             from: next,
-            limit: count,
+            limit: count as u32,
         })?;
         let (mut rest, mut decided) = (payloads, Vec::new());
-        let end = self.topics.last(topic);
-        let (mut done, mut fired, mut stop) = (advance.upto.min(end), 0, None);
+        let newest = self.topics.last(topic);
+        let (mut last_done, mut fired, mut stop) = (advance.upto.min(newest), 0, None);
         for event in &advance.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
             let offset = event.sequence.checked_sub(next);
             let stored = offset.and_then(|it| retained.events.get(usize::try_from(it).ok()?));
-            // The group's time never goes back, so no later event can be accepted before it.
-            let now = (event.sequence == end + 1).then_some(self.state.at);
-            let at = stored.map(|it| it.accepted_at).or(now);
+            // An event that has yet to be published will have at least the group's current time.
+            let future_time = (event.sequence == newest + 1).then_some(self.state.at);
+            let event_at = stored.map(|it| it.accepted_at).or(future_time);
             stop = match (event.fired(), stored) {
-                (Some(timer), _) if at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
+                (Some(timer), _) if event_at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
                 (Some(timer), _) => {
                     let intake = self.step_intake(advance.subscription, own_payloads);
                     let result = self.fire(advance, intake, event, timer, state, own_payloads)?;
@@ -227,33 +238,38 @@ impl Machine<dyn Tables> {
                 (None, Some(stored)) => {
                     let payloads = [&[stored.payload], own_payloads].concat();
                     let earlier = records.get(&event.sequence);
-                    let result = self.run_event(advance, topic, event, &payloads, earlier)?;
-                    if result.is_ok() {
-                        self.write_state(state, &event.writes, stored.accepted_at)?;
-                        self.write_timers(advance.subscription, event.timer_writes())?;
+                    match self.run_event(advance, topic, event, &payloads, earlier)? {
+                        Ok(decisions) => {
+                            self.write_state(state, &event.writes, stored.accepted_at)?;
+                            self.write_timers(advance.subscription, event.timer_writes())?;
+                            if !decisions.made.is_empty() {
+                                decided.push((event.sequence, decisions));
+                            }
+                            None
+                        }
+                        Err(refusal) => Some(Stop::Refused(refusal)),
                     }
-                    let record =
-                        result.map(|it| (!it.made.is_empty()).then_some((event.sequence, it)));
-                    record.map(|it| decided.extend(it)).err().map(Stop::Refused)
                 }
-                (None, None) => {
-                    let reason = "it names an event that is not the next one";
-                    return Err(Fault::new("apply a plan", reason));
-                }
+                (None, None) => return Err(Fault::new("apply a plan", NOT_THE_NEXT_EVENT)),
             };
             if stop.is_some() {
-                done = event.sequence - 1;
+                last_done = event.sequence - 1;
                 break;
             }
         }
-        if records.values().any(|made| made.parked.is_some()) {
+        if records.values().any(|record| record.parked.is_some()) {
             self.parked.advance(&self.tables, advance.subscription)?;
         }
         self.topics
             .add_decisions(&mut self.tables, topic, self.state.at, decided)?;
-        Ok(Progress { done, fired, stop })
+        Ok(Progress {
+            last_done,
+            fired,
+            stop,
+        })
     }
 
+    /// Returns how a step's deliveries enter their queues. A replay must not displace messages.
     fn step_intake(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
         if self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
             self.repair_intake(payloads)
@@ -274,36 +290,34 @@ impl Machine<dyn Tables> {
     ) -> Result<Result<Decisions, Refusal>, Fault> {
         let id = advance.subscription;
         let plan = Plan::new(event, advance.revision, &advance.elsewhere);
-        let parked_sequence = earlier.and_then(|made| made.parked);
-        let parked = parked_sequence.map(|it| self.parked.event(&self.tables, id, it));
+        let parked = match earlier.and_then(|record| record.parked) {
+            Some(sequence) => self.parked_event(id, sequence)?.map(|row| (sequence, row)),
+            None => None,
+        };
         let intake = self.step_intake(id, payloads);
         let retained = EventRef {
             topic,
             sequence: event.sequence,
         };
-        let placed = match parked_sequence.zip(parked.transpose()?.flatten()) {
+        let result = match parked {
             Some((sequence, parked)) => {
                 self.replan_parked(id, sequence, &parked, plan, payloads)?
             }
             None => self.execute_if_fits(plan, payloads, Some(retained), intake)?,
         };
+        // An event that was parked without a plugin call comes without a decision. It gets one
+        // here, so that a replay can find it in the parked list.
         let needs_decision = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
-        let park = event.parked.first().filter(|_| needs_decision);
-        // An event that no plugin parked comes without a decision, and a replay must find it too.
-        let park = park.map(|park| Decision {
-            subscription: park.subscription,
-            outcome: Verdict::Parked,
-            deliveries: 0,
-            topics: Vec::new(),
-            fuel: 0,
-            edited: None,
-            reason: Some(Decision::reason(&format!("{}: {}", park.code, park.detail))),
-        });
-        let made = park
-            .as_ref()
-            .map_or(&event.decisions[..], std::slice::from_ref);
-        Ok(placed.map(|placed| {
-            let mut decisions = placed.into_decisions(made, plan, self.state.revision);
+        let added_decision = match event.parked.first() {
+            Some(park) if needs_decision => Some(parked_decision(park)),
+            _ => None,
+        };
+        let new_decisions = match &added_decision {
+            Some(decision) => std::slice::from_ref(decision),
+            None => &event.decisions[..],
+        };
+        Ok(result.map(|sequences| {
+            let mut decisions = sequences.into_decisions(new_decisions, plan, self.state.revision);
             if let Some(earlier) = earlier {
                 decisions.continue_record(earlier);
             }
@@ -316,27 +330,27 @@ impl Machine<dyn Tables> {
         let Some(mut cursor) = self.cursors.get(replay.subscription).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let then = cursor.replay.map_or(cursor.next, |it| it.then);
-        let to = replay.to.map_or(then - 1, |to| to.min(then - 1));
-        let (first, last) = (
-            self.topics.first(cursor.topic),
-            self.topics.last(cursor.topic),
-        );
-        let from = replay.from.clamp(first, last + 1);
+        let resume_at = cursor.replay.map_or(cursor.next, |it| it.then);
+        let to = replay.to.unwrap_or(u64::MAX).min(resume_at - 1);
+        let topic_end = self.topics.last(cursor.topic) + 1;
+        let from = replay
+            .from
+            .clamp(self.topics.first(cursor.topic), topic_end);
         cursor.replay = (from <= to).then_some(Replaying {
             number: cursor.step + 1,
             to,
-            then,
+            then: resume_at,
             has_new_ids: replay.has_new_ids,
         });
         // If `from` is past `to` there is nothing to replay, and the cursor does not go back.
-        cursor.next = if from <= to { from } else { from.max(then) };
+        cursor.next = if from <= to {
+            from
+        } else {
+            from.max(resume_at)
+        };
         cursor.obstacle = None;
         self.set_cursor(replay.subscription, cursor)?;
-        let cursor = self.cursors.get(replay.subscription);
-        Ok(Outcome::Cursor(
-            cursor.expect("the cursor was stored").clone(),
-        ))
+        Ok(self.cursor_outcome(replay.subscription))
     }
 
     /// Moves cursors forward past the events that these topics have dropped.
@@ -357,10 +371,20 @@ impl Machine<dyn Tables> {
 
     /// Returns the cursors in this group, each with the last sequence of its topic.
     pub fn cursors(&self) -> impl Iterator<Item = (SubscriptionId, &Cursor, u64)> {
-        let cursors = self
-            .cursors
-            .iter()
-            .filter(|(id, _)| !self.topic_moves.is_arriving(*id));
+        let cursors = self.cursors.iter();
+        let cursors = cursors.filter(|(id, _)| !self.topic_moves.is_arriving(*id));
         cursors.map(|(id, cursor)| (id, cursor, self.topics.last(cursor.topic)))
+    }
+}
+
+fn parked_decision(park: &Park) -> Decision {
+    Decision {
+        subscription: park.subscription,
+        outcome: Verdict::Parked,
+        deliveries: 0,
+        topics: Vec::new(),
+        fuel: 0,
+        edited: None,
+        reason: Some(Decision::reason(&format!("{}: {}", park.code, park.detail))),
     }
 }

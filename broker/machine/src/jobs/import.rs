@@ -1,7 +1,8 @@
 //! Stores copies of another broker's messages and parked events, each at most once.
 //!
-//! The position in each origin is an idempotency record that never expires. It is written together
-//! with the copies, outlives them, and follows a queue to another group.
+//! An *origin* is a queue or parked list of the other broker. The position reached in it is a
+//! [`Mark`], stored as an idempotency record that never expires. The mark is written together with
+//! the copies, outlives them, and follows a queue to another group.
 
 use millrace_model::log::command::{
     CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, StoredResult,
@@ -21,8 +22,17 @@ use crate::messaging::payloads::payload_at;
 use crate::queue::Arrival;
 use crate::storage::keys;
 
+/// A stored value that only grows.
+#[derive(Default)]
+struct Mark {
+    /// The position in an origin, or the time at which a copied message's lease ends.
+    value: u64,
+    /// How many items of the origin could not be copied.
+    refused: u32,
+}
+
 /// The result of storing one item.
-enum Step {
+enum ItemResult {
     Stored,
     /// The item is here already, under another origin.
     Known,
@@ -38,11 +48,12 @@ impl Machine<dyn Tables> {
     ) -> Result<Outcome, Fault> {
         match &import.target {
             ImportTarget::Queue(id, items) => {
-                match self.queues.get(*id).map(|queue| queue.incoming().is_some()) {
-                    None => return Ok(self.refuse_queue(*id)),
-                    // The position arrives at the end of a move.
-                    Some(true) => return Ok(Outcome::Refused(Refusal::QueueMoving((*id).into()))),
-                    Some(false) => {}
+                let Some(queue) = self.queues.get(*id) else {
+                    return Ok(self.refuse_queue(*id));
+                };
+                if queue.incoming().is_some() {
+                    // The origin's mark arrives only at the end of a move.
+                    return Ok(Outcome::Refused(Refusal::QueueMoving((*id).into())));
                 }
                 let scope = KeyScope::Queue(*id);
                 self.import_items(scope, import.origin, items, |machine, message| {
@@ -67,41 +78,40 @@ impl Machine<dyn Tables> {
         scope: KeyScope,
         origin: [u8; 16],
         items: &[ImportItem<T>],
-        mut store: impl FnMut(&mut Self, &T) -> Result<Step, Fault>,
+        mut store: impl FnMut(&mut Self, &T) -> Result<ItemResult, Fault>,
     ) -> Result<Outcome, Fault> {
-        let (before, refused) = self.read_mark(scope, origin)?.unwrap_or_default();
-        if before == 0
-            && let Some(refusal) = self.refusal_at_stream_limit(scope)?
-        {
+        let mark = self.read_mark(scope, origin)?.unwrap_or_default();
+        let is_new_origin = mark.value == 0;
+        if is_new_origin && let Some(refusal) = self.refusal_at_stream_limit(scope)? {
             return Ok(Outcome::Refused(refusal));
         }
-        let mut done = Imported {
-            position: before,
-            refused,
+        let mut progress = Imported {
+            position: mark.value,
+            refused: mark.refused,
             ..Imported::default()
         };
         for item in items {
-            if item.sequence <= done.position {
+            if item.sequence <= progress.position {
                 continue;
             }
             match item.copy.as_ref().map(|it| store(self, it)).transpose()? {
-                None => done.refused = done.refused.saturating_add(1),
-                Some(Step::Stored) => done.stored += 1,
-                Some(Step::Known) => {}
-                Some(Step::Full) => {
-                    done.is_full = true;
+                None => progress.refused = progress.refused.saturating_add(1),
+                Some(ItemResult::Stored) => progress.stored += 1,
+                Some(ItemResult::Known) => {}
+                Some(ItemResult::Full) => {
+                    progress.is_full = true;
                     break;
                 }
             }
-            done.position = item.sequence;
+            progress.position = item.sequence;
         }
-        if done.position > before {
-            self.raise_mark(scope, origin, done.position, done.refused)?;
-            if before == 0 {
+        if progress.position > mark.value {
+            self.raise_mark(scope, origin, progress.position, progress.refused)?;
+            if is_new_origin {
                 self.count_stream(scope)?;
             }
         }
-        Ok(Outcome::Imported(done))
+        Ok(Outcome::Imported(progress))
     }
 
     fn import_message(
@@ -109,9 +119,9 @@ impl Machine<dyn Tables> {
         id: QueueId,
         message: &CopiedMessage,
         payload: PayloadRef,
-    ) -> Result<Step, Fault> {
+    ) -> Result<ItemResult, Fault> {
         if self.was_copied_while_leased(message)? {
-            return Ok(Step::Known);
+            return Ok(ItemResult::Known);
         }
         let at = self.state.at;
         let queue = self.queues.touch(id).expect("the queue is local");
@@ -123,7 +133,7 @@ impl Machine<dyn Tables> {
         };
         let bytes = payload.len.into();
         if !vacancy.takes(Intake::Repair { bytes }, 1) {
-            return Ok(Step::Full);
+            return Ok(ItemResult::Full);
         }
         let may_dead_letter = queue.rules().dead_letter.is_some();
         let arrival = Arrival {
@@ -137,20 +147,23 @@ impl Machine<dyn Tables> {
         };
         queue.append(&mut self.tables, at, arrival)?;
         self.tables.retain(payload, 1);
-        if may_dead_letter && let Some((digest, until)) = message.digest.zip(message.leased_until) {
+        // A leased message may later be imported again, as a dead letter. Its mark detects that.
+        if may_dead_letter
+            && let (Some(digest), Some(until)) = (message.digest, message.leased_until)
+        {
             self.raise_mark(KeyScope::Queue(id), digest, until.0, 0)?;
         }
-        Ok(Step::Stored)
+        Ok(ItemResult::Stored)
     }
 
     /// Whether a dead letter was copied earlier as a leased message, and died when that lease
     /// ended.
     fn was_copied_while_leased(&self, message: &CopiedMessage) -> Result<bool, Fault> {
-        let Some((letter, digest)) = message.letter.as_ref().zip(message.digest) else {
+        let (Some(letter), Some(digest)) = (&message.letter, message.digest) else {
             return Ok(false);
         };
-        let lease = self.read_mark(KeyScope::Queue(letter.queue), digest)?;
-        Ok(lease.is_some_and(|(until, _)| until <= letter.dead_at.0))
+        let lease_end = self.read_mark(KeyScope::Queue(letter.queue), digest)?;
+        Ok(lease_end.is_some_and(|mark| mark.value <= letter.dead_at.0))
     }
 
     fn import_parked(
@@ -158,34 +171,37 @@ impl Machine<dyn Tables> {
         id: SubscriptionId,
         copy: &CopiedPark,
         payload: PayloadRef,
-    ) -> Step {
+    ) -> ItemResult {
         if self.parked.count(id) >= limit::PARKED_EVENTS_MAX {
-            return Step::Full;
+            return ItemResult::Full;
         }
         let parked_at = copy.parked_at.min(self.state.at);
         let parked = ParkedRow::new(&copy.park, payload, parked_at, None);
         self.parked.park(&mut self.tables, id, &parked);
         self.tables.retain(payload, 1);
-        Step::Stored
+        ItemResult::Stored
     }
 
-    /// Reads the value and the count that [`Self::raise_mark`] stored.
-    fn read_mark(&self, scope: KeyScope, key: [u8; 16]) -> Result<Option<(u64, u32)>, Fault> {
+    fn read_mark(&self, scope: KeyScope, key: [u8; 16]) -> Result<Option<Mark>, Fault> {
         let key = DeduplicationKey { key, request: 0 };
-        let found = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
-        let mut results = found.into_iter().flatten().flatten().flatten();
-        Ok(results.next().map(|it| (it.sequence, it.deliveries)))
+        let record = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
+        let Some(Ok(results)) = record else {
+            return Ok(None);
+        };
+        Ok(results.into_iter().flatten().next().map(|it| Mark {
+            value: it.sequence,
+            refused: it.deliveries,
+        }))
     }
 
-    /// Stores a value that only grows. Of two rows with one key, the later expiry wins, so the
-    /// expiry grows with the value: a queue that returns to a group replaces the mark it left
-    /// there.
+    /// Stores a mark. Of two records with one key, the later expiry wins. So the expiry grows with
+    /// the value, and a queue that returns to a group replaces the older mark that it left there.
     fn raise_mark(
         &mut self,
         scope: KeyScope,
         key: [u8; 16],
         value: u64,
-        count: u32,
+        refused: u32,
     ) -> Result<(), Fault> {
         let mark = StoredResult {
             key,
@@ -193,7 +209,7 @@ impl Machine<dyn Tables> {
             expires: NEVER.plus_ms(value),
             outcome: vec![Ok(Accepted {
                 sequence: value,
-                deliveries: count,
+                deliveries: refused,
                 is_duplicate: false,
                 stamp: Stamp::None,
             })],

@@ -1,6 +1,8 @@
 //! Accepts the events of a link exactly once, and trims the buffer at its source.
 //!
-//! Both ends store their progress as idempotency records, which move with their topic or queue.
+//! Both ends store their progress in *link records*: lists of numbers, kept as idempotency records
+//! so that they move with their topic or queue. A *stream* is one ordered series of events from a
+//! source, and its *mark* is the position up to which the target has accepted it.
 
 use millrace_model::config::link::{Mark, Progress};
 use millrace_model::log::command::{Confirm, Pull, PullKind, Transfer, Transferred};
@@ -17,6 +19,7 @@ use crate::messaging::publish::{SendMode, is_new};
 use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
+    /// Accepts events that a link pushed. If they belong to a stream, they must follow its mark.
     pub(crate) fn transfer(
         &mut self,
         transfer: &Transfer,
@@ -27,9 +30,7 @@ impl Machine<dyn Tables> {
             if let Some(refusal) = self.refusal_if_moving(scope) {
                 return Ok(Outcome::Refused(refusal));
             }
-            mark = self
-                .link_record(scope, Marker::Link.key(head.stream))?
-                .into();
+            mark = Mark::from(self.link_record(scope, Marker::Link.key(head.stream))?);
             if mark.position != head.after {
                 return Ok(Outcome::Refused(Refusal::LinkMoved));
             }
@@ -44,7 +45,7 @@ impl Machine<dyn Tables> {
             Transferred::Send(send) => self.send(send, payloads, SendMode::InOrder)?,
         };
         if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
-            let is_first = mark.count == 0;
+            let is_new_stream = mark.count == 0;
             for (sequence, _) in head.sequences.iter().zip(results.iter().flatten()) {
                 mark = Mark {
                     position: *sequence,
@@ -54,7 +55,7 @@ impl Machine<dyn Tables> {
             }
             if mark.position != head.after {
                 self.write_link_record(scope, Marker::Link.key(head.stream), &mark.values())?;
-                if is_first {
+                if is_new_stream {
                     self.count_stream(scope)?;
                 }
             }
@@ -62,21 +63,22 @@ impl Machine<dyn Tables> {
         Ok(outcome)
     }
 
+    /// Accepts events that a link pulled from a remote queue, and counts the new ones.
     pub(crate) fn pull(&mut self, pull: &Pull, payloads: &[PayloadRef]) -> Result<Outcome, Fault> {
         let outcome = match &pull.events {
             Transferred::Publish(publish) => self.publish(publish, payloads, true)?,
             Transferred::Send(send) => self.send(send, payloads, SendMode::Pulled(pull))?,
         };
         let scope = pull.events.scope();
-        // During a move, the count may not have arrived. Nodes count as well.
+        // During a move, the stored count may still be in the other group, so it is left alone.
         if let (Some(link), Outcome::Accepted(results)) = (pull.link, &outcome)
             && results.iter().any(is_new)
             && self.refusal_if_moving(scope).is_none()
         {
             let key = Marker::Link.key(link);
             let [count] = self.link_record(scope, key)?;
-            let stored = results.iter().filter(|it| is_new(it)).count() as u64;
-            self.write_link_record(scope, key, &[count.saturating_add(stored)])?;
+            let new_events = results.iter().filter(|it| is_new(it)).count() as u64;
+            self.write_link_record(scope, key, &[count.saturating_add(new_events)])?;
         }
         Ok(outcome)
     }
@@ -104,6 +106,7 @@ impl Machine<dyn Tables> {
         Ok((count >= limit::LINK_STREAMS_MAX).then(refusal))
     }
 
+    /// Counts a new link stream or import origin towards the limit.
     pub(crate) fn count_stream(&mut self, scope: KeyScope) -> Result<(), Fault> {
         if !self.format.has(Feature::AccountableLinks) {
             return Ok(());
@@ -113,6 +116,8 @@ impl Machine<dyn Tables> {
         self.write_link_record(scope, key, &[count + 1])
     }
 
+    /// Deletes the entries of a link's buffer that the target has accepted, and stores the link's
+    /// progress and counters (`tally`). Refuses any step but the next one.
     pub(crate) fn confirm(&mut self, confirm: &Confirm, tally: &[u64]) -> Result<Outcome, Fault> {
         let scope = KeyScope::Queue(confirm.queue);
         if let Some(refusal) = self.refusal_if_moving(scope) {
@@ -122,26 +127,20 @@ impl Machine<dyn Tables> {
         if Progress::from(self.link_record(scope, key)?).step + 1 != confirm.progress.step {
             return Ok(Outcome::Refused(Refusal::LinkMoved));
         }
-        self.write_link_record(
-            scope,
-            key,
-            &[&confirm.progress.values()[..], tally].concat(),
-        )?;
-        let queue = self
-            .queues
-            .touch(confirm.queue)
-            .expect("the queue is local");
-        queue
-            .delete_upto(&mut self.tables, confirm.upto)
-            .map(Outcome::Purged)
+        let numbers = [&confirm.progress.values()[..], tally].concat();
+        self.write_link_record(scope, key, &numbers)?;
+        let buffer = self.queues.touch(confirm.queue);
+        let buffer = buffer.expect("the queue is local");
+        let deleted = buffer.delete_upto(&mut self.tables, confirm.upto)?;
+        Ok(Outcome::Purged(deleted))
     }
 
     pub(crate) fn query_link_record(&self, scope: KeyScope, stream: u64) -> Result<Answer, Fault> {
         if let Some(refusal) = self.refusal_if_moving(scope) {
             return Ok(Answer::Refused(refusal));
         }
-        let stored = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
-        Ok(Answer::Remembered(stored.map(|it| it.outcome)))
+        let record = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
+        Ok(Answer::Remembered(record.map(|it| it.outcome)))
     }
 
     pub(crate) fn query_link_buffer(
@@ -172,13 +171,14 @@ impl Machine<dyn Tables> {
         }
     }
 
+    /// Reads the first `N` numbers of a link record. Missing numbers are 0.
     fn link_record<const N: usize>(
         &self,
         scope: KeyScope,
         key: [u8; 16],
     ) -> Result<[u64; N], Fault> {
-        let stored = Deduplications::stored(&self.tables, scope, key)?;
-        let mut numbers = stored.into_iter().flat_map(|it| it.outcome).flatten();
+        let record = Deduplications::stored(&self.tables, scope, key)?;
+        let mut numbers = record.into_iter().flat_map(|it| it.outcome).flatten();
         Ok(std::array::from_fn(|_| {
             numbers.next().map_or(0, |it| it.sequence)
         }))
@@ -190,12 +190,8 @@ impl Machine<dyn Tables> {
         key: [u8; 16],
         numbers: &[u64],
     ) -> Result<(), Fault> {
-        self.deduplications.overwrite(
-            &mut self.tables,
-            &self.state,
-            scope,
-            key,
-            to_results(numbers),
-        )
+        let results = to_results(numbers);
+        self.deduplications
+            .overwrite(&mut self.tables, &self.state, scope, key, results)
     }
 }

@@ -1,13 +1,17 @@
 //! Redrives: moves dead letters back to their source queues, or to another queue.
+//!
+//! A *pass* scans the dead-letter queue once, in bounded steps, and a [`RedriveCursor`] holds its
+//! position. `Redrive::group` is set if the target queue is in another group.
 
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress};
 use millrace_model::log::command::{CarriedTo, Redrive, RedriveSelected, RedriveStep};
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, limit};
+use millrace_model::{Fault, GroupId, Outcome, QueueId, Refusal, Tables, limit};
 
 use crate::Machine;
 use crate::messaging::outbox::OutboxRow;
-use crate::queue::{Arrival, Availability, Entry};
+use crate::queue::collection::Queues;
+use crate::queue::{Arrival, Availability, Entry, Queue};
 
 /// The minimum rows per scan, since some entries may have to stay.
 const SCAN_MIN: u64 = 64;
@@ -19,6 +23,11 @@ pub(crate) struct StepCounts {
     pub(crate) examined: u64,
 }
 
+/// Returns the queue that a checked redrive takes entries from, and marks it as changed.
+fn dead_letter_queue<'q>(queues: &'q mut Queues, redrive: &Redrive) -> &'q mut Queue {
+    queues.touch(redrive.queue).expect("the queue is local")
+}
+
 impl Machine<dyn Tables> {
     /// Moves ready entries of a queue, oldest first, from a cursor on.
     pub(crate) fn redrive_step(&mut self, step: RedriveStep) -> Result<Outcome, Fault> {
@@ -26,15 +35,11 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.check_redrive(redrive) {
             return Ok(Outcome::Refused(refusal));
         }
-        let tail = self
-            .queues
-            .get(redrive.queue)
-            .expect("the queue is local")
-            .tail();
-        let mut cursor = step.cursor.unwrap_or_else(|| RedriveCursor::new(tail));
-        let scanned = self.redrive_from(redrive, &mut cursor, limit::REDRIVE_EXAMINED_MAX)?;
+        let queue = self.queues.get(redrive.queue).expect("the queue is local");
+        let mut cursor = step.cursor.unwrap_or(RedriveCursor::new(queue.tail()));
+        let counts = self.redrive_from(redrive, &mut cursor, limit::REDRIVE_EXAMINED_MAX)?;
         Ok(Outcome::RedriveProgress(RedriveProgress {
-            moved: scanned.moved,
+            moved: counts.moved,
             next: (!cursor.is_at_end()).then_some(cursor),
         }))
     }
@@ -46,23 +51,22 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.check_redrive(redrive) {
             return Ok(Outcome::Refused(refusal));
         }
-        let (mut cursor, mut moved) = (RedriveCursor::new(u64::MAX), 0);
+        // This cursor has no range to scan. It only collects full targets, and may end the redrive.
+        let mut cursor = RedriveCursor::new(u64::MAX);
+        let mut moved = 0;
         let max = redrive.max.min(limit::REDRIVE_MESSAGES_MAX) as usize;
         for &sequence in command.sequences.iter().take(max) {
             let queue = self.queues.get(redrive.queue).expect("the queue is local");
             if !cursor.is_at_end()
                 && let Ok(Some(entry)) = queue.find(&self.tables, sequence)?
             {
-                // Within one command, an obstacle to an entry also blocks its successors.
+                // An entry that had to wait need not be remembered: within one command, whatever
+                // held it back also holds back its successors.
                 cursor.retry_from = None;
                 moved += u64::from(self.redrive_entry(redrive, &mut cursor, sequence, &entry)?);
             }
         }
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
-        queue.skip_removed(&self.tables)?;
+        dead_letter_queue(&mut self.queues, redrive).skip_removed(&self.tables)?;
         Ok(Outcome::Redriven(moved))
     }
 
@@ -74,29 +78,25 @@ impl Machine<dyn Tables> {
         budget: u64,
     ) -> Result<StepCounts, Fault> {
         let max = u64::from(redrive.max.min(limit::REDRIVE_MESSAGES_MAX));
-        let (mut done, mut entries) = (StepCounts::default(), Vec::new().into_iter());
-        while done.moved < max && done.examined < budget && !cursor.is_at_end() {
+        let (mut counts, mut entries) = (StepCounts::default(), Vec::new().into_iter());
+        while counts.moved < max && counts.examined < budget && !cursor.is_at_end() {
             if entries.as_slice().is_empty() {
-                let rows = (max - done.moved).max(SCAN_MIN);
+                let rows = (max - counts.moved).max(SCAN_MIN);
                 let rows = usize::try_from(rows).expect("a redrive moves few entries");
                 let queue = self.queues.get(redrive.queue).expect("the queue is local");
-                let found = queue.entries_in(&self.tables, cursor.next..cursor.until, rows)?;
-                entries = found.into_iter();
+                let range = cursor.next..cursor.until;
+                entries = queue.entries_in(&self.tables, range, rows)?.into_iter();
             }
             let Some((sequence, entry)) = entries.next() else {
                 cursor.next = cursor.until;
                 break;
             };
             cursor.next = sequence + 1;
-            done.examined += 1;
-            done.moved += u64::from(self.redrive_entry(redrive, cursor, sequence, &entry)?);
+            counts.examined += 1;
+            counts.moved += u64::from(self.redrive_entry(redrive, cursor, sequence, &entry)?);
         }
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
-        queue.skip_removed(&self.tables)?;
-        Ok(done)
+        dead_letter_queue(&mut self.queues, redrive).skip_removed(&self.tables)?;
+        Ok(counts)
     }
 
     /// Moves an entry, or notes in the cursor why it stays. Returns whether it moved.
@@ -123,16 +123,14 @@ impl Machine<dyn Tables> {
             }
             Availability::Ready => {}
         }
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
+        let queue = dead_letter_queue(&mut self.queues, redrive);
         queue.detach(&mut self.tables, sequence, entry)?;
-        let moves = self.move_taken(redrive, sequence, entry)?;
-        assert!(moves, "the target was checked");
+        let is_moved = self.move_detached(redrive, sequence, entry)?;
+        assert!(is_moved, "the target was checked");
         Ok(true)
     }
 
+    /// Whether an entry's target queue exists and has capacity.
     fn has_target(&self, redrive: &Redrive, cursor: &RedriveCursor, entry: &Entry) -> bool {
         match redrive.group {
             Some(group) => self.remote_target(redrive, group, entry).is_some(),
@@ -146,12 +144,15 @@ impl Machine<dyn Tables> {
     fn leave_behind(&self, redrive: &Redrive, cursor: &mut RedriveCursor, entry: &Entry) {
         cursor.has_leftovers = true;
         let source = entry.letter.as_ref().map(|letter| letter.queue);
-        let full = source.filter(|id| self.queues.get(*id).is_some() && !cursor.full.contains(id));
-        let is_too_many = full.is_some() && cursor.full.len() >= limit::REDRIVE_FULL_QUEUES_MAX;
-        if redrive.to.is_some() || is_too_many {
-            (cursor.next, cursor.retry_from) = (cursor.until, None);
-        } else {
-            cursor.full.extend(full);
+        let newly_full =
+            source.filter(|id| self.queues.get(*id).is_some() && !cursor.full.contains(id));
+        let can_list_more = cursor.full.len() < limit::REDRIVE_FULL_QUEUES_MAX;
+        let has_single_target = redrive.to.is_some();
+        if has_single_target || (newly_full.is_some() && !can_list_more) {
+            cursor.next = cursor.until;
+            cursor.retry_from = None;
+        } else if let Some(queue) = newly_full {
+            cursor.full.push(queue);
         }
     }
 
@@ -165,40 +166,38 @@ impl Machine<dyn Tables> {
         let (mut moved, mut examined) = (0, 0);
         let mut left_behind = Vec::new();
         while moved < max && examined < limit::REDRIVE_EXAMINED_MAX {
-            let queue = self
-                .queues
-                .touch(redrive.queue)
-                .expect("the queue is local");
+            let queue = dead_letter_queue(&mut self.queues, redrive);
             let Some((sequence, entry)) = queue.take_ready(&mut self.tables)? else {
                 break;
             };
             examined += 1;
-            let moves = self.move_taken(redrive, sequence, &entry)?;
-            moved += u64::from(moves);
-            left_behind.extend((!moves).then_some((sequence, entry.lane)));
+            if self.move_detached(redrive, sequence, &entry)? {
+                moved += 1;
+            } else {
+                left_behind.push((sequence, entry.lane));
+            }
         }
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
+        let queue = dead_letter_queue(&mut self.queues, redrive);
         for (sequence, lane) in left_behind {
             queue.make_ready(&mut self.tables, sequence, lane)?;
         }
         Ok(Outcome::Redriven(moved))
     }
 
+    /// Refuses a redrive that cannot run in this group now.
     pub(crate) fn check_redrive(&self, redrive: &Redrive) -> Result<(), Refusal> {
+        let Some(queue) = self.queues.get(redrive.queue) else {
+            return Err(self.missing_queue(redrive.queue));
+        };
         // This group can only check a local target.
-        let local_target = redrive.to.filter(|_| redrive.group.is_none());
-        let queues = [Some(redrive.queue), local_target];
-        for id in queues.into_iter().flatten() {
-            if self.queues.get(id).is_none() {
-                return Err(self.missing_queue(id));
-            }
+        if let Some(to) = redrive.to
+            && redrive.group.is_none()
+            && self.queues.get(to).is_none()
+        {
+            return Err(self.missing_queue(to));
         }
-        // The order within lanes is unknown until all entries have arrived.
-        let queue = self.queues.get(redrive.queue);
-        if queue.is_some_and(|it| it.in_transit() > 0 && it.rules().kind.has_lanes()) {
+        // While the queue moves here, the order of a key's entries is not yet known.
+        if queue.in_transit() > 0 && queue.rules().kind.has_lanes() {
             return Err(Refusal::QueueMoving(redrive.queue.into()));
         }
         if redrive.to == Some(redrive.queue) {
@@ -226,76 +225,51 @@ impl Machine<dyn Tables> {
     fn remote_target(&self, redrive: &Redrive, group: GroupId, entry: &Entry) -> Option<QueueId> {
         self.outboxes.check_capacity([group]).ok()?;
         let intake = self.repair_intake(&[entry.payload]);
-        redrive
-            .to
-            .filter(|to| self.vacancies.is_empty() || self.admit(*to, intake, 1).is_ok())
+        let to = redrive.to?;
+        let fits = self.vacancies.is_empty() || self.admit(to, intake, 1).is_ok();
+        fits.then_some(to)
     }
 
-    /// Moves a detached entry. Returns whether its target accepted it.
-    fn move_taken(
+    /// Moves an entry that was detached from its queue, with its payload reference, to a local
+    /// queue or to the outbox for the target's group. Returns `false` if there is no capacity.
+    fn move_detached(
         &mut self,
         redrive: &Redrive,
         sequence: u64,
         entry: &Entry,
     ) -> Result<bool, Fault> {
-        match redrive.group {
-            Some(group) => Ok(self.move_remote(redrive, group, sequence, entry)),
-            None => self.move_local(redrive, sequence, entry),
-        }
-    }
-
-    /// Moves an entry, with its payload reference, to a local queue as a new entry.
-    fn move_local(
-        &mut self,
-        redrive: &Redrive,
-        sequence: u64,
-        entry: &Entry,
-    ) -> Result<bool, Fault> {
-        let Some(to) = self.local_target(redrive, entry) else {
+        let target = match redrive.group {
+            Some(group) => self.remote_target(redrive, group, entry),
+            None => self.local_target(redrive, entry),
+        };
+        let Some(to) = target else {
             return Ok(false);
         };
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
-        let payload: PayloadRef = queue.remove_redriven(&mut self.tables, sequence, entry);
-        let arrival = Arrival {
-            payload,
-            delay_ms: Some(0),
-            letter: None,
-            accepted_at: None,
-            marks: entry.marks().without_expiry(),
-            entrance: Entrance::Redriven,
-            is_repair: self.repair_intake(&[payload]).is_repair(),
-        };
-        self.enqueue(to, arrival)?;
-        Ok(true)
-    }
-
-    /// Moves an entry to the outbox for `group`, unless that is full.
-    fn move_remote(
-        &mut self,
-        redrive: &Redrive,
-        group: GroupId,
-        sequence: u64,
-        entry: &Entry,
-    ) -> bool {
-        let Some(to) = self.remote_target(redrive, group, entry) else {
-            return false;
-        };
         let is_repair = self.repair_intake(&[entry.payload]).is_repair();
-        self.fill_vacancy(to, entry.payload);
-        let queue = self
-            .queues
-            .touch(redrive.queue)
-            .expect("the queue is local");
-        let outgoing = OutboxRow {
-            payload: queue.remove_redriven(&mut self.tables, sequence, entry),
-            revision: redrive.revision,
-            accepted_at: self.state.at,
-            to: CarriedTo::entry(to, Some(0), entry.marks().without_expiry(), is_repair),
-        };
-        self.outboxes.push(&mut self.tables, group, &outgoing);
-        true
+        let marks = entry.marks().without_expiry();
+        let queue = dead_letter_queue(&mut self.queues, redrive);
+        let payload = queue.remove_redriven(&mut self.tables, sequence, entry);
+        if let Some(group) = redrive.group {
+            self.fill_vacancy(to, entry.payload);
+            let outgoing = OutboxRow {
+                payload,
+                revision: redrive.revision,
+                accepted_at: self.state.at,
+                to: CarriedTo::entry(to, Some(0), marks, is_repair),
+            };
+            self.outboxes.push(&mut self.tables, group, &outgoing);
+        } else {
+            let arrival = Arrival {
+                payload,
+                delay_ms: Some(0),
+                letter: None,
+                accepted_at: None,
+                marks,
+                entrance: Entrance::Redriven,
+                is_repair,
+            };
+            self.enqueue(to, arrival)?;
+        }
+        Ok(true)
     }
 }

@@ -1,4 +1,7 @@
 //! Redrives parked events with new plans, which deliver them, drop them or park them again.
+//!
+//! A plan *fits* if all of its queues, parked lists and outboxes have capacity for it. A *delivery
+//! record* lists what a subscription did with an event, and is stored with the retained event.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +10,13 @@ use millrace_model::log::command::{Park, RedriveParked, Replanned};
 use millrace_model::log::outcome::ParkedRedriven;
 use millrace_model::log::query::MadeWanted;
 use millrace_model::messaging::decision::EventOutputs;
-use millrace_model::{
-    Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp,
-};
+use millrace_model::{Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables};
 
 use crate::Machine;
 use crate::messaging::parked::{EventRef, ParkedRow};
 use crate::messaging::payloads::{payload_at, take_payloads};
 use crate::messaging::plan::{Plan, PlanSequences};
+use crate::plugin_state::values::EXPIRE_NOTHING;
 use crate::storage::keys;
 
 impl Machine<dyn Tables> {
@@ -30,36 +32,37 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &redrive.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
-        let cursor = self.cursors.get(redrive.subscription);
-        let cursor = cursor.filter(|it| it.migration.is_none());
-        let mut cursor = cursor.filter(|it| redrive.step == Some(it.step)).cloned();
-        if cursor.is_none() && redrive.step.is_some() {
-            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
-        }
+        // Only a stateful plugin's redrive names a step of the cursor. Its plans are stale if the
+        // state has changed since that step, or is being migrated.
+        let mut stateful_cursor = match (redrive.step, self.cursors.get(redrive.subscription)) {
+            (None, _) => None,
+            (Some(step), Some(cursor)) if cursor.step == step && cursor.migration.is_none() => {
+                Some(cursor.clone())
+            }
+            _ => return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision))),
+        };
         let mut outcome = ParkedRedriven::default();
         let mut rest = payloads;
         for event in &redrive.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
-            let parked = self
-                .parked
-                .event(&self.tables, redrive.subscription, event.sequence)?;
+            let parked = self.parked_event(redrive.subscription, event.sequence)?;
             let Some(parked) = parked else { continue };
-            if !self.redrive_one(redrive, event, &parked, own_payloads)? {
+            if self.redrive_one(redrive, event, &parked, own_payloads)? {
+                outcome.redriven += 1;
+                if let Some(cursor) = &mut stateful_cursor {
+                    self.write_state(&mut cursor.state, &event.writes, EXPIRE_NOTHING)?;
+                    self.write_timers(redrive.subscription, event.timer_writes())?;
+                }
+            } else {
                 outcome.parked += 1;
-                if cursor.is_some() {
-                    // The plugin is stateful, and the plans of the next events depend on this one.
+                if stateful_cursor.is_some() {
+                    // The plans of the next events assume that this event has changed the state.
                     break;
                 }
-                continue;
-            }
-            outcome.redriven += 1;
-            if let Some(cursor) = &mut cursor {
-                self.write_state(&mut cursor.state, &event.writes, Timestamp(0))?;
-                self.write_timers(redrive.subscription, event.timer_writes())?;
             }
         }
         self.parked.advance(&self.tables, redrive.subscription)?;
-        if let Some(cursor) = cursor {
+        if let Some(cursor) = stateful_cursor {
             self.set_cursor(redrive.subscription, cursor)?;
         }
         Ok(Outcome::ParkedRedriven(outcome))
@@ -75,19 +78,13 @@ impl Machine<dyn Tables> {
     ) -> Result<bool, Fault> {
         let payloads = [&[parked.payload], own_payloads].concat();
         let plan = Plan::new(event, redrive.revision, &redrive.elsewhere);
-        let Ok(placed) = self.replan_parked(
-            redrive.subscription,
-            event.sequence,
-            parked,
-            plan,
-            &payloads,
-        )?
-        else {
+        let id = redrive.subscription;
+        let Ok(sequences) = self.replan_parked(id, event.sequence, parked, plan, &payloads)? else {
             return Ok(false);
         };
-        self.record_decisions(redrive, event, parked.retained, placed)?;
-        let mut parks = event.parked.iter();
-        Ok(parks.all(|park| park.subscription != redrive.subscription))
+        self.record_decisions(redrive, event, parked.retained, sequences)?;
+        let is_parked_again = event.parked.iter().any(|park| park.subscription == id);
+        Ok(!is_parked_again)
     }
 
     /// Executes a new plan of a parked event, if it fits. The event leaves the list, or keeps its
@@ -100,44 +97,47 @@ impl Machine<dyn Tables> {
         plan: Plan<'_>,
         payloads: &[PayloadRef],
     ) -> Result<Result<PlanSequences, Refusal>, Fault> {
-        let is_own_list = |park: &Park| park.subscription == subscription;
-        let stays_at = plan.parked.iter().position(is_own_list);
-        let mut parks = plan.parked.to_vec();
-        let stays = stays_at.map(|at| parks.remove(at));
-        let rest = Plan {
-            parked: &parks,
+        // Executing the subscription's own park would append the event to the list a second time.
+        // So that park is taken out of the plan, and overwrites the event's row instead.
+        let is_own_park = |park: &Park| park.subscription == subscription;
+        let own_park_index = plan.parked.iter().position(is_own_park);
+        let mut other_parks = plan.parked.to_vec();
+        let own_park = own_park_index.map(|index| (index, other_parks.remove(index)));
+        let remaining_plan = Plan {
+            parked: &other_parks,
             ..plan
         };
         let intake = self.repair_intake(payloads);
-        let mut placed = match self.execute_if_fits(rest, payloads, parked.retained, intake)? {
-            Ok(placed) => placed,
-            Err(refusal) => return Ok(Err(refusal)),
+        let result = self.execute_if_fits(remaining_plan, payloads, parked.retained, intake)?;
+        let Ok(mut sequences) = result else {
+            return Ok(result);
         };
-        if let Some((at, park)) = stays_at.zip(stays) {
-            placed.insert_kept_park(&plan.parked[..at], plan.elsewhere, sequence);
+        if let Some((index, park)) = own_park {
+            sequences.insert_kept_park(&plan.parked[..index], plan.elsewhere, sequence);
             let payload = payload_at(payloads, park.payload)?;
             self.tables.retain(payload, 1);
-            let again = ParkedRow::new(&park, payload, parked.parked_at, parked.retained);
+            let new_row = ParkedRow::new(&park, payload, parked.parked_at, parked.retained);
             let key = keys::parked(subscription, sequence);
-            self.tables.put(&key, row::encode(&again));
+            self.tables.put(&key, row::encode(&new_row));
         } else {
             self.parked.unpark(&mut self.tables, subscription, sequence);
         }
         self.tables.release(parked.payload, 1);
-        Ok(Ok(placed))
+        Ok(Ok(sequences))
     }
 
-    /// Reads the delivery records that new decisions extend, by sequence. Format 1 has none.
+    /// Reads a subscription's delivery records, by the event's sequence. Format 1 has none.
     pub(crate) fn delivery_records(
         &mut self,
-        wanted: &MadeWanted,
+        selection: &MadeWanted,
     ) -> Result<BTreeMap<u64, EventOutputs>, Fault> {
         if !self.format.has(Feature::DeliveryRecord) {
             return Ok(BTreeMap::new());
         }
         self.topics.write_pending(&mut self.tables);
-        let found = self.topics.made(&self.tables, wanted)?.events.into_iter();
-        Ok(found.map(|(event, made)| (event.sequence, made)).collect())
+        let page = self.topics.made(&self.tables, selection)?;
+        let records = page.events.into_iter();
+        Ok(records.map(|(event, it)| (event.sequence, it)).collect())
     }
 
     /// Adds the new decisions to the event's record, if its topic retains it in this group.
@@ -146,21 +146,23 @@ impl Machine<dyn Tables> {
         redrive: &RedriveParked,
         event: &Replanned,
         retained: Option<EventRef>,
-        placed: PlanSequences,
+        sequences: PlanSequences,
     ) -> Result<(), Fault> {
-        let Some(EventRef { topic, sequence }) = retained.filter(|_| !event.decisions.is_empty())
-        else {
+        let Some(EventRef { topic, sequence }) = retained else {
             return Ok(());
         };
+        if event.decisions.is_empty() {
+            return Ok(());
+        }
         let plan = Plan::new(event, redrive.revision, &redrive.elsewhere);
-        let mut decisions = placed.into_decisions(&event.decisions, plan, self.state.revision);
-        let wanted = MadeWanted {
+        let mut decisions = sequences.into_decisions(&event.decisions, plan, self.state.revision);
+        let selection = MadeWanted {
             topic,
             subscription: redrive.subscription,
             from: sequence,
             limit: 1,
         };
-        if let Some(earlier) = self.delivery_records(&wanted)?.get(&sequence) {
+        if let Some(earlier) = self.delivery_records(&selection)?.get(&sequence) {
             decisions.continue_record(earlier);
         }
         let decided = vec![(sequence, decisions)];

@@ -1,4 +1,6 @@
 //! Background redrives, which take one step per tick. Each dead-letter queue stores its last few.
+//!
+//! A *pass* scans the queue once. Entries that were leased or had to wait need another pass.
 
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveTask};
@@ -32,11 +34,8 @@ impl Record for QueueRedrives {
     const NAME: &str = "redrives of a queue";
 
     fn violation(&self) -> Option<&'static str> {
-        let before = self
-            .tasks
-            .split_last()
-            .map_or(&[][..], |(_, before)| before);
-        let is_earlier_running = before.iter().any(RedriveTask::is_running);
+        let (_, earlier_tasks) = self.tasks.split_last()?;
+        let is_earlier_running = earlier_tasks.iter().any(RedriveTask::is_running);
         is_earlier_running.then_some("an earlier task is still running")
     }
 }
@@ -87,7 +86,8 @@ impl QueueRedrives {
         self.tasks.iter_mut().find(|task| task.id == id)
     }
 
-    /// Records a step of the running task, which either ends or continues after `pause_ms`.
+    /// Records a step of the running task. The task ends in the state `end`, if that is set, and
+    /// otherwise continues after `pause_ms`.
     pub(crate) fn record_step(
         &mut self,
         at: Timestamp,
@@ -143,7 +143,7 @@ impl Machine<dyn Tables> {
             (queue.ready(), None)
         };
         let task = RedriveTask {
-            id: 0,
+            id: 0, // Assigned by `begin`.
             to: start.to,
             per_second: start.per_second,
             total: ready.min(start.max.unwrap_or(u64::MAX)),
@@ -198,36 +198,31 @@ impl Machine<dyn Tables> {
             return self.step_from_front(id, budget);
         }
         let task = redrives.running().expect("a due task is running").clone();
-        let queue = self
-            .queues
-            .get(id)
-            .expect("tasks are deleted with their queue");
+        let queue = self.queues.get(id).expect("a task's queue is local");
         let (at, cursor) = (self.state.at, redrives.cursor.clone());
         let mut cursor = cursor.unwrap_or_else(|| RedriveCursor::new(queue.tail()));
         if queue.in_transit() > 0 {
-            self.redrives
-                .touch(id)
-                .record_step(at, 0, None, ARRIVAL_PAUSE_MS);
+            let redrives = self.redrives.touch(id);
+            redrives.record_step(at, 0, None, ARRIVAL_PAUSE_MS);
             return Ok(1);
         }
-        let left = task.total - task.moved;
-        let max = pace(task.per_second)
-            .messages
-            .min(u32::try_from(left).unwrap_or(u32::MAX));
+        let remaining = task.total - task.moved;
+        let paced_max = pace(task.per_second).messages;
+        let max = paced_max.min(u32::try_from(remaining).unwrap_or(u32::MAX));
         let step = self.step_command(id, task.to.map(|(queue, _)| queue), max);
         // If the target is gone, the first ready entry ends the task.
-        let done = self.redrive_from(&step, &mut cursor, budget as u64)?;
+        let counts = self.redrive_from(&step, &mut cursor, budget as u64)?;
         let rate = task.per_second.map(|rate| u64::from(rate.max(1)));
-        let mut pause_ms = rate.map_or(0, |rate| (done.moved * 1_000).div_ceil(rate));
-        let end = if done.moved == left {
+        let mut pause_ms = rate.map_or(0, |rate| (counts.moved * 1_000).div_ceil(rate));
+        let end = if counts.moved == remaining {
             Some(JobState::Done)
         } else if !cursor.is_at_end() {
             None
         } else if let Some(from) = cursor.retry_from.take() {
+            // Start another pass at the first entry that had to wait.
             cursor.next = from;
-
-            pause_ms =
-                pause_ms.max((cursor.until - from).clamp(RETRY_PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX));
+            let retry_ms = (cursor.until - from).clamp(RETRY_PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX);
+            pause_ms = pause_ms.max(retry_ms);
             None
         } else if cursor.has_leftovers {
             Some(JobState::Failed)
@@ -236,17 +231,18 @@ impl Machine<dyn Tables> {
         };
         let redrives = self.redrives.touch(id);
         redrives.cursor = end.is_none().then_some(cursor);
-        redrives.record_step(at, done.moved, end, pause_ms);
-        Ok(usize::try_from(done.examined).unwrap_or(budget).max(1))
+        redrives.record_step(at, counts.moved, end, pause_ms);
+        Ok(usize::try_from(counts.examined).unwrap_or(budget).max(1))
     }
 
-    /// Takes a step of format 1, where a step that moves less than requested ends the task.
+    /// Takes a step of format 1, which has no cursor. A step that moves fewer entries than
+    /// requested ends the task.
     fn step_from_front(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
         let running = self.redrives.get(id).and_then(|it| it.running());
         let task = running.expect("a due task is running");
         let Pace { messages, pause_ms } = pace(task.per_second);
-        let left = task.total - task.moved;
-        let max = left.min(messages.into()).min(budget as u64);
+        let remaining = task.total - task.moved;
+        let max = remaining.min(messages.into()).min(budget as u64);
         let to = task.to.as_ref().map(|(queue, _)| *queue);
         let step = self.step_command(id, to, u32::try_from(max).unwrap_or(u32::MAX));
         let moved = match self.redrive(&step)? {
@@ -256,19 +252,18 @@ impl Machine<dyn Tables> {
         };
         let has_ready = self.queues.get(id).is_some_and(|queue| queue.ready() > 0);
         let end = match moved {
-            _ if moved == left => Some(JobState::Done),
+            _ if moved == remaining => Some(JobState::Done),
             _ if moved == max => None,
+            // Ready entries stayed behind, so their target is missing or full.
             _ if has_ready => Some(JobState::Failed),
             _ => Some(JobState::Done),
         };
-        let at = self.state.at;
-        self.redrives
-            .touch(id)
-            .record_step(at, moved, end, pause_ms);
+        let redrives = self.redrives.touch(id);
+        redrives.record_step(self.state.at, moved, end, pause_ms);
         Ok(usize::try_from(moved).unwrap_or(budget).max(1))
     }
 
-    /// Builds the command for one step.
+    /// Builds the command for a step that moves at most `max` entries to a local queue.
     fn step_command(&self, queue: QueueId, to: Option<QueueId>, max: u32) -> Redrive {
         Redrive {
             queue,

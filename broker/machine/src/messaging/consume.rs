@@ -18,12 +18,12 @@ impl Machine<dyn Tables> {
             return Ok(super::close::refuse_closed(receive.queue));
         }
         let at = self.state.at;
-        let (leases, mut dead) = queue.receive(&mut self.tables, at, receive, after)?;
+        let (leases, mut dead_entries) = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.
-        let ended = leases.iter().filter(|lease| lease.visible_at <= at);
-        let ended = ended.map(|lease| lease.receipt.sequence);
-        dead.extend(queue.end_zero_leases(&mut self.tables, at, ended)?);
-        self.move_dead_letters(dead)?;
+        let zero_leases = leases.iter().filter(|lease| lease.visible_at <= at);
+        let sequences = zero_leases.map(|lease| lease.receipt.sequence);
+        dead_entries.extend(queue.end_zero_leases(&mut self.tables, at, sequences)?);
+        self.move_dead_letters(dead_entries)?;
         Ok(Outcome::Received(leases))
     }
 
@@ -35,6 +35,7 @@ impl Machine<dyn Tables> {
         let result = queue.settle(&mut self.tables, self.state.at, settle)?;
         let mut settled = result.settled;
         self.move_dead_letters(result.dead)?;
+        // An acked entry that is gone may have become a dead letter, which the ack then deletes.
         for (ordinal, receipt) in result.gone {
             if let Err(refusal) = self.ack_dead_letter(&receipt)? {
                 settled.done -= 1;

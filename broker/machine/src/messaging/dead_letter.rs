@@ -17,8 +17,8 @@ use crate::queue::DeadEntry;
 
 impl Machine<dyn Tables> {
     /// Moves entries to their dead-letter queues.
-    pub(crate) fn move_dead_letters(&mut self, dead: Vec<DeadEntry>) -> Result<(), Fault> {
-        for dead in dead {
+    pub(crate) fn move_dead_letters(&mut self, entries: Vec<DeadEntry>) -> Result<(), Fault> {
+        for dead in entries {
             if let Some(group) = self.remote_dead_letter_group(&dead) {
                 let to = CarriedTo::DeadLetter {
                     queue: dead.to,
@@ -33,7 +33,9 @@ impl Machine<dyn Tables> {
             let sequence = self
                 .queues
                 .append_dead_letter(&mut self.tables, self.state.at, dead)?;
-            if let Some(key) = key.filter(|_| self.format.has(Feature::LateSettlement)) {
+            if let Some(key) = key
+                && self.format.has(Feature::LateSettlement)
+            {
                 let window_ms = limit::LATE_ACK_MS;
                 let letter = Accepted {
                     sequence,
@@ -51,14 +53,9 @@ impl Machine<dyn Tables> {
 
     /// Returns the group of a partition's dead-letter queue, if that is another group.
     fn remote_dead_letter_group(&self, dead: &DeadEntry) -> Option<GroupId> {
-        let known = self
-            .queues
-            .get(dead.from)?
-            .rules()
-            .partition
-            .as_ref()?
-            .dead_letter_group;
-        let group = known.map(|it| self.route_to(dead.to, it))?;
+        let source = self.queues.get(dead.from)?;
+        let partition = source.rules().partition.as_ref()?;
+        let group = self.route_to(dead.to, partition.dead_letter_group?);
         (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
     }
 
@@ -69,26 +66,22 @@ impl Machine<dyn Tables> {
         receipt: &Receipt,
     ) -> Result<Result<(), Refusal>, Fault> {
         let source = self.queues.get(receipt.queue).expect("the queue is local");
-        let rule = source.rules().dead_letter;
-        let whole = source
-            .rules()
-            .partition
-            .as_ref()
-            .map_or(receipt.queue, |it| it.all[0].0);
-        let Some(rule) = rule.filter(|_| self.format.has(Feature::LateSettlement)) else {
-            return Ok(Ok(()));
+        let rule = match source.rules().dead_letter {
+            Some(rule) if self.format.has(Feature::LateSettlement) => rule,
+            _ => return Ok(Ok(())),
         };
+        // A dead letter names a partitioned queue by the id of its first partition.
+        let partition = source.rules().partition.as_ref();
+        let source_id = partition.map_or(receipt.queue, |it| it.all[0].0);
         let scope = KeyScope::Queue(receipt.queue);
         let key = last_lease(receipt.sequence, receipt.nonce);
-        let found = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
-        if found.is_none()
-            && source.incoming().is_some()
-            && receipt.receive_count >= rule.receives_max
-        {
+        let record = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
+        let was_last_receive = receipt.receive_count >= rule.receives_max;
+        if record.is_none() && source.incoming().is_some() && was_last_receive {
             return Ok(Err(Refusal::QueueMoving(receipt.queue.into())));
         }
-        let found = found.into_iter().flatten().flatten().flatten().next();
-        let Some(Accepted { sequence, .. }) = found else {
+        let results = record.and_then(Result::ok).unwrap_or_default();
+        let Some(Accepted { sequence, .. }) = results.into_iter().find_map(Result::ok) else {
             return Ok(Ok(()));
         };
         let Some(queue) = self.queues.touch(rule.queue) else {
@@ -100,13 +93,14 @@ impl Machine<dyn Tables> {
         };
         // The source may have another dead-letter queue by now.
         let origin = entry.and_then(|it| it.letter.map(|it| (it.queue, it.sequence)));
-        if origin != Some((whole, receipt.sequence)) {
+        if origin != Some((source_id, receipt.sequence)) {
             return Ok(Ok(()));
         }
         Ok(queue.cancel(&mut self.tables, sequence, false)?.map(drop))
     }
 }
 
+/// Returns the key of the record that maps an entry's last lease to its dead letter.
 fn last_lease(sequence: u64, nonce: u64) -> DeduplicationKey {
     DeduplicationKey {
         key: Marker::LastLease.key(sequence),

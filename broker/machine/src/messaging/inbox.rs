@@ -37,19 +37,6 @@ impl Record for Inbox {
     }
 }
 
-impl Inbox {
-    /// Advances past a delivery that was stored or dropped.
-    pub(crate) fn advance(&mut self, sequence: u64, is_stored: bool) {
-        assert_eq!(
-            sequence,
-            self.last + 1,
-            "deliveries are applied once and in order"
-        );
-        self.last = sequence;
-        self.dropped += u64::from(!is_stored);
-    }
-}
-
 impl Machine<dyn Tables> {
     /// Applies deliveries from another group. Skips duplicates, and ignores a batch that follows a
     /// gap. Stops at a delivery whose queue is moving here from the same source and has not opened
@@ -75,9 +62,10 @@ impl Machine<dyn Tables> {
                 break;
             }
             let is_stored = self.apply_delivery(carried, payload)?;
-            self.inboxes
-                .touch(deliver.source)
-                .advance(sequence, is_stored);
+            let inbox = self.inboxes.touch(deliver.source);
+            assert_eq!(sequence, inbox.last + 1, "deliveries apply in order");
+            inbox.last = sequence;
+            inbox.dropped += u64::from(!is_stored);
         }
         let last = self.inboxes.touch(deliver.source).last;
         Ok(Outcome::Carried(last))
@@ -92,24 +80,26 @@ impl Machine<dyn Tables> {
             | CarriedTo::Repaired { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
             CarriedTo::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
+                // A moving topic without a forwarding target is arriving here.
                 phase.is_some_and(|it| it.forward_to().is_none() && !it.accepts_events())
             }
         }
     }
 
-    /// Returns the group to forward a delivery to: the target of the queue's move, or the source of
-    /// an awaited queue, which sends the delivery back later.
+    /// Returns the group to forward a delivery to: the target of the queue's move. If the queue has
+    /// yet to move here, that is the source group, which sends the delivery back later.
     pub(crate) fn forwarding_target(&self, queue: QueueId) -> Option<GroupId> {
         let target = self.moves.forward_to(queue);
         target.or_else(|| self.moves.awaited_from(queue))
     }
 
-    /// Returns the group for a new delivery to a queue that the catalog places in `known`. Ignores
-    /// the forwarding record of an earlier stay here, because its target may be dissolved.
-    pub(crate) fn route_to(&self, queue: QueueId, known: GroupId) -> GroupId {
-        self.forwarding_target(queue)
-            .filter(|_| known == self.group)
-            .unwrap_or(known)
+    /// Returns the group for a new delivery to a queue. A forwarding record counts only if the
+    /// catalog places the queue here: an older record may name a group that no longer exists.
+    pub(crate) fn route_to(&self, queue: QueueId, catalog_group: GroupId) -> GroupId {
+        match self.forwarding_target(queue) {
+            Some(target) if catalog_group == self.group => target,
+            _ => catalog_group,
+        }
     }
 
     /// Applies one delivery or park. Returns `false` if its queue or subscription was deleted.
@@ -178,6 +168,7 @@ impl Machine<dyn Tables> {
         Ok(is_stored)
     }
 
+    /// Appends or forwards a delivery. Returns `false` if its queue was deleted.
     fn apply_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
         if self.queues.touch(queue).is_some() {
             self.enqueue(queue, arrival)?;
@@ -189,6 +180,7 @@ impl Machine<dyn Tables> {
         Ok(true)
     }
 
+    /// Parks or forwards an event. Returns `false` if its subscription was deleted.
     fn apply_park(
         &mut self,
         at: Timestamp,
@@ -217,15 +209,11 @@ impl Machine<dyn Tables> {
 
     /// Returns the last sequence that was applied from each other group.
     pub fn inboxes(&self) -> impl Iterator<Item = (GroupId, u64)> {
-        self.inboxes
-            .iter()
-            .map(|(source, inbox)| (source, inbox.last))
+        self.inboxes.iter().map(|(source, it)| (source, it.last))
     }
 
     /// Returns the number of deliveries from each group whose destination had been deleted.
     pub fn dropped_deliveries(&self) -> impl Iterator<Item = (GroupId, u64)> {
-        self.inboxes
-            .iter()
-            .map(|(source, inbox)| (source, inbox.dropped))
+        self.inboxes.iter().map(|(source, it)| (source, it.dropped))
     }
 }

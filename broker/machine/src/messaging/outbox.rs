@@ -34,7 +34,7 @@ impl OutboxRow {
     }
 }
 
-/// The cursors of the deliveries that wait for one other group.
+/// The bounds of the deliveries that wait for one other group.
 ///
 /// Invariant: the rows have exactly the sequences `first..next`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl Record for Outbox {
 
     fn violation(&self) -> Option<&'static str> {
         if self.first > self.next {
-            return Some("its cursors crossed");
+            return Some("its first row is past its end");
         }
         (self.first == self.next && self.bytes > 0).then_some("it is empty and has bytes")
     }
@@ -141,17 +141,18 @@ impl Outboxes {
         tables: &dyn Tables,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
-        let mut found = BTreeMap::<GroupId, Outbox>::new();
+        let mut from_rows = BTreeMap::<GroupId, Outbox>::new();
         each_tagged(tables, keys::OUTGOING, |key, value| {
-            let row = keys::number(key).zip(keys::sequence(key));
-            let (to, sequence) = row.ok_or_else(|| damaged("an event for another group"))?;
+            let (Some(to), Some(sequence)) = (keys::number(key), keys::sequence(key)) else {
+                return Err(damaged("an event for another group"));
+            };
             let bytes = u64::from(OutboxRow::decode(value)?.payload.len);
             let start = Outbox {
                 first: sequence,
                 next: sequence,
                 bytes: 0,
             };
-            let outbox = found.entry(GroupId(to)).or_insert(start);
+            let outbox = from_rows.entry(GroupId(to)).or_insert(start);
             if sequence != outbox.next {
                 violations.push(format!("the outbox for group {to} has a gap at {sequence}"));
             }
@@ -159,9 +160,9 @@ impl Outboxes {
             outbox.bytes += bytes;
             Ok(())
         })?;
-        let counted = self.iter().filter(|(_, outbox)| outbox.rows() > 0);
-        if !counted.eq(found.iter().map(|(to, outbox)| (*to, outbox))) {
-            violations.push(format!("outboxes hold {found:?}, and count {self:?}"));
+        let from_counters = self.iter().filter(|(_, outbox)| outbox.rows() > 0);
+        if !from_counters.eq(from_rows.iter().map(|(to, outbox)| (*to, outbox))) {
+            violations.push(format!("outboxes hold {from_rows:?}, and count {self:?}"));
         }
         Ok(())
     }
@@ -236,14 +237,12 @@ impl Machine<dyn Tables> {
         let mut bytes = 0;
         for (_, value) in &rows {
             let outgoing = OutboxRow::decode(value)?;
-            let is_new = batch.payloads.last() != Some(&outgoing.payload);
-            bytes += if is_new {
-                outgoing.payload.len as usize
-            } else {
-                0
-            };
-            if is_new && bytes > limit::CARRY_BYTES_MAX && !batch.payloads.is_empty() {
-                break;
+            let is_new_payload = batch.payloads.last() != Some(&outgoing.payload);
+            if is_new_payload {
+                bytes += outgoing.payload.len as usize;
+                if bytes > limit::CARRY_BYTES_MAX && !batch.payloads.is_empty() {
+                    break;
+                }
             }
             batch.add(outgoing);
         }

@@ -1,5 +1,5 @@
 //! Parked events. Each subscription has a list of the events on which its plugin failed, or that
-//! arrived while it was paused.
+//! arrived while it was paused. A *park* is the part of a plan that adds an event to such a list.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -60,7 +60,7 @@ impl ParkedRow {
     }
 }
 
-/// The cursors of one parked list.
+/// The bounds of one parked list.
 ///
 /// Invariant: the list has `count` events, with sequences in `head..tail`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,9 +87,9 @@ impl Record for ParkedList {
 
     fn violation(&self) -> Option<&'static str> {
         if self.head > self.tail {
-            return Some("its cursors crossed");
+            return Some("its head is past its tail");
         }
-        (self.count > self.tail - self.head).then_some("it counts more than it has")
+        (self.count > self.tail - self.head).then_some("it counts more events than it spans")
     }
 }
 
@@ -99,11 +99,11 @@ pub(crate) type ParkedLists = Records<ParkedList>;
 impl ParkedLists {
     /// Refuses unless all of `parks` fit into their lists.
     pub(crate) fn check_capacity(&self, parks: &[Park]) -> Result<(), Refusal> {
-        let mut more = BTreeMap::<_, u64>::new();
+        let mut added_by_list = BTreeMap::<_, u64>::new();
         for park in parks {
-            let more = more.entry(park.subscription).or_default();
-            *more += 1;
-            if self.count(park.subscription) + *more > limit::PARKED_EVENTS_MAX {
+            let added = added_by_list.entry(park.subscription).or_default();
+            *added += 1;
+            if self.count(park.subscription) + *added > limit::PARKED_EVENTS_MAX {
                 return Err(Refusal::ParkedFull);
             }
         }
@@ -131,8 +131,8 @@ impl ParkedLists {
         sequence
     }
 
-    /// Creates an empty list that continues the sequences of `value`, the list's row in the source
-    /// of a move.
+    /// Creates an empty list that continues the sequences of a list in the source group of a move.
+    /// `value` is the encoded row of that list.
     pub(crate) fn continue_list(&mut self, id: SubscriptionId, value: &[u8]) -> Result<(), Fault> {
         let ParkedList { tail, .. } = row::decode(ParkedList::NAME, value)?;
         *self.touch(id) = ParkedList {
@@ -158,20 +158,6 @@ impl ParkedLists {
         list.count += 1;
     }
 
-    pub(crate) fn event(
-        &self,
-        tables: &dyn Tables,
-        subscription: SubscriptionId,
-        sequence: u64,
-    ) -> Result<Option<ParkedRow>, Fault> {
-        let list = self.get(subscription);
-        if list.is_none_or(|list| !(list.head..list.tail).contains(&sequence)) {
-            return Ok(None);
-        }
-        let value = tables.get(&keys::parked(subscription, sequence))?;
-        value.as_deref().map(ParkedRow::decode).transpose()
-    }
-
     /// Removes an event from its list. The caller must release its payload.
     pub(crate) fn unpark(
         &mut self,
@@ -191,10 +177,10 @@ impl ParkedLists {
         let Some(list) = self.touch_known(subscription) else {
             return 0..0;
         };
-        let dead = list.head..list.tail;
+        let sequences = list.head..list.tail;
         list.head = list.tail;
         list.count = 0;
-        dead
+        sequences
     }
 
     /// Deletes a list, and returns the sequences to sweep.
@@ -237,22 +223,19 @@ impl ParkedLists {
         let Some(list) = self.get(subscription) else {
             return Ok(Vec::new());
         };
-        let from = after
-            .map_or(0, |after| after.saturating_add(1))
-            .max(list.head);
-        let from = keys::parked(subscription, from);
+        let first = after.map_or(0, |after| after.saturating_add(1));
+        let from = keys::parked(subscription, first.max(list.head));
         let until = keys::parked(subscription, list.tail);
-        let rows = if from < until {
-            tables.scan(&from, &until, limit)?
-        } else {
-            Vec::new()
-        };
+        if from >= until {
+            return Ok(Vec::new());
+        }
+        let rows = tables.scan(&from, &until, limit)?;
         rows.iter()
             .map(|(key, value)| to_parked_event(key, value))
             .collect()
     }
 
-    /// Checks the cursors and count of each list against its rows.
+    /// Checks the bounds and count of each list against its rows.
     pub(crate) fn audit_events(
         &self,
         tables: &dyn Tables,
@@ -298,18 +281,32 @@ fn to_parked_event(key: &[u8], value: &[u8]) -> Result<ParkedEvent, Fault> {
 }
 
 impl Machine<dyn Tables> {
+    /// Reads the event with this sequence in a subscription's list, if it is still parked.
+    pub(crate) fn parked_event(
+        &self,
+        id: SubscriptionId,
+        sequence: u64,
+    ) -> Result<Option<ParkedRow>, Fault> {
+        let extent = self.parked.extent(id);
+        if extent.is_none_or(|extent| !extent.contains(&sequence)) {
+            return Ok(None);
+        }
+        let value = self.tables.get(&keys::parked(id, sequence))?;
+        value.as_deref().map(ParkedRow::decode).transpose()
+    }
+
     /// Drops one parked event of a subscription, or all of them. In the second case, later ticks
     /// remove the rows.
     pub(crate) fn discard(&mut self, discard: Discard) -> Result<Outcome, Fault> {
         let subscription = discard.subscription;
         let Some(sequence) = discard.sequence else {
             let count = self.parked.count(subscription);
-            let dead = self.parked.clear(subscription);
-            self.sweeps.add_parked(&mut self.tables, subscription, dead);
+            let sequences = self.parked.clear(subscription);
+            self.sweeps
+                .add_parked(&mut self.tables, subscription, sequences);
             return Ok(Outcome::Purged(count));
         };
-        let parked = self.parked.event(&self.tables, subscription, sequence)?;
-        let Some(parked) = parked else {
+        let Some(parked) = self.parked_event(subscription, sequence)? else {
             return Ok(Outcome::Purged(0));
         };
         self.parked.unpark(&mut self.tables, subscription, sequence);

@@ -1,11 +1,14 @@
 //! Routes events to the right partition of their queue.
+//!
+//! After the partition count is raised, an old partition passes the events of some FIFO keys on to
+//! the new owners of those keys. The *handover* ends when it has no data under such keys left.
 
 use millrace_model::log::command::CarriedTo;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::{Answer, Fault, GroupId, KeyScope, QueueId, Refusal, Tables, Timestamp};
 
 use crate::Machine;
-use crate::deduplication::{Deduplications, Marker, RecordPage};
+use crate::deduplication::{Deduplications, Marker};
 use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
@@ -13,46 +16,41 @@ impl Machine<dyn Tables> {
     /// key. Returns the sequence, or 0 if it was passed on.
     pub(crate) fn enqueue(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
         let queue = self.queues.touch(id).expect("the queue is local");
-        let next = match arrival.marks.lane {
-            Some(lane) if queue.rules().is_fifo() => queue.passes_to(&self.tables, lane.0)?,
+        let owner_index = match arrival.marks.lane {
+            Some(fifo_key) if queue.rules().is_fifo() => {
+                queue.passes_to(&self.tables, fifo_key.0)?
+            }
             _ => None,
         };
-        let next = next
-            .zip(queue.rules().partition.as_ref())
-            .map(|(index, it)| it.all[index as usize]);
-        let Some((next, group)) = next else {
+        let (Some(index), Some(partition)) = (owner_index, &queue.rules().partition) else {
             return queue.append(&mut self.tables, self.state.at, arrival);
         };
-        if self.queues.get(next).is_some() {
-            self.enqueue(next, arrival)?;
+        let (owner, group) = partition.all[index as usize];
+        if self.queues.get(owner).is_some() {
+            self.enqueue(owner, arrival)?;
         } else {
-            self.forward(self.route_to(next, group), next, arrival);
+            self.forward(self.route_to(owner, group), owner, arrival);
         }
         Ok(0)
     }
 
     /// Puts an event for `queue` into the outbox for `group`.
     pub(crate) fn forward(&mut self, group: GroupId, queue: QueueId, arrival: Arrival) {
-        let Arrival {
-            delay_ms, marks, ..
-        } = arrival;
+        let marks = arrival.marks;
         let to = match arrival.letter {
             Some(letter) => CarriedTo::DeadLetter {
                 queue,
                 marks,
                 letter,
             },
-            None => CarriedTo::entry(queue, delay_ms, marks, arrival.is_repair),
+            None => CarriedTo::entry(queue, arrival.delay_ms, marks, arrival.is_repair),
         };
-        self.send_to_group(
-            group,
-            arrival.payload,
-            arrival.accepted_at.unwrap_or(self.state.at),
-            to,
-        );
+        let accepted_at = arrival.accepted_at.unwrap_or(self.state.at);
+        self.send_to_group(group, arrival.payload, accepted_at, to);
     }
 
-    /// Answers [`millrace_model::Query::Handover`].
+    /// Continues the search for an old partition's data at `from`: first its entries, then its
+    /// deduplication keys. Refuses unless the queue has `count` partitions.
     pub(crate) fn handover(
         &self,
         id: QueueId,
@@ -68,20 +66,16 @@ impl Machine<dyn Tables> {
         };
         Ok(Answer::Handover(match from {
             Handover::Entries(from) => queue.find_foreign(&self.tables, from)?,
-            Handover::Keys(after, latest) => {
+            Handover::Keys(after, latest_expiry) => {
+                // Start after the queue's lease records, which are not deduplication keys.
                 let after = after.or(Some(Marker::LastLease.key(u64::MAX)));
-                let RecordPage {
-                    records: keys,
-                    is_last,
-                } = Deduplications::page(&self.tables, KeyScope::Queue(id), after)?;
-                let latest = keys
-                    .iter()
-                    .map(|it| it.expires)
-                    .fold(latest, Timestamp::max);
-                if is_last {
-                    Handover::EndsIn(latest.since(self.state.at))
+                let page = Deduplications::page(&self.tables, KeyScope::Queue(id), after)?;
+                let expiries = page.records.iter().map(|it| it.expires);
+                let latest_expiry = expiries.fold(latest_expiry, Timestamp::max);
+                if page.is_last {
+                    Handover::EndsIn(latest_expiry.since(self.state.at))
                 } else {
-                    Handover::Keys(keys.last().map(|it| it.key), latest)
+                    Handover::Keys(page.records.last().map(|it| it.key), latest_expiry)
                 }
             }
             Handover::EndsIn(_) => from,

@@ -13,8 +13,6 @@ pub(crate) fn take_payloads<'a>(
 
 /// Returns the payload with this ordinal.
 pub(crate) fn payload_at(payloads: &[PayloadRef], ordinal: u32) -> Result<PayloadRef, Fault> {
-    let payload = payloads.get(ordinal as usize);
-    payload
-        .copied()
-        .ok_or_else(|| Fault::new("apply a plan", "it names a payload that is not there"))
+    let payload = payloads.get(ordinal as usize).copied();
+    payload.ok_or_else(|| Fault::new("apply a plan", "it names a payload that is not there"))
 }

@@ -1,5 +1,8 @@
 //! Executes the plan of an event: appends its local deliveries, parks it, and puts deliveries for
 //! other groups into the outbox.
+//!
+//! A *park* adds the event to a subscription's parked list. A plan *fits* if all of its queues,
+//! parked lists and outboxes have capacity. It names each payload by its index in the command.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +41,7 @@ impl<'a> Plan<'a> {
 }
 
 /// A delivery or park for another group.
-struct Remote {
+struct RemoteStep {
     group: GroupId,
     /// The ordinal of its payload.
     payload: u32,
@@ -49,7 +52,8 @@ struct Remote {
 pub(crate) struct SplitPlan<'a> {
     pub(crate) deliveries: Cow<'a, [Delivery]>,
     pub(crate) parked: Cow<'a, [Park]>,
-    remote: Vec<Remote>,
+    remote: Vec<RemoteStep>,
+    /// Whether the event is new, and so may displace messages in a `drop_oldest` queue.
     intake: Intake,
     /// The delay of the event, for deliveries without their own.
     delay_ms: Option<u64>,
@@ -89,26 +93,24 @@ impl<'a> SplitPlan<'a> {
         self.retained.is_some()
     }
 
+    /// Moves the deliveries and parks for other groups to `remote`.
     fn move_remote(&mut self, elsewhere: &Elsewhere) {
-        let (remote, intake, delay_ms) = (&mut self.remote, self.intake, self.delay_ms);
         self.deliveries.to_mut().retain(|delivery| {
-            let group = elsewhere.queue(delivery.target());
-            let to = remote_delivery(&with_event_delay(delivery, delay_ms), intake);
-            remote.extend(group.map(|group| Remote {
-                group,
-                payload: delivery.payload,
-                to,
-            }));
-            group.is_none()
+            let Some(group) = elsewhere.queue(delivery.target()) else {
+                return true;
+            };
+            let payload = delivery.payload;
+            let to = remote_delivery(&with_event_delay(delivery, self.delay_ms), self.intake);
+            self.remote.push(RemoteStep { group, payload, to });
+            false
         });
         self.parked.to_mut().retain(|park| {
-            let group = elsewhere.subscription(park.subscription);
-            remote.extend(group.map(|group| Remote {
-                group,
-                payload: park.payload,
-                to: remote_park(park),
-            }));
-            group.is_none()
+            let Some(group) = elsewhere.subscription(park.subscription) else {
+                return true;
+            };
+            let (payload, to) = (park.payload, remote_park(park));
+            self.remote.push(RemoteStep { group, payload, to });
+            false
         });
     }
 }
@@ -163,46 +165,37 @@ impl PlanSequences {
     /// deliveries and parks. Remote ones get sequence 0.
     pub(crate) fn into_decisions(
         self,
-        made: &[Decision],
+        decisions: &[Decision],
         plan: Plan<'_>,
         revision: Revision,
     ) -> Decisions {
         let elsewhere = plan.elsewhere;
-        if made.is_empty() {
+        if decisions.is_empty() {
             return Decisions {
                 revision,
                 ..Decisions::default()
             };
         }
         let (mut entries, mut parked) = (self.entries.into_iter(), self.parked.into_iter());
-        let entry = |delivery: &Delivery| {
-            let is_local = elsewhere.queue(delivery.target()).is_none();
-            let sequence = is_local.then(|| entries.next()).flatten();
-            (delivery.queue, sequence.unwrap_or(0))
+        let entry_sequence = |delivery: &Delivery| match elsewhere.queue(delivery.target()) {
+            Some(_) => (delivery.queue, 0),
+            None => (delivery.queue, entries.next().unwrap_or(0)),
         };
-        let park = |park: &Park| {
-            let is_local = elsewhere.subscription(park.subscription).is_none();
-            is_local.then(|| parked.next()).flatten().unwrap_or(0)
+        let park_sequence = |park: &Park| match elsewhere.subscription(park.subscription) {
+            Some(_) => 0,
+            None => parked.next().unwrap_or(0),
         };
         // The record may cover only the first decisions and deliveries.
-        let delivery_count: usize = made.iter().map(|made| made.deliveries as usize).sum();
+        let delivery_count: usize = decisions.iter().map(|it| it.deliveries as usize).sum();
         let delivery_count = delivery_count.min(limit::DECISIONS_KEPT_MAX);
-        let recorded_parks = made.iter().filter(|made| made.outcome == Verdict::Parked);
+        let park_decisions = decisions.iter().filter(|it| it.outcome == Verdict::Parked);
+        let recorded_deliveries = plan.deliveries.iter().take(delivery_count);
+        let recorded_parks = plan.parked.iter().take(park_decisions.count());
         Decisions {
             revision,
-            made: made.to_vec(),
-            entries: plan
-                .deliveries
-                .iter()
-                .take(delivery_count)
-                .map(entry)
-                .collect(),
-            parked: plan
-                .parked
-                .iter()
-                .take(recorded_parks.count())
-                .map(park)
-                .collect(),
+            made: decisions.to_vec(),
+            entries: recorded_deliveries.map(entry_sequence).collect(),
+            parked: recorded_parks.map(park_sequence).collect(),
             redone_by: None,
             times: Vec::new(),
         }
@@ -214,18 +207,20 @@ impl Machine<dyn Tables> {
     pub(crate) fn fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.admit_all(plan)?;
         self.parked.check_capacity(&plan.parked)?;
-        let remote = plan.remote.iter().map(|it| it.group);
-        let moved = plan.deliveries.iter();
-        let moved = moved.filter_map(|delivery| self.moves.forward_to(delivery.target()));
-        self.outboxes
-            .check_capacity(remote.chain(moved).collect::<BTreeSet<_>>())
+        let remote_groups = plan.remote.iter().map(|it| it.group);
+        let local_queues = plan.deliveries.iter().map(Delivery::target);
+        let forwarding_groups = local_queues.filter_map(|id| self.moves.forward_to(id));
+        let groups: BTreeSet<_> = remote_groups.chain(forwarding_groups).collect();
+        self.outboxes.check_capacity(groups)
     }
 
+    /// Checks that each queue has capacity for its deliveries.
     fn admit_all(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
-        let all = plan.deliveries.len() as u64;
+        // Usually each queue could take all deliveries, and they need not be counted by queue.
+        let total = plan.deliveries.len() as u64;
         let takes_all = |delivery: &Delivery| {
             let queue = self.queues.get(delivery.target());
-            queue.is_some_and(|it| it.vacancy().takes(plan.intake, all))
+            queue.is_some_and(|it| it.vacancy().takes(plan.intake, total))
         };
         if self.vacancies.is_empty() && plan.deliveries.iter().all(takes_all) {
             return Ok(());
@@ -283,15 +278,12 @@ impl Machine<dyn Tables> {
         revision: Revision,
         payloads: &[PayloadRef],
     ) -> Result<PlanSequences, Fault> {
-        let mut placed = PlanSequences::default();
+        let mut sequences = PlanSequences::default();
         for delivery in plan.deliveries.iter() {
             let payload = payload_at(payloads, delivery.payload)?;
-            let entry = self.deliver(
-                &with_event_delay(delivery, plan.delay_ms),
-                payload,
-                plan.intake,
-            )?;
-            placed.entries.push(entry);
+            let delivery = with_event_delay(delivery, plan.delay_ms);
+            let sequence = self.deliver(&delivery, payload, plan.intake)?;
+            sequences.entries.push(sequence);
         }
         for park in plan.parked.iter() {
             let payload = payload_at(payloads, park.payload)?;
@@ -299,9 +291,9 @@ impl Machine<dyn Tables> {
             let sequence = self
                 .parked
                 .park(&mut self.tables, park.subscription, &parked);
-            placed.parked.push(sequence);
+            sequences.parked.push(sequence);
         }
-        for Remote { group, payload, to } in &plan.remote {
+        for RemoteStep { group, payload, to } in &plan.remote {
             let outgoing = OutboxRow {
                 payload: payload_at(payloads, *payload)?,
                 revision,
@@ -313,6 +305,6 @@ impl Machine<dyn Tables> {
             }
             self.outboxes.push(&mut self.tables, *group, &outgoing);
         }
-        Ok(placed)
+        Ok(sequences)
     }
 }

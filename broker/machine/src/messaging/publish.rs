@@ -1,4 +1,6 @@
 //! Accepts events: publishes to a topic, each with its plan, and sends to a single queue.
+//!
+//! An idempotency key covers a whole request, and a deduplication id (`once`) covers one event.
 
 use std::ops::RangeInclusive;
 
@@ -11,7 +13,7 @@ use millrace_model::messaging::intake::Intake;
 use millrace_model::messaging::partition;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
-    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
+    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Stamp, Tables, TopicId,
 };
 
 use super::close::refuse_closed;
@@ -74,15 +76,15 @@ impl Machine<dyn Tables> {
         }
         let mut accepted = Vec::with_capacity(publish.events.len());
         let mut rest = payloads;
-        let (mut events, mut bytes) = (0, 0);
+        let (mut new_events, mut new_bytes) = (0, 0);
         for event in &publish.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
             let result = self.accept_once(scope, &event.options, |machine| {
                 machine.accept(publish, event, own_payloads)
             })?;
             if is_new(&result) {
-                events += 1;
-                bytes += u64::from(payload_at(own_payloads, 0)?.len);
+                new_events += 1;
+                new_bytes += u64::from(payload_at(own_payloads, 0)?.len);
             }
             accepted.push(result);
             if in_order && refuse_rest(&mut accepted, publish.events.len()) {
@@ -91,7 +93,7 @@ impl Machine<dyn Tables> {
         }
         let is_batch = publish.events.len() > 1;
         self.topics
-            .note_publish(publish.topic, events, bytes, is_batch);
+            .note_publish(publish.topic, new_events, new_bytes, is_batch);
         self.record_outcome(scope, publish.deduplication.as_ref(), accepted)
     }
 
@@ -142,17 +144,13 @@ impl Machine<dyn Tables> {
         };
         let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?;
         let is_purged = self.release_if_purged(scope, once.key.key, earlier.is_some())?;
-        match earlier.filter(|_| !is_purged) {
-            Some(Ok(results)) => {
-                let first = results.into_iter().next();
-                let first = first.expect("a record has a result");
-                return Ok(first.map(|accepted| Accepted {
-                    is_duplicate: true,
-                    ..accepted
-                }));
-            }
-            Some(Err(refusal)) => return Ok(Err(refusal)),
-            None => {}
+        if !is_purged && let Some(earlier) = earlier {
+            let original = earlier
+                .and_then(|results| results.into_iter().next().expect("a record has a result"));
+            return Ok(original.map(|accepted| Accepted {
+                is_duplicate: true,
+                ..accepted
+            }));
         }
         let result = accept(self)?;
         let results = std::slice::from_ref(&result);
@@ -175,10 +173,10 @@ impl Machine<dyn Tables> {
                 || elsewhere.queue(id).is_some()
                 || self.moves.forward_to(id).is_some()
         };
-        let stale = !revisions.contains(&self.state.revision)
+        let is_stale = !revisions.contains(&self.state.revision)
             || elsewhere.groups().contains(&self.group)
             || deliveries.any(|delivery| !is_known(delivery.target()));
-        stale.then_some(Refusal::StalePlan(self.state.revision))
+        is_stale.then_some(Refusal::StalePlan(self.state.revision))
     }
 
     /// Accepts one event with all of its deliveries and parks, or refuses it as a whole.
@@ -221,23 +219,26 @@ impl Machine<dyn Tables> {
         let PlannedEvent { topic, event, .. } = planned;
         // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
         self.retain_all(event, payloads, plan.is_retained())?;
-        let placed = self.execute(plan, planned.revision, payloads)?;
+        let sequences = self.execute(plan, planned.revision, payloads)?;
         let sequence = match topic {
             Some(topic) => {
                 let decisions =
-                    placed.into_decisions(&event.decisions, planned.plan(), self.state.revision);
+                    sequences.into_decisions(&event.decisions, planned.plan(), self.state.revision);
                 let payload = payload_at(payloads, 0)?;
                 self.topics
                     .accept(topic, self.state.at, payload, event.id_crc, decisions)
             }
-            None => placed.first_entry(),
+            None => sequences.first_entry(),
         };
-        let direct = event.deliveries.first().filter(|_| topic.is_none());
+        let stamp = match (topic, event.deliveries.first()) {
+            (None, Some(delivery)) => delivery.marks.stamp,
+            _ => Stamp::default(),
+        };
         Ok(Ok(Accepted {
             sequence,
             deliveries: count(event.deliveries.len()),
             is_duplicate: false,
-            stamp: direct.map(|it| it.marks.stamp).unwrap_or_default(),
+            stamp,
         }))
     }
 
@@ -251,6 +252,7 @@ impl Machine<dyn Tables> {
     ) -> Result<(), Fault> {
         let delivered = event.deliveries.iter().map(|delivery| delivery.payload);
         let parked = event.parked.iter().map(|park| park.payload);
+        // The topic retains the event as it was published, which is payload 0.
         let retained = is_retained.then_some(0).into_iter();
         let mut ordinals = retained.chain(delivered).chain(parked).peekable();
         while let Some(ordinal) = ordinals.next() {
@@ -272,14 +274,10 @@ impl Machine<dyn Tables> {
         payload: PayloadRef,
         intake: Intake,
     ) -> Result<u64, Fault> {
-        if let Some(to) = self.moves.forward_to(delivery.target()) {
+        if let Some(group) = self.moves.forward_to(delivery.target()) {
             self.fill_vacancy(delivery.target(), payload);
-            self.send_to_group(
-                to,
-                payload,
-                self.state.at,
-                plan::remote_delivery(delivery, intake),
-            );
+            let to = plan::remote_delivery(delivery, intake);
+            self.send_to_group(group, payload, self.state.at, to);
             return Ok(0);
         }
         let arrival = Arrival {
@@ -302,20 +300,17 @@ impl Machine<dyn Tables> {
         mode: SendMode<'_>,
     ) -> Result<Outcome, Fault> {
         if send.events.len() != payloads.len() {
-            return Err(Fault::new(
-                "apply a send",
-                "it has not one payload for each event",
-            ));
+            let reason = "it has not one payload for each event";
+            return Err(Fault::new("apply a send", reason));
         }
-        match self.queues.get(send.queue) {
-            None => return Ok(self.refuse_queue(send.queue)),
-            Some(queue) if queue.is_closed_to_entries() => return Ok(refuse_closed(send.queue)),
-            Some(queue)
-                if queue.rules().partition.as_ref().map(|it| it.count()) != send.partitions =>
-            {
-                return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
-            }
-            Some(_) => {}
+        let Some(queue) = self.queues.get(send.queue) else {
+            return Ok(self.refuse_queue(send.queue));
+        };
+        if queue.is_closed_to_entries() {
+            return Ok(refuse_closed(send.queue));
+        }
+        if queue.rules().partition.as_ref().map(|it| it.count()) != send.partitions {
+            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
         let scope = KeyScope::Queue(send.queue);
         if let Some(outcome) = self.earlier_outcome(scope, send.deduplication.as_ref())? {
@@ -325,7 +320,7 @@ impl Machine<dyn Tables> {
         let in_order = match mode {
             SendMode::Each => false,
             SendMode::InOrder => true,
-            // A partition may pass one key on, and keep the next.
+            // A partition may refuse an event that another partition owns, and accept the next one.
             SendMode::Pulled(_) => send.partitions.is_none(),
         };
         let mut accepted = Vec::with_capacity(payloads.len());
@@ -365,17 +360,18 @@ impl Machine<dyn Tables> {
     ) -> Result<EventResult, Fault> {
         let queue = self.queues.touch(id);
         let queue = queue.expect("a send to an unknown queue was refused");
-        if let Some(key) = partition::routing_key(
-            queue.rules().kind,
-            arrival.marks,
-            options.once.map(|it| it.key),
-        ) && let Some(next) = queue.passes_to(&self.tables, key)?
+        let deduplication_key = options.once.map(|it| it.key);
+        let key = partition::routing_key(queue.rules().kind, arrival.marks, deduplication_key);
+        if let Some(key) = key
+            && let Some(owner) = queue.passes_to(&self.tables, key)?
         {
-            return Ok(Err(Refusal::OtherPartition(next)));
+            return Ok(Err(Refusal::OtherPartition(owner)));
         }
-        let intake = match arrival.payload.len.into() {
-            bytes if arrival.is_repair => Intake::Repair { bytes },
-            _ => Intake::New,
+        let bytes = arrival.payload.len.into();
+        let intake = if arrival.is_repair {
+            Intake::Repair { bytes }
+        } else {
+            Intake::New
         };
         if arrival.entrance != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
             return Ok(Err(queue.full_refusal()));
@@ -401,8 +397,11 @@ pub(crate) fn count(len: usize) -> u32 {
     u32::try_from(len).expect("limits keep the deliveries of an event few")
 }
 
-/// If the last result is a refusal, repeats it until there are `count` results.
+/// If the last result is a refusal, repeats it until there are `count` results, and returns `true`.
 fn refuse_rest(results: &mut Vec<EventResult>, count: usize) -> bool {
-    let refusal = results.last().filter(|it| it.is_err()).cloned();
-    refusal.map(|it| results.resize(count, it)).is_some()
+    let Some(Err(refusal)) = results.last() else {
+        return false;
+    };
+    results.resize(count, Err(refusal.clone()));
+    true
 }

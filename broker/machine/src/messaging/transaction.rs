@@ -1,5 +1,5 @@
 //! Commits or rolls back a transaction: accepts all of its events or none, and removes it from its
-//! queue.
+//! queue. An open transaction is an entry of that queue, and a rollback is a commit without events.
 
 use millrace_model::log::command::{Conclude, Concluded};
 use millrace_model::log::outcome::Accepted;
@@ -26,10 +26,10 @@ impl Machine<dyn Tables> {
             return Ok(self.refuse_queue(id));
         }
         let (at, scope) = (self.state.at, KeyScope::Queue(id));
-        let ended = Deduplications::lookup(&self.tables, at, scope, &conclude.once.key)?;
-        if let Some(ended) = ended {
+        let earlier_outcome = Deduplications::lookup(&self.tables, at, scope, &conclude.once.key)?;
+        if let Some(earlier_outcome) = earlier_outcome {
             let closed = Outcome::Refused(Refusal::TransactionClosed(sequence));
-            return Ok(ended.map_or(closed, Outcome::Accepted));
+            return Ok(earlier_outcome.map_or(closed, Outcome::Accepted));
         }
         if let Some(refusal) = self.refusal_of_events(conclude) {
             return Ok(Outcome::Refused(refusal));
@@ -41,7 +41,9 @@ impl Machine<dyn Tables> {
         for concluded in &conclude.events {
             let own_payloads = take_payloads(&mut rest, concluded.event.payloads)?;
             let result = self.accept_concluded(conclude, concluded, own_payloads)?;
-            if let Some(topic) = concluded.topic.filter(|_| is_new(&result)) {
+            if let Some(topic) = concluded.topic
+                && is_new(&result)
+            {
                 let bytes = u64::from(payload_at(own_payloads, 0)?.len);
                 self.topics.note_publish(topic, 1, bytes, false);
             }
@@ -56,13 +58,9 @@ impl Machine<dyn Tables> {
                 stamp: Stamp::None,
             }));
         }
-        self.deduplications.record(
-            &mut self.tables,
-            &self.state,
-            scope,
-            &conclude.once,
-            &accepted,
-        )?;
+        let once = &conclude.once;
+        self.deduplications
+            .record(&mut self.tables, &self.state, scope, once, &accepted)?;
         Ok(Outcome::Accepted(accepted))
     }
 
@@ -82,8 +80,8 @@ impl Machine<dyn Tables> {
             revision: conclude.revision,
             elsewhere: &conclude.elsewhere,
         };
-        let all = SplitPlan::new(plan, Intake::New, None, None);
-        stale.or_else(|| self.fits(&all).err())
+        let combined_plan = SplitPlan::new(plan, Intake::New, None, None);
+        stale.or_else(|| self.fits(&combined_plan).err())
     }
 
     /// Takes the transaction out of its queue, even if it is leased.
@@ -93,15 +91,17 @@ impl Machine<dyn Tables> {
         sequence: u64,
     ) -> Result<Result<(), Refusal>, Fault> {
         let queue = self.queues.touch(id).expect("the queue is local");
-        let missing = || Err(Refusal::TransactionNotFound(sequence));
+        let not_found = Err(Refusal::TransactionNotFound(sequence));
         // The caller needs only the right to send, so this must not delete ordinary messages.
         if self.format.has(Feature::CheckedTransactions) && queue.rules().transactions.is_none() {
-            return Ok(missing());
+            return Ok(not_found);
         }
-        let taken = queue.cancel(&mut self.tables, sequence, true)?;
-        Ok(taken.and_then(|was_there| if was_there { Ok(()) } else { missing() }))
+        let result = queue.cancel(&mut self.tables, sequence, true)?;
+        Ok(result.and_then(|existed| if existed { Ok(()) } else { not_found }))
     }
 
+    /// Accepts one event of a transaction. It is deduplicated in its topic, or else in its first
+    /// local queue.
     fn accept_concluded(
         &mut self,
         conclude: &Conclude,
@@ -115,8 +115,8 @@ impl Machine<dyn Tables> {
             elsewhere: &conclude.elsewhere,
         };
         let plan = self.split_new_event(planned);
-        let mut to = event.deliveries.iter().map(|delivery| delivery.queue);
-        let local_queue = to.find(|queue| self.queues.get(*queue).is_some());
+        let mut queues = event.deliveries.iter().map(|delivery| delivery.queue);
+        let local_queue = queues.find(|queue| self.queues.get(*queue).is_some());
         let scope = topic
             .map(KeyScope::Topic)
             .or(local_queue.map(KeyScope::Queue));

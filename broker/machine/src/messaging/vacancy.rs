@@ -1,4 +1,5 @@
-//! Checks the capacity of queues, including remote ones whose vacancy came with the command.
+//! Checks the capacity of queues. A *vacancy* is the free capacity of a queue. The vacancies of
+//! queues in other groups come with the command.
 
 use millrace_model::log::command::Within;
 use millrace_model::messaging::intake::Intake;
@@ -7,6 +8,7 @@ use millrace_model::{Fault, Outcome, PayloadRef, QueueId, Refusal, Tables};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
+    /// Runs a command with the vacancies of remote queues that came with it.
     pub(crate) fn within(
         &mut self,
         within: Within,
@@ -20,7 +22,8 @@ impl Machine<dyn Tables> {
         outcome
     }
 
-    /// Returns the intake for redelivering an accepted event with these payloads.
+    /// Returns how an event that was accepted earlier enters a queue again: as a *repair*, which
+    /// must fit without displacing a message.
     pub(crate) fn repair_intake(&self, payloads: &[PayloadRef]) -> Intake {
         let bytes = payloads.iter().map(|it| it.len).max();
         Intake::repair_at(self.format, bytes.unwrap_or(0))

@@ -22,15 +22,16 @@ impl Machine<dyn Tables> {
     pub(crate) fn queue_footprint(&self, id: QueueId, queue: &Queue) -> Result<Footprint, Fault> {
         let state = queue.stats().state;
         let count = state.ready + state.leased + state.delayed;
-        let entries = state.bytes + count * ROW_BYTES;
+        let entry_bytes = state.bytes + count * ROW_BYTES;
         let acked = queue.first_acked().unwrap_or(queue.tail())..queue.tail();
-        let history = self.estimate_rows(keys::ACKED, id.0, acked, state.rewindable)?;
-        let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Queue(id))?;
-        // Consumers of a standard queue keep getting its oldest messages, which arrive first.
+        let acked_bytes = self.estimate_rows(keys::ACKED, id.0, acked, state.rewindable)?;
+        let key_bytes = Deduplications::estimate_bytes(&self.tables, KeyScope::Queue(id))?;
+        // Consumers of a standard queue do not stall, because its oldest messages arrive first.
+        // A queue that orders its entries by key (in lanes) must wait for all of them.
         let has_lanes = queue.rules().kind.has_lanes();
         Ok(Footprint {
-            bytes: entries + history + keys,
-            stalling_bytes: if has_lanes { entries } else { 0 },
+            bytes: entry_bytes + acked_bytes + key_bytes,
+            stalling_bytes: if has_lanes { entry_bytes } else { 0 },
         })
     }
 
@@ -40,15 +41,15 @@ impl Machine<dyn Tables> {
         subscriptions: &[SubscriptionId],
     ) -> Result<Footprint, Fault> {
         let retained = self.topics.stats(id).unwrap_or_default().state;
-        let keys = Deduplications::estimate_bytes(&self.tables, KeyScope::Topic(id))?;
-        let mut bytes = retained.retained_bytes + retained.retained * ROW_BYTES + keys;
+        let key_bytes = Deduplications::estimate_bytes(&self.tables, KeyScope::Topic(id))?;
+        let mut bytes = retained.retained_bytes + retained.retained * ROW_BYTES + key_bytes;
         let mut has_cursors = false;
         for id in subscriptions {
             let parked = self.parked.extent(*id).unwrap_or_default();
             bytes += self.estimate_rows(keys::PARKED, id.0, parked, self.parked.count(*id))?;
             if let Some(cursor) = self.cursors.get(*id) {
-                let next = cursor.migration.iter().map(|it| it.size);
-                let sizes = next.chain([cursor.state, self.timers_size(*id)]);
+                let migration = cursor.migration.iter().map(|it| it.size);
+                let sizes = migration.chain([cursor.state, self.timers_size(*id)]);
                 bytes += sizes.map(|it| it.bytes + it.keys * ROW_BYTES).sum::<u64>();
                 has_cursors = true;
             }
@@ -67,7 +68,7 @@ impl Machine<dyn Tables> {
         while count > 0 && from < range.end {
             let [first, end] = [from, from + step].map(|it| keys::sequenced(tag, id, it));
             for (key, value) in self.tables.scan(&first, &end, SAMPLE_ROWS)? {
-                references(&key, &value, &mut |place| bytes += u64::from(place.len))?;
+                references(&key, &value, &mut |payload| bytes += u64::from(payload.len))?;
                 bytes += ROW_BYTES + value.len() as u64;
                 rows += 1;
             }

@@ -1,4 +1,6 @@
 //! Changes the state of stateful plugins, for events and for API requests.
+//!
+//! A state lives in a *space*, a numbered range of keys. Space 0 means that it has none yet.
 
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Size, Write};
@@ -50,7 +52,7 @@ impl Machine<dyn Tables> {
         let Some(mut cursor) = cursor.filter(|it| it.migration.is_none()).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let before = cursor.state;
+        let old_state = cursor.state;
         let mut timers = self.timers_size(set.subscription);
         if set.clears {
             (cursor.state, timers) = Default::default();
@@ -60,16 +62,13 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(refusal));
         }
         if set.clears {
-            self.drop_space(before);
+            self.drop_space(old_state);
             self.drop_timers(set.subscription);
         }
         self.write_timers(set.subscription, &set.timers)?;
-        self.write_state(&mut cursor.state, &set.writes, Timestamp(0))?;
+        self.write_state(&mut cursor.state, &set.writes, values::EXPIRE_NOTHING)?;
         self.set_cursor(set.subscription, cursor)?;
-        let cursor = self.cursors.get(set.subscription);
-        Ok(Outcome::Cursor(
-            cursor.expect("the cursor was stored").clone(),
-        ))
+        Ok(self.cursor_outcome(set.subscription))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Imports a plugin's state. An import fills two separate spaces, for values and for timers, and
-//! its last part swaps them in.
+//! Imports a plugin's state. An import fills two new spaces (numbered key ranges), one for values
+//! and one for timers. Its last part makes them the subscription's state.
 
 use millrace_model::log::command::StageState;
 use millrace_model::messaging::state::Size;
@@ -7,6 +7,7 @@ use millrace_model::{Fault, Outcome, Refusal, SubscriptionId, Tables, Timestamp,
 use serde::{Deserialize, Serialize};
 
 use super::commands::refusal_if_too_large;
+use super::values::EXPIRE_NOTHING;
 use crate::Machine;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
@@ -39,14 +40,16 @@ impl Record for StateImport {
 }
 
 impl Machine<dyn Tables> {
+    /// Applies the next part of an import. A part that was applied before has no effect.
     pub(crate) fn stage_state(&mut self, stage: &StageState) -> Result<Outcome, Fault> {
         let (id, part) = (stage.subscription, stage.part);
         let cursor = self.cursors.get(id).filter(|it| it.migration.is_none());
         let Some(mut cursor) = cursor.cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let known = self.state_imports.get(id).filter(|it| it.id == part.id);
-        let (is_new, mut import) = (known.is_none(), known.copied().unwrap_or_default());
+        let same_import = self.state_imports.get(id).filter(|it| it.id == part.id);
+        let is_new = same_import.is_none();
+        let mut import = same_import.copied().unwrap_or_default();
         if part.part < import.parts {
             return Ok(Outcome::Cursor(cursor));
         }
@@ -65,9 +68,9 @@ impl Machine<dyn Tables> {
         if is_new {
             self.drop_state_import(id);
         }
-        // At time 0 nothing expires, so the due times of timers are safe too.
-        self.write_state(&mut import.values, &stage.writes, Timestamp(0))?;
-        self.write_state(&mut import.timers, &stage.timers, Timestamp(0))?;
+        // A timer's due time is stored as an expiry, so these writes must not expire anything.
+        self.write_state(&mut import.values, &stage.writes, EXPIRE_NOTHING)?;
+        self.write_state(&mut import.timers, &stage.timers, EXPIRE_NOTHING)?;
         if part.last {
             self.drop_space(cursor.state);
             cursor.state = std::mem::take(&mut import.values);
@@ -84,8 +87,7 @@ impl Machine<dyn Tables> {
             expires_at: (self.state.at).plus_ms(limit::STATE_IMPORT_SECONDS_MAX * 1_000),
             ..import
         };
-        let cursor = self.cursors.get(id).expect("the cursor exists");
-        Ok(Outcome::Cursor(cursor.clone()))
+        Ok(self.cursor_outcome(id))
     }
 
     /// Ends the import of a subscription, if it has one. Ticks remove its rows.
@@ -99,17 +101,18 @@ impl Machine<dyn Tables> {
 
     /// Returns the import that expires first.
     pub(crate) fn first_state_import(&self) -> Option<(Timestamp, SubscriptionId)> {
-        let all = self.state_imports.iter();
-        all.map(|(id, import)| (import.expires_at, id)).min()
+        let imports = self.state_imports.iter();
+        imports.map(|(id, import)| (import.expires_at, id)).min()
     }
 
-    /// Drops at most one import that has expired, and returns their number.
+    /// Drops the first expired import. Returns how many it dropped: 0 or 1.
     pub(crate) fn expire_state_import(&mut self) -> usize {
-        let first = self.first_state_import();
-        let expired = first.filter(|(due, _)| *due <= self.state.at);
-        expired.map_or(0, |(_, id)| {
-            self.drop_state_import(id);
-            1
-        })
+        match self.first_state_import() {
+            Some((expires_at, id)) if expires_at <= self.state.at => {
+                self.drop_state_import(id);
+                1
+            }
+            _ => 0,
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Sets, fires and reads the timers of stateful plugins. A subscription's timers are the values of
-//! a separate space, whose expiry index gives the order of firing.
+//! a separate space (a numbered key range). A timer's due time is stored as the value's expiry, so
+//! the expiry index gives the order of firing.
 
 use millrace_model::log::command::{Advance, Replanned};
 use millrace_model::messaging::intake::Intake;
@@ -101,40 +102,35 @@ impl Machine<dyn Tables> {
             ..Size::default()
         };
         *self.timers.touch(id) = TimerSet { size, ..set };
-        let latest = self.state.at.plus_ms(CLOCK_SKEW_MS_MAX);
-        self.state.at = self.state.at.max(set.fired_at.min(latest));
+        let latest_allowed = self.state.at.plus_ms(CLOCK_SKEW_MS_MAX);
+        self.state.at = self.state.at.max(set.fired_at.min(latest_allowed));
     }
 
     pub(crate) fn timer_page(
         &self,
         id: SubscriptionId,
-        wanted: &TimerSelection,
+        selection: &TimerSelection,
     ) -> Result<TimerPage, Fault> {
-        let (size, tables, gaps) = (self.timers_size(id), &self.tables, &self.state_gaps);
+        let size = self.timers_size(id);
+        let (tables, gaps, space) = (&self.tables, &self.state_gaps, size.space);
         let mut page = TimerPage {
             size,
             ..TimerPage::default()
         };
-        match *wanted {
+        match *selection {
             _ if size.keys == 0 => {}
             TimerSelection::ByKey(ref keys) => {
-                page.entries = values::find(tables, gaps, size.space, keys)?;
+                page.entries = values::find(tables, gaps, space, keys)?;
             }
             TimerSelection::Due { until, limit } => {
-                (page.entries, page.is_cut) =
-                    values::earliest(tables, gaps, size.space, until, limit)?;
+                (page.entries, page.is_cut) = values::earliest(tables, gaps, space, until, limit)?;
             }
             TimerSelection::Summary(now) => {
-                (page.entries, _) = values::earliest(tables, gaps, size.space, Timestamp::MAX, 1)?;
+                (page.entries, _) = values::earliest(tables, gaps, space, Timestamp::MAX, 1)?;
                 let overdue_at = Timestamp(now.0.saturating_sub(OVERDUE_MS));
-                page.overdue = values::expiring(
-                    tables,
-                    gaps,
-                    size.space,
-                    overdue_at,
-                    OVERDUE_COUNT_MAX,
-                )?
-                .len() as u64;
+                let overdue_keys =
+                    values::expiring(tables, gaps, space, overdue_at, OVERDUE_COUNT_MAX)?;
+                page.overdue = overdue_keys.len() as u64;
             }
         }
         Ok(page)

@@ -1,4 +1,5 @@
-//! Reads and writes the key-value pairs of a space, and their expiry index.
+//! Reads and writes the key-value pairs of a *space*, the numbered key range of one plugin state,
+//! and their expiry index.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,17 @@ use crate::storage::scan::{self, damaged, each_tagged};
 /// The maximum expired values that one change removes, plus two for each key that it writes.
 const EXPIRED_MAX: usize = 64;
 
+/// The time for writes that belong to no event. No value has expired by then.
+pub(crate) const EXPIRE_NOTHING: Timestamp = Timestamp(0);
+
 /// The values per scan.
-const STEP: usize = 64;
+const SCAN_VALUES: usize = 64;
 
 /// A list ends once its values reach this size.
 const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The known empty key ranges of all spaces. Only this file writes their rows.
+/// The key ranges that are known to be empty, which scans skip. They stay accurate because only
+/// this file writes values and expiries.
 #[derive(Debug, Default)]
 pub(crate) struct StateGaps {
     values: Gaps,
@@ -70,10 +75,7 @@ fn remove(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fau
         tables.remove(&keys::value_expires(size.space, at, key));
     }
     let bytes = (key.len() + value.bytes.len()) as u64;
-    assert!(
-        size.keys > 0 && size.bytes >= bytes,
-        "a state sums its keys"
-    );
+    assert!(size.keys > 0 && size.bytes >= bytes, "sizes match the rows");
     size.keys -= 1;
     size.bytes -= bytes;
     Ok(())
@@ -120,18 +122,18 @@ pub(crate) fn earliest(
     limit: u32,
 ) -> Result<(Vec<Entry>, bool), Fault> {
     let max = limit.min(limit::PAGE_ITEMS_MAX) as usize;
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let (mut entries, mut bytes) = (Vec::new(), 0);
     for key in expiring(tables, gaps, space, at, max)? {
         if bytes >= LIST_BYTES_MAX {
-            return Ok((found, true));
+            return Ok((entries, true));
         }
         let row = tables.get(&keys::value(space, &key))?;
         let row = row.ok_or_else(|| damaged("a value that expires"))?;
         bytes += row.len();
-        found.push((key, decode(&row)?));
+        entries.push((key, decode(&row)?));
     }
-    let is_cut = found.len() == max;
-    Ok((found, is_cut))
+    let is_cut = entries.len() == max;
+    Ok((entries, is_cut))
 }
 
 /// Whether a key or prefix is short enough to be in a state. Plugins may look up text of any
@@ -150,32 +152,28 @@ pub(crate) fn find(
     tables: &dyn Tables,
     gaps: &StateGaps,
     space: u32,
-    wanted: &StateSelection,
+    selection: &StateSelection,
 ) -> Result<Vec<Entry>, Fault> {
-    match wanted {
+    match selection {
         StateSelection::Keys(names) => {
-            let mut found = Vec::new();
+            let mut entries = Vec::new();
             let names = names.iter().take(limit::STATE_GET_KEYS_MAX);
             for name in names.filter(|name| is_valid_length(name)) {
                 if let Some(row) = tables.get(&keys::value(space, name))? {
-                    found.push((name.clone(), decode(&row)?));
+                    entries.push((name.clone(), decode(&row)?));
                 }
             }
-            Ok(found)
+            Ok(entries)
         }
         StateSelection::Prefix { prefix, .. } if !is_valid_length(prefix) => Ok(Vec::new()),
         StateSelection::Prefix {
             prefix,
             after,
             limit,
-        } => list(
-            tables,
-            gaps,
-            space,
-            prefix,
-            after.as_deref().map(truncate),
-            *limit,
-        ),
+        } => {
+            let after = after.as_deref().map(truncate);
+            list(tables, gaps, space, prefix, after, *limit)
+        }
     }
 }
 
@@ -194,21 +192,21 @@ fn list(
     let mut from = after.map_or_else(|| keys::value(space, prefix), key_after);
     // UTF-8 never has this byte, so the range includes all keys with the prefix.
     let until = [&keys::value(space, prefix)[..], &[u8::MAX]].concat();
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let (mut entries, mut bytes) = (Vec::new(), 0);
     loop {
-        let step = STEP.min(max - found.len());
+        let step = SCAN_VALUES.min(max - entries.len());
         let rows = gaps.values.scan(tables, &from, &until, step)?;
         for (key, row) in &rows {
             let key = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;
             if bytes >= LIST_BYTES_MAX {
-                return Ok(found);
+                return Ok(entries);
             }
             bytes += row.len();
-            found.push((key.to_owned(), decode(row)?));
+            entries.push((key.to_owned(), decode(row)?));
         }
-        match found.last() {
-            Some((last, _)) if rows.len() == step && found.len() < max => from = key_after(last),
-            _ => return Ok(found),
+        match entries.last() {
+            Some((last, _)) if rows.len() == step && entries.len() < max => from = key_after(last),
+            _ => return Ok(entries),
         }
     }
 }
@@ -260,8 +258,8 @@ mod tests {
         "b".repeat(limit::STATE_KEY_BYTES_MAX)
     }
 
-    /// Looks up `wanted` in a state with the keys `a`, the longest one, and `c`.
-    fn found(wanted: &StateSelection) -> Vec<String> {
+    /// Looks up `selection` in a state with the keys `a`, the longest one, and `c`.
+    fn selected_keys(selection: &StateSelection) -> Vec<String> {
         let writes = ["a".to_owned(), longest(), "c".to_owned()].map(|key| {
             let value = Some(Value {
                 bytes: "1".into(),
@@ -272,12 +270,12 @@ mod tests {
         let (mut tables, mut size) = (MemoryTables::default(), Size::default());
         let mut gaps = StateGaps::default();
         write(&mut tables, &mut gaps, &mut size, &writes).expect("rows");
-        let entries = find(&tables, &gaps, size.space, wanted).expect("rows");
+        let entries = find(&tables, &gaps, size.space, selection).expect("rows");
         entries.into_iter().map(|(key, _)| key).collect()
     }
 
-    fn listed(prefix: &str, after: Option<String>) -> Vec<String> {
-        found(&StateSelection::Prefix {
+    fn listed_keys(prefix: &str, after: Option<String>) -> Vec<String> {
+        selected_keys(&StateSelection::Prefix {
             prefix: prefix.to_owned(),
             after,
             limit: 10,
@@ -287,20 +285,20 @@ mod tests {
     #[test]
     fn a_key_that_is_too_long_has_no_value() {
         let keys = vec!["b".repeat(KEY_BYTES_MAX), longest()];
-        assert_eq!(found(&StateSelection::Keys(keys)), [longest()]);
+        assert_eq!(selected_keys(&StateSelection::Keys(keys)), [longest()]);
     }
 
     #[test]
     fn no_key_begins_with_a_prefix_that_is_too_long() {
-        assert_eq!(listed(&"b".repeat(KEY_BYTES_MAX), None), [""; 0]);
-        assert_eq!(listed(&longest(), None), [longest()]);
+        assert_eq!(listed_keys(&"b".repeat(KEY_BYTES_MAX), None), [""; 0]);
+        assert_eq!(listed_keys(&longest(), None), [longest()]);
     }
 
     #[test]
     fn a_list_can_start_after_a_text_of_any_length() {
-        assert_eq!(listed("", Some("b".repeat(KEY_BYTES_MAX))), ["c"]);
+        assert_eq!(listed_keys("", Some("b".repeat(KEY_BYTES_MAX))), ["c"]);
         // The limit of keys falls into the middle of a character.
         let after = format!("a{}", "ä".repeat(KEY_BYTES_MAX));
-        assert_eq!(listed("", Some(after)), [longest(), "c".to_owned()]);
+        assert_eq!(listed_keys("", Some(after)), [longest(), "c".to_owned()]);
     }
 }

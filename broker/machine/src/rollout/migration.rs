@@ -1,12 +1,13 @@
 //! Migrates a plugin's state. The next plugin of a subscription builds its state from the current
-//! one, in a separate space. The log entry that activates the plugin swaps the two states.
+//! one, under separate keys. The log entry that activates the plugin swaps the two states.
 
 use millrace_model::log::command::Migrate;
 use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::state::Migration;
-use millrace_model::{Fault, Outcome, Refusal, Revision, SubscriptionId, Tables, Timestamp};
+use millrace_model::{Fault, Outcome, Refusal, Revision, SubscriptionId, Tables};
 
 use crate::Machine;
+use crate::plugin_state::values::EXPIRE_NOTHING;
 
 impl Machine<dyn Tables> {
     /// Starts a migration. The current state is read-only until it ends.
@@ -18,12 +19,12 @@ impl Machine<dyn Tables> {
         let Some(mut cursor) = self.cursors.get(id).cloned() else {
             return Ok(());
         };
-        let next = EventsWanted::From(cursor.next);
-        let next = self.topics.page(&self.tables, cursor.topic, next, 1)?;
-        let next = next.events.first();
+        let from_next = EventsWanted::From(cursor.next);
+        let page = self.topics.page(&self.tables, cursor.topic, from_next, 1)?;
+        let next_event = page.events.first();
         cursor.migration = Some(Migration {
             revision,
-            at: next.map_or(self.state.at, |event| event.accepted_at),
+            at: next_event.map_or(self.state.at, |event| event.accepted_at),
             ..Migration::default()
         });
         self.set_cursor(id, cursor)
@@ -32,18 +33,19 @@ impl Machine<dyn Tables> {
     /// Stores the next plugin's output for a range of keys.
     pub(crate) fn migrate(&mut self, migrate: &Migrate) -> Result<Outcome, Fault> {
         let id = migrate.subscription;
-        let cursor = self.cursors.get(id).filter(|it| it.step == migrate.step);
-        let mut cursor = cursor.cloned().unwrap_or_default();
-        let Some(mut migration) = cursor.migration.take().filter(|it| !it.is_done) else {
-            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+        let stale = Outcome::Refused(Refusal::StalePlan(self.state.revision));
+        let mut cursor = match self.cursors.get(id) {
+            Some(cursor) if cursor.step == migrate.step => cursor.clone(),
+            _ => return Ok(stale),
         };
-        self.write_state(&mut migration.size, &migrate.writes, Timestamp(0))?;
+        let Some(migration) = cursor.migration.as_mut().filter(|it| !it.is_done) else {
+            return Ok(stale);
+        };
+        self.write_state(&mut migration.size, &migrate.writes, EXPIRE_NOTHING)?;
         migration.upto.clone_from(&migrate.upto);
         migration.is_done = migrate.upto.is_none();
-        cursor.migration = Some(migration);
         self.set_cursor(id, cursor)?;
-        let cursor = self.cursors.get(id).expect("the cursor was stored");
-        Ok(Outcome::Cursor(cursor.clone()))
+        Ok(self.cursor_outcome(id))
     }
 
     /// Ends a migration. If the next plugin takes over and the migration is done, the new state
@@ -59,11 +61,11 @@ impl Machine<dyn Tables> {
         let Some(migration) = cursor.migration.take() else {
             return Ok(());
         };
-        let mut dropped = migration.size;
+        let mut unused_state = migration.size;
         if takes_over && migration.is_done {
-            std::mem::swap(&mut dropped, &mut cursor.state);
+            std::mem::swap(&mut unused_state, &mut cursor.state);
         }
-        self.drop_space(dropped);
+        self.drop_space(unused_state);
         self.set_cursor(id, cursor)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Each step names the position that it was planned for, and is refused at any other.
 //!
-//! Uses `messaging`.
+//! Uses `jobs` and the folders below it.
 
 mod migration;
 pub(crate) mod redo;

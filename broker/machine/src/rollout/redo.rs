@@ -1,4 +1,8 @@
 //! Redos, which correct the deliveries that a subscription made for past events, in steps.
+//!
+//! An event's *delivery record* lists the messages that it was delivered as. A recorded message is
+//! *wrong* if the new plan lacks it, and is *retracted* (deleted) if it still waits in its queue.
+//! The service retracts messages in other groups, after which the redo *revisits* the event.
 
 mod correction;
 pub(crate) mod record;
@@ -15,8 +19,10 @@ use millrace_model::{
 };
 
 use crate::Machine;
+use crate::jobs::cursor::to_obstacle;
 use crate::messaging::payloads::take_payloads;
 use crate::messaging::plan::{Plan, SplitPlan};
+use crate::queue::Entry;
 use crate::storage::keys;
 use correction::{Correction, MessageState};
 use record::LastRedo;
@@ -37,7 +43,7 @@ enum Comparison<'r> {
     /// The plugin fails on the event.
     Fails(&'r Park),
     /// The event's deliveries are not fully known.
-    PassedOver,
+    Unknown,
     Wrong(Box<Correction<'r>>),
     /// A wrong message was already consumed, and the redo skips such events.
     Consumed(Box<Correction<'r>>),
@@ -54,7 +60,7 @@ impl Comparison<'_> {
                 detail: park.detail.clone(),
                 plugin: park.plugin.clone(),
             }),
-            Self::PassedOver => counts.passed_over += 1,
+            Self::Unknown => counts.passed_over += 1,
             Self::Consumed(correction) => correction.count_skipped(counts),
             Self::Right | Self::Wrong(_) | Self::Blocked(_) => {}
         }
@@ -70,12 +76,12 @@ impl Machine<dyn Tables> {
             let refusal = Refusal::SubscriptionNotFound(id.to_string());
             return Ok(Outcome::Refused(refusal));
         }
-        let last = self.redos.get(id).and_then(|last| last.0.as_ref());
-        if let Some(running) = last.filter(|last| last.is_running()) {
+        let previous = self.redos.get(id).and_then(|last| last.0.as_ref());
+        if let Some(running) = previous.filter(|task| task.is_running()) {
             return Ok(Outcome::Refused(Refusal::RedoRunning(running.id)));
         }
         let task = RedoTask {
-            id: last.map_or(1, |last| last.id + 1),
+            id: previous.map_or(1, |task| task.id + 1),
             topic: start.topic,
             pipeline: start.pipeline,
             mode: start.mode,
@@ -115,17 +121,11 @@ impl Machine<dyn Tables> {
         &self,
         subscription: Option<SubscriptionId>,
     ) -> Vec<(SubscriptionId, RedoTask)> {
-        let all = self
-            .redos
-            .iter()
-            .filter(|(id, _)| self.topic_moves.phase_of(*id).is_none());
-        let tasks = all.filter_map(|(id, last)| match subscription {
-            Some(wanted) => last
-                .0
-                .clone()
-                .filter(|_| wanted == id)
-                .map(|task| (id, task)),
-            None => last.running().map(|task| (id, task.clone())),
+        let tasks = self.redos.iter().filter_map(|(id, last)| {
+            let task = last.0.as_ref()?;
+            let is_selected = subscription.map_or(task.is_running(), |selected| selected == id);
+            let is_moving = self.topic_moves.phase_of(id).is_some();
+            (is_selected && !is_moving).then(|| (id, task.clone()))
         });
         tasks.collect()
     }
@@ -140,23 +140,24 @@ impl Machine<dyn Tables> {
     /// another position is refused, so nothing happens twice after a change of leader.
     pub(crate) fn redo(&mut self, redo: &Redo, payloads: &[PayloadRef]) -> Result<Outcome, Fault> {
         let deliveries = redo.events.iter().flat_map(|event| &event.deliveries);
-        let stale = self.refusal_if_stale(redo.since..=redo.revision, deliveries, &redo.elsewhere);
-        let running = self
-            .redos
-            .get(redo.subscription)
-            .and_then(LastRedo::running);
-        let task = running.filter(|task| (task.id, task.next) == (redo.id, redo.next));
-        let Some(mut task) = task.filter(|_| stale.is_none()).cloned() else {
-            return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
+        let revisions = redo.since..=redo.revision;
+        if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &redo.elsewhere) {
+            return Ok(Outcome::Refused(refusal));
+        }
+        let last = self.redos.get(redo.subscription);
+        let mut task = match last.and_then(LastRedo::running) {
+            Some(task) if task.id == redo.id && task.next == redo.next => task.clone(),
+            _ => return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision))),
         };
         self.topics.write_pending(&mut self.tables);
-        let first = self.topics.first(task.topic);
-        let before = (task.next, task.found.clone());
+        let first_retained = self.topics.first(task.topic);
+        let counts_before = task.found.clone();
         task.next = redo.upto.clamp(redo.next - 1, task.to) + 1;
-        task.found.gone += first.min(task.next).saturating_sub(redo.next);
+        // Count the events of this step that retention has dropped.
+        task.found.gone += first_retained.min(task.next).saturating_sub(redo.next);
         task.obstacle.clone_from(&redo.obstacle);
-        for (queue, correction) in &redo.away {
-            task.found.add(*queue, correction);
+        for (queue, remote_counts) in &redo.away {
+            task.found.add(*queue, remote_counts);
         }
         let (mut rest, mut decided, mut revisit_from) = (payloads, Vec::new(), None);
         for event in &redo.events {
@@ -165,20 +166,17 @@ impl Machine<dyn Tables> {
                 continue;
             }
             match self.redo_event(redo, event, own_payloads, &mut task, revisit_from.is_some())? {
-                Ok(EventOutcome {
-                    decisions,
-                    needs_revisit,
-                }) => {
-                    decided.extend(decisions.map(|it| (event.sequence, it)));
-                    revisit_from = revisit_from.or(needs_revisit.then_some(event.sequence));
+                Ok(outcome) => {
+                    if let Some(decisions) = outcome.decisions {
+                        decided.push((event.sequence, decisions));
+                    }
+                    if outcome.needs_revisit {
+                        revisit_from.get_or_insert(event.sequence);
+                    }
                 }
                 Err(refusal) if revisit_from.is_none() => {
                     revisit_from = Some(event.sequence);
-                    task.obstacle = Some(Obstacle {
-                        code: refusal.code().to_owned(),
-                        detail: refusal.to_string(),
-                        plugin: None,
-                    });
+                    task.obstacle = Some(to_obstacle(&refusal));
                 }
                 Err(_) => {}
             }
@@ -186,7 +184,8 @@ impl Machine<dyn Tables> {
         task.next = revisit_from.unwrap_or(task.next);
         if task.mode.is_dry() && revisit_from.is_some() {
             // A dry run repeats the whole step, so its counts must not be added twice.
-            (task.next, task.found) = before;
+            task.next = redo.next;
+            task.found = counts_before;
         }
         self.topics
             .add_decisions(&mut self.tables, task.topic, self.state.at, decided)?;
@@ -225,33 +224,27 @@ impl Machine<dyn Tables> {
             if !needs_revisit {
                 correction.count(&mut task.found);
             }
-            let decisions = None;
             return Ok(Ok(EventOutcome {
-                decisions,
+                decisions: None,
                 needs_revisit,
             }));
         }
-        let additional = correction.needing_capacity();
+        let added_deliveries = correction.needing_capacity();
         let payloads = [&[correction.payload], own_payloads].concat();
-        let split = SplitPlan::new(
-            plan_of(redo, &additional),
-            self.repair_intake(&payloads),
-            None,
-            None,
-        );
+        let intake = self.repair_intake(&payloads);
+        let split = SplitPlan::new(plan_of(redo, &added_deliveries), intake, None, None);
         if let Err(refusal) = self.fits(&split) {
             return Ok(Err(refusal));
         }
         correction.count(&mut task.found);
         self.retract(&correction)?;
-        let sent = self.send_missing(&correction, &payloads)?;
-        let plugin = task.pipeline.to_string();
-        let digest = redo
-            .details
-            .as_ref()
-            .and_then(|it| it.config_digest.as_ref());
-        let plugin = digest.map_or_else(|| plugin.clone(), |digest| format!("{plugin}#{digest}"));
-        let decisions = Some(correction.decisions(plugin, &sent));
+        let sent_record = self.send_missing(&correction, &payloads)?;
+        let details = redo.details.as_ref();
+        let redone_by = match details.and_then(|it| it.config_digest.as_ref()) {
+            Some(digest) => format!("{}#{digest}", task.pipeline),
+            None => task.pipeline.to_string(),
+        };
+        let decisions = Some(correction.decisions(redone_by, &sent_record));
         Ok(Ok(EventOutcome {
             decisions,
             needs_revisit,
@@ -266,41 +259,41 @@ impl Machine<dyn Tables> {
         task: &RedoTask,
     ) -> Result<Comparison<'r>, Fault> {
         let mut parks = event.parked.iter();
-        let failed = parks.find(|park| park.subscription == redo.subscription);
-        if let Some(park) = failed {
+        if let Some(park) = parks.find(|park| park.subscription == redo.subscription) {
             return Ok(Comparison::Fails(park));
         }
-        let wanted = MadeWanted {
+        let selection = MadeWanted {
             topic: task.topic,
             subscription: redo.subscription,
             from: event.sequence,
             limit: 1,
         };
-        let retained = self.topics.made(&self.tables, &wanted)?.events.pop();
-        let retained = retained.filter(|(retained, _)| retained.sequence == event.sequence);
-        let Some(((retained, made), now)) = retained.zip(event.decisions.first()) else {
+        let recorded = self.topics.made(&self.tables, &selection)?.events.pop();
+        let recorded = recorded.filter(|(retained, _)| retained.sequence == event.sequence);
+        let (Some((retained, outputs)), Some(decision)) = (recorded, event.decisions.first())
+        else {
             return Ok(Comparison::Right);
         };
         let is_too_many = event.deliveries.len() > limit::DECISIONS_KEPT_MAX;
-        if !made.is_complete() || !now.topics.is_empty() || is_too_many {
-            return Ok(Comparison::PassedOver);
+        if !outputs.is_complete() || !decision.topics.is_empty() || is_too_many {
+            return Ok(Comparison::Unknown);
         }
-        let (record, wanted) = (made.messages(), now.planned(&event.deliveries));
-        let difference = Difference::between(&record, &wanted);
-        let wrong = difference.wrong.iter().map(|at| &record[*at]);
-        let states =
-            match self.message_states(wrong, located(redo, event.sequence), task.mode.is_dry())? {
-                Ok(states) => states,
-                Err(refusal) => return Ok(Comparison::Blocked(refusal)),
-            };
+        let (record, planned) = (outputs.messages(), decision.planned(&event.deliveries));
+        let difference = Difference::between(&record, &planned);
+        let wrong_messages = difference.wrong.iter().map(|index| &record[*index]);
+        let locations = locations_of(redo, event.sequence);
+        let states = match self.message_states(wrong_messages, locations, task.mode.is_dry())? {
+            Ok(states) => states,
+            Err(refusal) => return Ok(Comparison::Blocked(refusal)),
+        };
         let correction = Correction {
             redo,
             event,
             payload: retained.payload,
-            parked: self.parked_slot(redo.subscription, made.parked)?,
-            made,
+            parked: self.parked_slot(redo.subscription, outputs.parked)?,
+            outputs,
             record,
-            wanted,
+            planned,
             difference,
             states,
             keeps_record: self.format.has(Feature::DeliveryRecord),
@@ -315,7 +308,7 @@ impl Machine<dyn Tables> {
         })
     }
 
-    /// Returns the event's slot in the subscription's parked list, if it is still there.
+    /// Returns the sequence and payload of the event in the parked list, if it is still there.
     fn parked_slot(
         &self,
         subscription: SubscriptionId,
@@ -324,15 +317,15 @@ impl Machine<dyn Tables> {
         let Some(sequence) = sequence else {
             return Ok(None);
         };
-        let parked = self.parked.event(&self.tables, subscription, sequence)?;
+        let parked = self.parked_event(subscription, sequence)?;
         Ok(parked.map(|parked| (sequence, parked.payload)))
     }
 
-    /// Finds the state of each wrong message of an event. Refuses while a queue is incoming.
+    /// Finds the state of each wrong message of an event. Refuses while a queue is moving here.
     fn message_states<'m>(
         &self,
         wrong: impl Iterator<Item = &'m Message>,
-        mut located: Vec<Located>,
+        mut locations: Vec<Located>,
         is_dry: bool,
     ) -> Result<Result<Vec<MessageState>, Refusal>, Fault> {
         let mut states = Vec::new();
@@ -341,8 +334,8 @@ impl Machine<dyn Tables> {
                 Ok(MessageState::Remote)
             } else if self.format.has(Feature::DeliveryRecord) {
                 let recorded = (message.queue, message.sequence, message.form);
-                let at = located.iter().position(|it| it.recorded == recorded);
-                self.located_state(message, at.map(|at| located.remove(at)))?
+                let index = locations.iter().position(|it| it.recorded == recorded);
+                self.located_state(message, index.map(|index| locations.remove(index)))?
             } else {
                 self.state_at(message.queue, message.sequence)?
             };
@@ -378,18 +371,16 @@ impl Machine<dyn Tables> {
         self.state_at(queue, sequence)
     }
 
+    /// Finds the state of an entry. A record has sequence 0 for a delivery to another group.
     fn state_at(&self, id: QueueId, sequence: u64) -> Result<Result<MessageState, Refusal>, Fault> {
         let has_moved = || self.moves.forward_to(id).is_some() || self.moves.is_elsewhere(id);
+        let state_of = |entry: Option<Entry>| match entry {
+            None => MessageState::Gone,
+            Some(entry) if entry.lease.is_some() => MessageState::Leased,
+            Some(_) => MessageState::Waiting(id, sequence),
+        };
         Ok(match self.queues.get(id) {
-            Some(queue) if sequence > 0 => {
-                queue
-                    .find(&self.tables, sequence)?
-                    .map(|entry| match entry {
-                        None => MessageState::Gone,
-                        Some(entry) if entry.lease.is_some() => MessageState::Leased,
-                        Some(_) => MessageState::Waiting(id, sequence),
-                    })
-            }
+            Some(queue) if sequence > 0 => queue.find(&self.tables, sequence)?.map(state_of),
             // The queue was deleted, since a queue that has moved leaves a record.
             None if sequence > 0 && !has_moved() => Ok(MessageState::Gone),
             _ => Ok(MessageState::Remote),
@@ -400,8 +391,8 @@ impl Machine<dyn Tables> {
     fn retract(&mut self, correction: &Correction<'_>) -> Result<(), Fault> {
         for (id, sequence) in correction.waiting() {
             let queue = self.queues.touch(id).expect("the queue is local");
-            let taken = queue.cancel(&mut self.tables, sequence, false)?;
-            assert_eq!(taken, Ok(true), "entry {sequence} of queue {id} waits");
+            let result = queue.cancel(&mut self.tables, sequence, false)?;
+            assert_eq!(result, Ok(true), "entry {sequence} of queue {id} waits");
         }
         if let Some((sequence, payload)) = correction.parked {
             let list = correction.redo.subscription;
@@ -420,8 +411,8 @@ impl Machine<dyn Tables> {
         let (redo, missing) = (correction.redo, correction.missing());
         let plan = plan_of(redo, &missing);
         let split = SplitPlan::new(plan, self.repair_intake(payloads), None, None);
-        let placed = self.retain_and_execute(plan, &split, payloads)?;
-        Ok(placed.into_decisions(&correction.event.decisions, plan, self.state.revision))
+        let sequences = self.retain_and_execute(plan, &split, payloads)?;
+        Ok(sequences.into_decisions(&correction.event.decisions, plan, self.state.revision))
     }
 }
 
@@ -435,8 +426,12 @@ fn plan_of<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
 }
 
 /// Returns where the service found the wrong messages of an event.
-fn located(redo: &Redo, event: u64) -> Vec<Located> {
-    let all = redo.details.as_ref().map_or(&[][..], |it| &it.located);
-    let own = all[all.partition_point(|it| it.event < event)..].iter();
-    own.take_while(|it| it.event == event).copied().collect()
+fn locations_of(redo: &Redo, event: u64) -> Vec<Located> {
+    let locations = redo.details.as_ref().map_or(&[][..], |it| &it.located);
+    let start = locations.partition_point(|it| it.event < event);
+    let from_event = locations[start..].iter();
+    from_event
+        .take_while(|it| it.event == event)
+        .copied()
+        .collect()
 }

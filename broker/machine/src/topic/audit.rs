@@ -22,23 +22,23 @@ impl Topics {
         }
         let bytes = self.topics.iter().map(|(_, topic)| topic.bytes);
         if bytes.sum::<u64>() != self.bytes {
-            violations.push(format!("topics do not keep {} bytes", self.bytes));
+            violations.push(format!("the topics' sizes do not sum to {}", self.bytes));
         }
         for (id, topic) in self.topics.iter() {
-            let found = topic.violation_of_rows(tables, id)?;
-            violations.extend(found.map(|found| format!("topic {id}: {found}")));
+            if let Some(violation) = topic.violation_of_rows(tables, id)? {
+                violations.push(format!("topic {id}: {violation}"));
+            }
         }
         Ok(())
     }
 
-    /// Returns the first event that each subscription pins.
+    /// Returns the first event that each subscription pins, that is, keeps from expiring.
     pub(crate) fn pins(&self) -> BTreeMap<(TopicId, SubscriptionId), u64> {
-        let topics = self.pinned.iter();
-        let all = topics.flat_map(|(topic, all)| {
-            let all = all.iter();
-            all.map(|(id, first)| ((*topic, *id), *first))
-        });
-        all.collect()
+        let pins = self
+            .pinned
+            .iter()
+            .flat_map(|(topic, pins)| pins.iter().map(|(id, first)| ((*topic, *id), *first)));
+        pins.collect()
     }
 
     pub(crate) fn retains(&self, id: TopicId, sequence: u64) -> bool {
@@ -54,28 +54,28 @@ impl Topic {
         tables: &dyn Tables,
         id: TopicId,
     ) -> Result<Option<&'static str>, Fault> {
-        let (mut next, mut bytes, mut at) = (self.first, 0, self.oldest);
-        let mut found = None;
+        let (mut next, mut bytes, mut previous_at) = (self.first, 0, self.oldest);
+        let mut violation = None;
         let (from, until) = (keys::retained(id, self.first), keys::retained(id, u64::MAX));
         each_row(tables, &from, &until, |key, value| {
             let row = EventRow::decode(value)?;
             let last = keys::sequence(key).ok_or_else(|| damaged("events of a topic"))?;
             if next + row.len() != last + 1 {
-                found = Some("its rows have a gap");
+                violation = Some("its rows have a gap");
             }
-            if row.at < at {
-                found = Some("a row is older than the one before it");
+            if row.at < previous_at {
+                violation = Some("a row is older than the one before it");
             }
-            found = found.or(row.violation());
-            (next, bytes, at) = (last + 1, bytes + row.bytes(), row.at);
+            violation = violation.or(row.violation());
+            (next, bytes, previous_at) = (last + 1, bytes + row.bytes(), row.at);
             Ok(())
         })?;
         if next != self.last + 1 {
-            found = Some("its rows end too early or too late");
+            violation = Some("its rows end too early or too late");
         }
         if bytes != self.bytes {
-            found = Some("its rows have other sizes than it sums");
+            violation = Some("its size is not the sum of its rows' sizes");
         }
-        Ok(found)
+        Ok(violation)
     }
 }

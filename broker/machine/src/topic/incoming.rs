@@ -1,5 +1,5 @@
-//! The retained events of a topic that moves here. They arrive newest first, so the topic never
-//! has a gap, and retention works throughout.
+//! Stores the retained events of a topic that is moving to this group. They arrive newest first, so
+//! the topic never has a gap, and retention keeps working during the move.
 
 use millrace_model::base::row;
 use millrace_model::{Fault, PayloadRef, Tables, Timestamp, TopicId};
@@ -9,10 +9,13 @@ use crate::storage::keys;
 use crate::storage::records::Record;
 
 impl Topics {
-    /// Creates an empty topic that continues the sequences of `value`, the topic's row in the
-    /// source.
-    pub(crate) fn continue_topic(&mut self, id: TopicId, value: &[u8]) -> Result<(), Fault> {
-        let topic: Topic = row::decode(Topic::NAME, value)?;
+    /// Creates an empty topic that continues the sequences of the topic in the source group.
+    pub(crate) fn continue_topic(
+        &mut self,
+        id: TopicId,
+        encoded_topic: &[u8],
+    ) -> Result<(), Fault> {
+        let topic: Topic = row::decode(Topic::NAME, encoded_topic)?;
         *self.topics.touch(id) = Topic {
             first: topic.last + 1,
             bytes: 0,
@@ -21,7 +24,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Adds the row that ends with the event `last`. Returns `false` if retention has passed it.
+    /// Adds a row before the first retained event. `last` is the sequence of the row's last event.
+    /// Returns `false` if the topic needs no older events.
     pub(crate) fn prepend(
         &mut self,
         tables: &mut dyn Tables,
@@ -29,14 +33,18 @@ impl Topics {
         last: u64,
         mut row: EventRow,
         payloads: &[PayloadRef],
-        latest: Timestamp,
+        move_began_at: Timestamp,
     ) -> bool {
         let topic = self.topics.touch(id);
-        if topic.first != last + 1 || topic.retention.bytes == 0 {
+        // A gap means that retention has already dropped events that are newer than this row.
+        let leaves_gap = topic.first != last + 1;
+        let is_retention_off = topic.retention.bytes == 0;
+        if leaves_gap || is_retention_off {
             return false;
         }
         row.relocate(payloads);
-        row.at = row.at.min(latest);
+        // The source's clock may be ahead, and no row may be newer than the events published here.
+        row.at = row.at.min(move_began_at);
         tables.insert(&keys::retained(id, last), row.encode());
         payloads.iter().for_each(|it| tables.retain(*it, 1));
         topic.first -= row.len();

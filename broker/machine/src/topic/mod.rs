@@ -4,6 +4,9 @@
 //! events from one log entry, and its key has the sequence of the last of them. So an event is in
 //! the first row at or after its own sequence.
 //!
+//! A subscription's cursor *pins* the events that it has yet to process, which extends their
+//! retention. A topic is *due* when a tick must drop some of its events.
+//!
 //! [`Topic`] and [`Topics`] list the invariants. Uses only `storage`.
 
 mod audit;
@@ -68,7 +71,7 @@ impl Record for Topic {
 
     fn violation(&self) -> Option<&'static str> {
         if self.first == 0 || self.first > self.last + 1 {
-            return Some("its cursors crossed");
+            return Some("its first sequence is out of range");
         }
         (self.is_empty() && self.bytes > 0).then_some("it keeps no events and has bytes")
     }
@@ -87,10 +90,10 @@ impl Topic {
     /// Returns the effective retention, which doubles while the first event is pinned.
     fn effective_retention(&self, pinned: Option<u64>) -> Retention {
         let Retention { ms, bytes } = self.retention;
-        let times = if self.is_pinned(pinned) { 2 } else { 1 };
+        let factor = if self.is_pinned(pinned) { 2 } else { 1 };
         Retention {
-            ms: ms.map(|ms| ms.saturating_mul(times)),
-            bytes: bytes.saturating_mul(times),
+            ms: ms.map(|ms| ms.saturating_mul(factor)),
+            bytes: bytes.saturating_mul(factor),
         }
     }
 
@@ -127,11 +130,17 @@ pub(crate) struct Topics {
     /// For each topic, the first event that each cursor still needs. Derived from the cursors.
     pinned: BTreeMap<TopicId, BTreeMap<SubscriptionId, u64>>,
     due: BTreeSet<(Timestamp, TopicId)>,
-    /// The due time and size with which each topic is counted in `due` and `bytes`.
-    listed: BTreeMap<TopicId, (Option<Timestamp>, u64)>,
+    /// The values with which each topic is counted in `due` and `bytes`.
+    indexed: BTreeMap<TopicId, IndexEntry>,
     bytes: u64,
     /// Topics that this batch has changed or removed.
     changed: Vec<TopicId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct IndexEntry {
+    due: Option<Timestamp>,
+    bytes: u64,
 }
 
 impl Topics {
@@ -140,7 +149,7 @@ impl Topics {
             topics: Records::open(tables)?,
             ..Self::default()
         };
-        let ids: Vec<_> = topics.topics.iter().map(|(id, _)| id).collect();
+        let ids: Vec<_> = topics.ids().collect();
         ids.into_iter().for_each(|id| topics.update_indexes(id));
         for (subscription, cursor) in cursors.iter() {
             topics.pin(cursor.topic, subscription, Some(cursor.needs));
@@ -170,8 +179,8 @@ impl Topics {
     pub(crate) fn overtaken_cursors(&self, id: TopicId) -> Vec<SubscriptionId> {
         let first = self.first(id);
         let pinned = self.pinned.get(&id).into_iter().flatten();
-        let late = pinned.filter(|(_, needs)| **needs < first);
-        late.map(|(subscription, _)| *subscription).collect()
+        let overtaken = pinned.filter(|(_, needs)| **needs < first);
+        overtaken.map(|(subscription, _)| *subscription).collect()
     }
 
     /// Returns the sequence of the first retained event, or of the next event if there is none.
@@ -252,19 +261,20 @@ impl Topics {
         mut decided: Vec<(u64, Decisions)>,
     ) -> Result<(), Fault> {
         self.write_pending(tables);
-        let all = decided.iter_mut();
-        all.for_each(|(_, decisions)| decisions.note_time(at));
+        for (_, decisions) in &mut decided {
+            decisions.note_time(at);
+        }
         let mut decided = decided.into_iter().peekable();
         while let Some((sequence, decisions)) = decided.next() {
             let Some(NumberedRow { first, mut row }) = self.read_row(tables, id, sequence)? else {
                 continue;
             };
             let last = first + row.len() - 1;
-            let mut own = vec![(position(first, sequence), decisions)];
+            let mut row_decisions = vec![(position(first, sequence), decisions)];
             while let Some((sequence, decisions)) = decided.next_if(|(next, _)| *next <= last) {
-                own.push((position(first, sequence), decisions));
+                row_decisions.push((position(first, sequence), decisions));
             }
-            row.add_decisions(own);
+            row.add_decisions(row_decisions);
             tables.put(&keys::retained(id, last), row.encode());
         }
         Ok(())
@@ -289,9 +299,9 @@ impl Topics {
         if retention.bytes > 0 {
             return 0..0;
         }
-        let dead = topic.first..topic.last + 1;
-        (topic.first, topic.bytes) = (dead.end, 0);
-        dead
+        let sequences = topic.first..topic.last + 1;
+        (topic.first, topic.bytes) = (sequences.end, 0);
+        sequences
     }
 
     /// Removes a topic, and returns the sequences to sweep.
@@ -313,11 +323,8 @@ impl Topics {
         let touched: Vec<_> = self.topics.touched().collect();
         for id in touched {
             let pinned = self.pinned(id);
-            if self
-                .topics
-                .get(id)
-                .is_some_and(|it| it.is_over_limit(pinned))
-            {
+            let topic = self.topics.get(id);
+            if topic.is_some_and(|it| it.is_over_limit(pinned)) {
                 self.expire(tables, at, id, limit::TICK_WORK_MAX)?;
             }
             self.update_indexes(id);
@@ -341,19 +348,24 @@ impl Topics {
     fn update_indexes(&mut self, id: TopicId) {
         let pinned = self.pinned(id);
         let topic = self.topics.get(id);
-        let now = topic.map(|topic| (topic.due(pinned), topic.bytes));
-        let before = match now {
-            Some(now) => self.listed.insert(id, now),
-            None => self.listed.remove(&id),
+        let new_entry = topic.map(|topic| IndexEntry {
+            due: topic.due(pinned),
+            bytes: topic.bytes,
+        });
+        let old_entry = match new_entry {
+            Some(entry) => self.indexed.insert(id, entry),
+            None => self.indexed.remove(&id),
         };
-        if before == now {
+        if old_entry == new_entry {
             return;
         }
-        if let Some((due, bytes)) = before {
-            due.map(|due| self.due.remove(&(due, id)));
+        if let Some(IndexEntry { due, bytes }) = old_entry {
+            if let Some(due) = due {
+                self.due.remove(&(due, id));
+            }
             self.bytes -= bytes;
         }
-        if let Some((due, bytes)) = now {
+        if let Some(IndexEntry { due, bytes }) = new_entry {
             self.due.extend(due.map(|due| (due, id)));
             self.bytes += bytes;
         }

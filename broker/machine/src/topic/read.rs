@@ -1,7 +1,7 @@
 //! Reads and searches the retained events of a topic.
 
 use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
-use millrace_model::{Decisions, Fault, Revision, Tables, Timestamp, TopicId, limit};
+use millrace_model::{Decisions, Fault, Tables, TopicId, limit};
 
 use super::row::{EVENTS_MAX, EventRow};
 use super::{Topic, Topics};
@@ -33,18 +33,20 @@ impl Topics {
         &self,
         tables: &dyn Tables,
         id: TopicId,
-        wanted: EventsWanted,
+        selection: EventsWanted,
         limit: usize,
     ) -> Result<KeptEvents, Fault> {
         let topic = self.topics.get(id).cloned().unwrap_or_default();
-        let EventPage { events, next } = match wanted {
+        let EventPage { events, next } = match selection {
             EventsWanted::From(sequence) => topic.events_from(tables, id, sequence, limit)?,
             EventsWanted::Since(at) => {
-                let first = topic.first_since(tables, id, at)?;
+                // All events of a row have the same time.
+                let count_older = |row: &EventRow| if row.at < at { row.len() } else { 0 };
+                let first = topic.partition_point(tables, id, count_older)?;
                 topic.events_from(tables, id, first, limit)?
             }
             EventsWanted::Following(revision) => {
-                let first = topic.first_following(tables, id, revision)?;
+                let first = topic.partition_point(tables, id, |row| row.count_before(revision))?;
                 topic.events_from(tables, id, first, limit)?
             }
             EventsWanted::WithId { id_crc, before } => {
@@ -66,8 +68,8 @@ impl Topics {
         id: TopicId,
         sequence: u64,
     ) -> Result<Option<Vec<Decisions>>, Fault> {
-        let found = self.read_row(tables, id, sequence)?;
-        Ok(found.map(|NumberedRow { first, row }| row.decisions(position(first, sequence))))
+        let numbered = self.read_row(tables, id, sequence)?;
+        Ok(numbered.map(|NumberedRow { first, row }| row.decisions(position(first, sequence))))
     }
 
     /// Returns a subscription's recorded outputs for a range of events, omitting those that it did
@@ -75,20 +77,24 @@ impl Topics {
     pub(crate) fn made(
         &self,
         tables: &dyn Tables,
-        wanted: &MadeWanted,
+        selection: &MadeWanted,
     ) -> Result<MadeEvents, Fault> {
-        let topic = self.topics.get(wanted.topic).cloned().unwrap_or_default();
-        let max = wanted.limit.min(limit::PAGE_ITEMS_MAX);
-        let from = wanted.from.max(topic.first);
+        let topic = self
+            .topics
+            .get(selection.topic)
+            .cloned()
+            .unwrap_or_default();
+        let max = selection.limit.min(limit::PAGE_ITEMS_MAX);
+        let from = selection.from.max(topic.first);
         let next = from.saturating_add(max.into()).min(topic.last + 1);
         let mut events = Vec::new();
-        for numbered in topic.rows_from(tables, wanted.topic, from, max as usize)? {
-            let in_range =
-                events_of(&numbered).filter(|event| (from..next).contains(&event.sequence));
-            events.extend(in_range.filter_map(|event| {
+        for numbered in topic.rows_from(tables, selection.topic, from, max as usize)? {
+            for event in events_of(&numbered).filter(|it| (from..next).contains(&it.sequence)) {
                 let position = position(numbered.first, event.sequence);
-                Some((event, numbered.row.made_by(position, wanted.subscription)?))
-            }));
+                if let Some(outputs) = numbered.row.made_by(position, selection.subscription) {
+                    events.push((event, outputs));
+                }
+            }
         }
         let next = next.max(from);
         Ok(MadeEvents { events, next })
@@ -105,11 +111,10 @@ impl Topics {
         let Some(topic) = topic.filter(|it| (it.first..=it.last).contains(&sequence)) else {
             return Ok(None);
         };
-        let found = read_rows(tables, id, sequence, topic.last, 1)?
-            .into_iter()
-            .next();
-        let found = found.filter(|it| it.first <= sequence);
-        found.map(Some).ok_or_else(|| damaged("events of a topic"))
+        match read_rows(tables, id, sequence, topic.last, 1)?.pop() {
+            Some(numbered) if numbered.first <= sequence => Ok(Some(numbered)),
+            _ => Err(damaged("events of a topic")),
+        }
     }
 
     /// Returns the first sequence in the row of an event, or `sequence` if it is not retained.
@@ -119,8 +124,8 @@ impl Topics {
         id: TopicId,
         sequence: u64,
     ) -> Result<u64, Fault> {
-        let found = self.read_row(tables, id, sequence)?;
-        Ok(found.map_or(sequence, |it| it.first))
+        let numbered = self.read_row(tables, id, sequence)?;
+        Ok(numbered.map_or(sequence, |it| it.first))
     }
 }
 
@@ -138,8 +143,8 @@ impl Topic {
         limit: usize,
     ) -> Result<EventPage, Fault> {
         let from = from.max(self.first);
-        let found = self.rows_from(tables, id, from, limit)?;
-        let events = found.iter().flat_map(events_of);
+        let rows = self.rows_from(tables, id, from, limit)?;
+        let events = rows.iter().flat_map(events_of);
         let events = events.filter(|event| event.sequence >= from).take(limit);
         let events: Vec<_> = events.collect();
         let next = events.last().map_or(from, |event| event.sequence + 1);
@@ -159,54 +164,43 @@ impl Topic {
         limit: usize,
     ) -> Result<Vec<NumberedRow>, Fault> {
         let (mut next, end) = (from, from.saturating_add(limit as u64).min(self.last + 1));
-        let mut found = Vec::new();
+        let mut rows = Vec::new();
         while next < end {
-            let left = usize::try_from(end - next).unwrap_or(limit);
+            let missing_events = usize::try_from(end - next).unwrap_or(limit);
             // Start with the fewest rows that can hold the missing events. If rows turn out to be
             // small, double the total with each scan.
-            let row_count = left.div_ceil(EVENTS_MAX).max(found.len()).min(left);
-            let more = read_rows(tables, id, next, self.last, row_count)?;
-            let last = more.last().ok_or_else(|| damaged("events of a topic"))?;
+            let row_count = missing_events
+                .div_ceil(EVENTS_MAX)
+                .max(rows.len())
+                .min(missing_events);
+            let scanned_rows = read_rows(tables, id, next, self.last, row_count)?;
+            let last = scanned_rows
+                .last()
+                .ok_or_else(|| damaged("events of a topic"))?;
             next = last.first + last.row.len();
-            found.extend(more);
+            rows.extend(scanned_rows);
         }
-        Ok(found)
+        Ok(rows)
     }
 
-    /// Returns the first sequence accepted at or after `at`, or `last + 1`.
-    fn first_since(&self, tables: &dyn Tables, id: TopicId, at: Timestamp) -> Result<u64, Fault> {
-        let (mut from, mut until) = (self.first, self.last + 1);
-        while from < until {
-            let middle = from + (until - from) / 2;
-            let found = read_rows(tables, id, middle, self.last, 1)?;
-            let NumberedRow { first, row } =
-                found.first().ok_or_else(|| damaged("events of a topic"))?;
-            if row.at < at {
-                from = first + row.len();
-            } else {
-                until = *first;
-            }
-        }
-        Ok(from)
-    }
-
-    /// Returns the first sequence accepted at or after a catalog revision, or `last + 1`.
-    fn first_following(
+    /// Finds by binary search the first event that is not before some point, or `last + 1`.
+    /// `count_before` returns how many events of a row are before that point.
+    fn partition_point(
         &self,
         tables: &dyn Tables,
         id: TopicId,
-        revision: Revision,
+        count_before: impl Fn(&EventRow) -> u64,
     ) -> Result<u64, Fault> {
         let (mut from, mut until) = (self.first, self.last + 1);
         while from < until {
             let middle = from + (until - from) / 2;
-            let found = read_rows(tables, id, middle, self.last, 1)?;
+            let rows = read_rows(tables, id, middle, self.last, 1)?;
             let NumberedRow { first, row } =
-                found.first().ok_or_else(|| damaged("events of a topic"))?;
-            match row.count_before(revision) {
+                rows.first().ok_or_else(|| damaged("events of a topic"))?;
+            match count_before(row) {
                 0 => until = *first,
-                before if before == row.len() => from = first + before,
-                before => return Ok(first + before),
+                count if count == row.len() => from = first + count,
+                count => return Ok(first + count),
             }
         }
         Ok(from)
@@ -227,14 +221,14 @@ impl Topic {
             let from = end.saturating_sub(SEARCHED_STEP).max(self.first);
             // The row of the last event may extend beyond it.
             let last = self.last.min(end + EVENTS_MAX as u64);
-            let found = read_rows(tables, id, from, last, usize::MAX)?;
-            rows_read += found.len();
-            for numbered in found.iter().rev() {
-                let ids = numbered.row.id_crcs().rev();
-                let with_ids = events_of(numbered).rev().zip(ids);
+            let rows = read_rows(tables, id, from, last, usize::MAX)?;
+            rows_read += rows.len();
+            for numbered in rows.iter().rev() {
+                let crcs = numbered.row.id_crcs().rev();
+                let with_crcs = events_of(numbered).rev().zip(crcs);
                 let is_in_range = |event: &KeptEvent| (from..end).contains(&event.sequence);
-                let same = with_ids.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
-                events.extend(same.map(|(event, _)| event));
+                let matches = with_crcs.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
+                events.extend(matches.map(|(event, _)| event));
             }
             end = from;
             if events.len() >= limit {
@@ -284,8 +278,8 @@ fn events_of(
 mod tests {
     use std::cell::Cell;
 
-    use millrace_model::PayloadRef;
     use millrace_model::tables::Row;
+    use millrace_model::{PayloadRef, Timestamp};
 
     use super::*;
     use crate::MemoryTables;
@@ -304,10 +298,10 @@ mod tests {
         }
 
         fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Result<Vec<Row>, Fault> {
-            let found = self.tables.scan(from, until, limit)?;
+            let rows = self.tables.scan(from, until, limit)?;
             self.scans.update(|scans| scans + 1);
-            self.rows.update(|rows| rows + found.len());
-            Ok(found)
+            self.rows.update(|count| count + rows.len());
+            Ok(rows)
         }
 
         fn insert(&mut self, key: &[u8], value: Vec<u8>) {

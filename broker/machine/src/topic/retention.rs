@@ -1,5 +1,8 @@
 //! Drops retained events that are too old, exceed the size limit, or take disk space that queues
 //! need.
+//!
+//! `pinned` is the first event that a subscription's cursor still needs. *Work* and budgets are
+//! counted in the cost of dropping one queue entry.
 
 use std::cmp::Reverse;
 
@@ -22,7 +25,7 @@ const EVENTS_PER_WORK: usize = 8;
 pub(crate) const ROW_WORK_MAX: usize = 1 + EVENTS_MAX / EVENTS_PER_WORK;
 
 /// The rows per scan.
-const ROWS: usize = 64;
+const SCAN_ROWS: usize = 64;
 
 /// The longest time, in milliseconds, that expired events wait to be dropped together. A tick for
 /// each event would cost a log entry each.
@@ -35,12 +38,13 @@ impl Topic {
             return None;
         }
         if self.is_over_limit(pinned) {
+            // A time in the past makes the topic due at once.
             return Some(Timestamp(0));
         }
         let ms = self.effective_retention(pinned).ms?;
         let batch_delay_ms = (ms / SLACK_DIVISOR).clamp(1, BATCH_DELAY_MS_MAX);
-        let end = self.oldest.plus_ms(ms);
-        let due = end.0.checked_next_multiple_of(batch_delay_ms);
+        let expires_at = self.oldest.plus_ms(ms);
+        let due = expires_at.0.checked_next_multiple_of(batch_delay_ms);
         Some(due.map_or(Timestamp::MAX, Timestamp))
     }
 
@@ -54,19 +58,17 @@ impl Topic {
     ) -> Result<usize, Fault> {
         let mut work = 0;
         while !self.is_empty() {
-            let (from, until) = (
-                keys::retained(id, self.first),
-                keys::retained(id, self.last + 1),
-            );
-            let rows = tables.scan(&from, &until, ROWS)?;
+            let from = keys::retained(id, self.first);
+            let until = keys::retained(id, self.last + 1);
+            let rows = tables.scan(&from, &until, SCAN_ROWS)?;
             if rows.is_empty() {
                 return Err(damaged("events of a topic"));
             }
             for (key, value) in rows {
                 let row = EventRow::decode(&value)?;
                 self.oldest = row.at;
-                let more = 1 + row.payloads().len() / EVENTS_PER_WORK;
-                if work + more > budget || !should_drop(self, &row) {
+                let row_work = 1 + row.payloads().len() / EVENTS_PER_WORK;
+                if work + row_work > budget || !should_drop(self, &row) {
                     return Ok(work);
                 }
                 tables.remove(&key);
@@ -74,7 +76,7 @@ impl Topic {
                 self.first = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))? + 1;
                 assert!(self.bytes >= row.bytes(), "topic {id} sums its events");
                 self.bytes -= row.bytes();
-                work += more;
+                work += row_work;
             }
         }
         Ok(work)
@@ -138,19 +140,17 @@ impl Topics {
         budget: usize,
     ) -> Result<usize, Fault> {
         let topics = self.topics.iter();
-        let free = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
-        let largest = free.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
+        let unpinned = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
+        let largest = unpinned.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
         let Some((id, retained_bytes)) = largest.map(|(id, topic)| (id, topic.bytes)) else {
             return Ok(0);
         };
-        let left = retained_bytes.saturating_sub(bytes);
+        let target_bytes = retained_bytes.saturating_sub(bytes);
         let pinned = self.pinned(id);
-        let topic = self
-            .topics
-            .touch_known(id)
-            .expect("the topic was just selected");
+        let topic = self.topics.touch_known(id);
+        let topic = topic.expect("the topic was just selected");
         topic.drop_first(tables, id, budget, |topic, _| {
-            topic.bytes > left && !topic.is_pinned(pinned)
+            topic.bytes > target_bytes && !topic.is_pinned(pinned)
         })
     }
 }

@@ -1,4 +1,5 @@
-//! The row of retained events, with the decisions about them.
+//! The row of retained events, with the decisions about them. A decision records what one
+//! subscription did with an event. An event's *position* is its index in the row.
 
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{
@@ -51,8 +52,9 @@ impl EventRow {
 
     /// Points the row to copies of its events, which are in one log entry.
     pub(super) fn relocate(&mut self, payloads: &[PayloadRef]) {
-        for (event, position) in self.events.iter_mut().zip(payloads) {
-            (self.index, event.offset) = (position.index, position.offset);
+        for (event, payload) in self.events.iter_mut().zip(payloads) {
+            self.index = payload.index;
+            event.offset = payload.offset;
         }
     }
 
@@ -63,10 +65,7 @@ impl EventRow {
     }
 
     pub(super) fn push(&mut self, payload: PayloadRef, id_crc: [u8; 4], decisions: Decisions) {
-        assert_eq!(
-            payload.index, self.index,
-            "a row is of one entry of the log"
-        );
+        assert_eq!(payload.index, self.index, "a row covers one log entry");
         let PayloadRef { offset, len, .. } = payload;
         self.events.push(Event {
             offset,
@@ -79,18 +78,23 @@ impl EventRow {
         }
     }
 
+    /// Returns the run with the event at `position`, and the event's position in that run.
+    fn find_run(&self, mut position: u32) -> Option<(&Run, u32)> {
+        for run in &self.runs {
+            if position < run.events {
+                return Some((run, position));
+            }
+            position -= run.events;
+        }
+        None
+    }
+
     /// Returns all decisions about the event at `position`, those of its publish first.
     pub(super) fn decisions(&self, position: u32) -> Vec<Decisions> {
-        let mut first = 0;
-        let run = self.runs.iter().find_map(|run| {
-            let own = (first..first + run.events).contains(&position);
-            let decisions = own.then(|| run.at(position - first));
-            first += run.events;
-            decisions
-        });
+        let at_publish = self.find_run(position).map(|(run, offset)| run.at(offset));
         let later = self.later.iter().filter(|(at, _)| *at == position);
         let later = later.map(|(_, decisions)| decisions.clone());
-        run.into_iter().chain(later).collect()
+        at_publish.into_iter().chain(later).collect()
     }
 
     /// Returns a subscription's latest output for the event at `position`, if it matched the event.
@@ -102,36 +106,33 @@ impl EventRow {
         let mut later = self.later.iter().rev().filter(|(at, _)| *at == position);
         let later = later.find_map(|(_, decisions)| decisions.made_by(subscription));
         later.or_else(|| {
-            let mut first = 0;
-            let run = self.runs.iter().find(|run| {
-                first += run.events;
-                position < first
-            })?;
-            run.made_by(position + run.events - first, subscription)
+            let (run, offset) = self.find_run(position)?;
+            run.made_by(offset, subscription)
         })
     }
 
     /// Counts the events that were accepted before the group adopted `revision`.
     pub(super) fn count_before(&self, revision: Revision) -> u64 {
-        let earlier = self.runs.iter().take_while(|run| run.revision() < revision);
+        let earlier = self
+            .runs
+            .iter()
+            .take_while(|run| run.first.revision < revision);
         earlier.map(|run| u64::from(run.events)).sum()
     }
 
     /// Stores later decisions of one subscription, sorted by position. They replace its earlier
     /// ones.
     pub(super) fn add_decisions(&mut self, decided: Vec<(u32, Decisions)>) {
-        let subscription_of =
-            |decisions: &Decisions| decisions.made.first().map(|made| made.subscription);
-        let subscription = decided
-            .first()
-            .and_then(|(_, decisions)| subscription_of(decisions));
-        let is_replaced = |position| {
-            decided
-                .binary_search_by_key(&position, |(at, _)| *at)
-                .is_ok()
-        };
-        self.later
-            .retain(|(at, before)| subscription_of(before) != subscription || !is_replaced(*at));
+        let author = |decisions: &Decisions| decisions.made.first().map(|it| it.subscription);
+        let subscription = decided.first().and_then(|(_, decisions)| author(decisions));
+        self.later.retain(|(position, earlier)| {
+            let is_replaced = || {
+                decided
+                    .binary_search_by_key(position, |(at, _)| *at)
+                    .is_ok()
+            };
+            author(earlier) != subscription || !is_replaced()
+        });
         self.later.extend(decided);
     }
 
@@ -141,12 +142,9 @@ impl EventRow {
         if events.sum::<u64>() != self.len() {
             return Some("a row has decisions about more or fewer events than it has");
         }
-        let later = self
-            .later
-            .iter()
-            .map(|(_, decisions)| decisions.violation());
-        let mut found = self.runs.iter().map(Run::violation).chain(later);
-        found.find_map(|violation| violation)
+        let at_publish = self.runs.iter().map(|run| &run.first);
+        let later = self.later.iter().map(|(_, decisions)| decisions);
+        at_publish.chain(later).find_map(Decisions::violation)
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -228,12 +226,12 @@ mod tests {
     #[test]
     fn decisions_take_a_few_bytes() {
         let none = |_| Decisions::default();
-        let beside = |events, subscriptions| {
+        let decision_bytes = |events, subscriptions| {
             bytes(events, |event| decisions(subscriptions, event)) - bytes(events, none)
         };
         // The numbers in docs/internals/storage.md.
-        let found = [(1, 1), (1, 3), (1, 10), (64, 1), (64, 3)]
-            .map(|(events, count)| beside(events, count));
-        assert_eq!(found, [11, 33, 111, 11, 33]);
+        let sizes = [(1, 1), (1, 3), (1, 10), (64, 1), (64, 3)]
+            .map(|(events, count)| decision_bytes(events, count));
+        assert_eq!(sizes, [11, 33, 111, 11, 33]);
     }
 }

@@ -1,7 +1,8 @@
-//! Run-length encodes the decisions about the events of one row.
+//! Run-length encodes the decisions about the events of one row. The decisions about an event
+//! record what each subscription did with it, and its sequences in queues and parked lists.
 
+use millrace_model::SubscriptionId;
 use millrace_model::messaging::decision::{Decisions, EventOutputs};
-use millrace_model::{Revision, SubscriptionId};
 use serde::{Deserialize, Serialize};
 
 /// Consecutive events with equal decisions, whose sequences are also consecutive in every queue and
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Run {
     pub(super) events: u32,
     /// The decisions about the first event.
-    first: Decisions,
+    pub(super) first: Decisions,
 }
 
 impl Run {
@@ -20,15 +21,13 @@ impl Run {
 
     /// Whether an event with the decisions `next` continues the run.
     pub(super) fn is_followed_by(&self, next: &Decisions) -> bool {
-        let (first, events) = (&self.first, self.events);
+        let first = &self.first;
+        let advance = |sequence: &u64| advanced(*sequence, self.events);
         let entries = first
             .entries
             .iter()
-            .map(|(queue, position)| (*queue, advanced(*position, events)));
-        let parked = first
-            .parked
-            .iter()
-            .map(|position| advanced(*position, events));
+            .map(|(queue, it)| (*queue, advance(it)));
+        let parked = first.parked.iter().map(advance);
         first.revision == next.revision
             && first.made == next.made
             && entries.eq(next.entries.iter().copied())
@@ -51,33 +50,17 @@ impl Run {
         position: u32,
         subscription: SubscriptionId,
     ) -> Option<EventOutputs> {
-        let mut made = self.first.made_by(subscription)?;
-        let entries = made.entries.iter_mut().map(|(_, entry)| entry);
-        for sequence in entries.chain(&mut made.parked) {
+        let mut outputs = self.first.made_by(subscription)?;
+        let entries = outputs.entries.iter_mut().map(|(_, entry)| entry);
+        for sequence in entries.chain(&mut outputs.parked) {
             *sequence = advanced(*sequence, position);
         }
-        Some(made)
-    }
-
-    /// Returns the catalog revision at which the events were accepted.
-    pub(super) fn revision(&self) -> Revision {
-        self.first.revision
+        Some(outputs)
     }
 
     /// Counts the decisions, deliveries and parks, to estimate the size of a row.
     pub(super) fn items(&self) -> usize {
-        let Decisions {
-            made,
-            entries,
-            parked,
-            ..
-        } = &self.first;
-        1 + made.len() + entries.len() + parked.len()
-    }
-
-    /// Returns the invariant that the run violates, if any.
-    pub(super) fn violation(&self) -> Option<&'static str> {
-        self.first.violation()
+        1 + self.first.made.len() + self.first.entries.len() + self.first.parked.len()
     }
 }
 

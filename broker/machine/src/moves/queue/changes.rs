@@ -1,4 +1,7 @@
 //! Applies the catalog updates that begin, cancel and end a queue move.
+//!
+//! The source group *freezes* the queue, and the target group *awaits* it. Rows that are no longer
+//! needed are *swept*: deleted a few at a time by later ticks.
 
 use millrace_model::log::command::CarriedTo;
 use millrace_model::{
@@ -47,7 +50,7 @@ impl Machine<dyn Tables> {
     ) {
         assert!(
             !self.moves.is_elsewhere(id) && self.queues.get(id).is_none(),
-            "queue {id} is in one place"
+            "queue {id} must not be in this group already"
         );
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());

@@ -69,10 +69,8 @@ impl Moves {
         each_tagged(tables, keys::DEPARTED, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue that moves"))?);
             let record: DepartedRow = row::decode("a queue that moves", value)?;
-            let frozen = record
-                .is_frozen
-                .then(|| open_frozen(tables, id))
-                .transpose()?;
+            let frozen = record.is_frozen.then(|| open_frozen(tables, id));
+            let frozen = frozen.transpose()?;
             moves.departed.insert(id, Departed { record, frozen });
             Ok(())
         })?;
@@ -93,7 +91,7 @@ impl Moves {
         &self.awaited
     }
 
-    /// Whether the queue is configured here, but frozen or awaited.
+    /// Whether the queue is configured here but not served, because it is frozen or awaited.
     pub(crate) fn is_elsewhere(&self, id: QueueId) -> bool {
         self.frozen(id).is_some() || self.awaited.contains_key(&id)
     }
@@ -152,13 +150,11 @@ impl Moves {
     }
 }
 
+/// Loads a frozen queue from its rows.
 fn open_frozen(tables: &dyn Tables, id: QueueId) -> Result<Queue, Fault> {
     let settings = read_settings(tables, id)?;
-    let rules = Rules::new(
-        &settings,
-        Conditions::open(tables, crate::catalog::format::open(tables)?)?,
-    );
-    Queue::open(tables, id, rules)
+    let conditions = Conditions::open(tables, crate::catalog::format::open(tables)?)?;
+    Queue::open(tables, id, Rules::new(&settings, conditions))
 }
 
 pub(crate) fn read_settings(tables: &dyn Tables, id: QueueId) -> Result<Settings, Fault> {

@@ -1,4 +1,7 @@
 //! The source's side of a queue move: reads the frozen rows in parts.
+//!
+//! Entries are copied in one pass, or in two. The first of two passes has the *urgent* entries,
+//! which the target needs before it can serve receives.
 
 use millrace_model::log::command::{Moved, Part, QueueDeparture, TakeOver};
 use millrace_model::log::outcome::Taken;
@@ -7,7 +10,7 @@ use millrace_model::{
 };
 
 use crate::Machine;
-use crate::deduplication::{Deduplications, RecordPage};
+use crate::deduplication::Deduplications;
 use crate::queue::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
@@ -54,31 +57,32 @@ impl Machine<dyn Tables> {
     /// Builds the first part of a move, which opens all of its queues in the target.
     #[must_use]
     pub fn begin_part(&self, revision: Revision) -> MovePart {
-        let queues = self.moves.departed().iter();
-        let queues = queues.filter(|(_, departed)| departed.record.revision == revision);
-        let leaving = queues.filter_map(|(_, departed)| {
-            Some(self.departure_with_history(departed.frozen.as_ref()?))
-        });
-        self.part(revision, Part::Begin(leaving.collect()), vec![])
+        let departures = self.moves.departed().values();
+        let departures = departures
+            .filter(|departed| departed.record.revision == revision)
+            .filter_map(|departed| departed.frozen.as_ref())
+            .map(|frozen| self.departure_with_history(frozen));
+        self.part(revision, Part::Begin(departures.collect()), vec![])
     }
 
+    /// Describes a frozen queue to the target, with its redrive tasks if the format moves them.
     fn departure_with_history(&self, frozen: &Queue) -> QueueDeparture {
-        let mut leaving = frozen.departure();
-        leaving.purged_to = self.purged_to_on_leaving(leaving.queue, leaving.purged_to);
+        let mut departure = frozen.departure();
+        departure.purged_to = self.purged_to_on_leaving(departure.queue, departure.purged_to);
         if self.format.has(Feature::CompleteMoves) {
-            let redrives = self.redrives.get(leaving.queue).cloned();
+            let redrives = self.redrives.get(departure.queue).cloned();
             let redrives = redrives.unwrap_or_default();
-            leaving.history = Some(redrives.into_history(frozen.first_acked()));
+            departure.history = Some(redrives.into_history(frozen.first_acked()));
         }
-        leaving
+        departure
     }
 
-    /// Reads the part that follows `taken`, or returns `None` after the last one. Bounded by
+    /// Reads the part that the target needs next, or returns `None` if it needs none. Bounded by
     /// [`limit::CARRY_ROWS_MAX`] and [`limit::CARRY_BYTES_MAX`].
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
-    pub fn next_part(&self, queue: QueueId, taken: Taken) -> Result<Option<MovePart>, Fault> {
+    pub fn next_part(&self, queue: QueueId, progress: Taken) -> Result<Option<MovePart>, Fault> {
         let Some(departed) = self.moves.departed().get(&queue) else {
             return Ok(None);
         };
@@ -86,34 +90,25 @@ impl Machine<dyn Tables> {
         let Some(frozen) = &departed.frozen else {
             return Ok(None);
         };
-        Ok(match taken {
-            Taken::Begin => Some(self.begin_part(revision)),
-            Taken::Entries { next } | Taken::Urgent { next } | Taken::Rest { next } => {
-                let is_urgent = matches!(taken, Taken::Urgent { .. });
-                let urgent_pass = (taken != Taken::Entries { next }).then_some(is_urgent);
-                let (part, payloads) = self.entries_part(queue, frozen, next, urgent_pass)?;
-                Some(self.part(revision, part, payloads))
-            }
-            Taken::Acked { next } => {
-                let (part, payloads) = frozen.acked_part(&self.tables, next)?;
-                Some(self.part(revision, part, payloads))
-            }
+        let (part, payloads) = match progress {
+            Taken::Begin => return Ok(Some(self.begin_part(revision))),
+            Taken::Entries { next } => self.entries_part(queue, frozen, next, None)?,
+            Taken::Urgent { next } => self.entries_part(queue, frozen, next, Some(true))?,
+            Taken::Rest { next } => self.entries_part(queue, frozen, next, Some(false))?,
+            Taken::Acked { next } => frozen.acked_part(&self.tables, next)?,
             Taken::Keys { after } => {
-                let scope = KeyScope::Queue(queue);
-                let RecordPage {
-                    records: keys,
-                    is_last,
-                } = Deduplications::page(&self.tables, scope, after)?;
+                let page = Deduplications::page(&self.tables, KeyScope::Queue(queue), after)?;
                 let part = Part::Keys {
                     queue,
                     after,
-                    keys,
-                    is_last,
+                    keys: page.records,
+                    is_last: page.is_last,
                 };
-                Some(self.part(revision, part, vec![]))
+                (part, vec![])
             }
-            Taken::Waits | Taken::Done => None,
-        })
+            Taken::Waits | Taken::Done => return Ok(None),
+        };
+        Ok(Some(self.part(revision, part, payloads)))
     }
 
     fn part(&self, revision: Revision, part: Part, payloads: Vec<PayloadRef>) -> MovePart {
@@ -138,8 +133,10 @@ impl Machine<dyn Tables> {
         urgent_pass: Option<bool>,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
         let tail = frozen.tail();
-        let first =
-            urgent_pass.map_or(Ok(from), |it| frozen.next_of_pass(&self.tables, from, it))?;
+        let first = match urgent_pass {
+            Some(is_urgent) => frozen.next_of_pass(&self.tables, from, is_urgent)?,
+            None => from,
+        };
         let [first, end] = [first, tail].map(|it| keys::entry(queue, it));
         let rows = self.tables.scan(&first, &end, limit::CARRY_ROWS_MAX)?;
         let mut is_last = rows.len() < limit::CARRY_ROWS_MAX;
@@ -148,7 +145,8 @@ impl Machine<dyn Tables> {
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             let entry = Entry::decode(value)?;
-            if urgent_pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry)) {
+            let is_in_pass = urgent_pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry));
+            if is_in_pass {
                 bytes += entry.payload.len as usize;
                 if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
                     is_last = false;
@@ -163,6 +161,7 @@ impl Machine<dyn Tables> {
             Some(true) => Part::Urgent {
                 queue,
                 from,
+                // `u64::MAX` ends the urgent pass.
                 until: if is_last { u64::MAX } else { until },
                 entries,
             },
@@ -185,8 +184,12 @@ impl Queue {
             enqueued_at: entry.enqueued_at,
             receive_count: entry.receive_count,
             first_received_at: entry.first_received_at,
-            due: entry.due.filter(|_| is_delayed),
-            ready_at: self.ready_again_at(&entry).filter(|_| !is_delayed),
+            due: if is_delayed { entry.due } else { None },
+            ready_at: if is_delayed {
+                None
+            } else {
+                self.ready_again_at(&entry)
+            },
             lease: entry.lease.map(|term| (term.nonce, term.visible_at)),
             dead_letter: entry.letter,
             is_late: entry.is_late,

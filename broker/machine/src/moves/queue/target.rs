@@ -1,4 +1,6 @@
 //! The target's side of a queue move: applies each part once.
+//!
+//! The outcome of a part is each queue's progress ([`Taken`]), which names the part to send next.
 
 use millrace_model::log::command::{MovedAcked, Part, QueueDeparture, StoredResult, TakeOver};
 use millrace_model::log::outcome::Taken;
@@ -22,13 +24,13 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
         let is_urgent = matches!(take_over.part, Part::Urgent { .. });
-        let taken = match take_over.part {
+        let progress = match take_over.part {
             Part::Ask(queues) => {
-                let taken = queues.iter().map(|id| self.move_progress(revision, *id));
-                taken.collect()
+                let progress = queues.iter().map(|id| self.move_progress(revision, *id));
+                progress.collect()
             }
             Part::Begin(queues) => {
-                // From here on, entries of this group may have times from another group's clock.
+                // An inbox also records that entries may have times from another group's clock.
                 self.inboxes.touch(take_over.source);
                 self.begin_queues(revision, &queues)?
             }
@@ -65,49 +67,48 @@ impl Machine<dyn Tables> {
                 is_last,
             } => vec![self.apply_keys(revision, queue, after, &keys, is_last)?],
         };
-        Ok(Outcome::TakenOver(taken))
+        Ok(Outcome::TakenOver(progress))
     }
 
-    /// Opens all queues of a move, once the rows of any earlier stay here are swept.
+    /// Opens all queues of a move, once none of them has old rows left in this group.
     fn begin_queues(
         &mut self,
         revision: Revision,
         queues: &[QueueDeparture],
     ) -> Result<Vec<Taken>, Fault> {
-        let is_due = |leaving: &&QueueDeparture| {
-            let awaited = self.moves.awaited().get(&leaving.queue);
+        let is_awaited = |departure: &&QueueDeparture| {
+            let awaited = self.moves.awaited().get(&departure.queue);
             awaited.is_some_and(|awaited| awaited.revision == revision)
         };
-        let due: Vec<_> = queues.iter().filter(is_due).collect();
-        if !due.iter().all(|it| self.is_swept(it.queue)) {
+        let awaited_queues: Vec<_> = queues.iter().filter(is_awaited).collect();
+        if !awaited_queues.iter().all(|it| self.is_swept(it.queue)) {
             return Ok(vec![Taken::Waits; queues.len()]);
         }
-        for leaving in due {
-            let id = leaving.queue;
+        for departure in awaited_queues {
+            let id = departure.queue;
             let settings = read_settings(&self.tables, id)?;
             self.moves.remove_awaited(&mut self.tables, id);
             self.moves.remove_departed(&mut self.tables, id);
-            let queue =
-                Queue::from_departure(leaving, Rules::new(&settings, self.conditions()), revision);
+            let queue = Queue::from_departure(
+                departure,
+                Rules::new(&settings, self.conditions()),
+                revision,
+            );
             self.queues.insert(id, queue);
-            let history = leaving.history.as_ref();
+            let history = departure.history.as_ref();
             if let Some(redrives) = history.and_then(QueueRedrives::from_history) {
                 *self.redrives.touch(id) = redrives;
             }
         }
-        let taken = queues
-            .iter()
-            .map(|it| self.move_progress(revision, it.queue));
-        Ok(taken.collect())
+        let ids = queues.iter().map(|it| it.queue);
+        Ok(ids.map(|id| self.move_progress(revision, id)).collect())
     }
 
-    /// Whether no rows of an earlier stay remain. Entries keep their sequences, so keys would
-    /// collide.
+    /// Whether the rows from an earlier time in this group are all deleted. Entries keep their
+    /// sequences, so their keys would collide.
     fn is_swept(&self, id: QueueId) -> bool {
-        let kinds = [keys::ENTRY, keys::TURN, keys::ACKED];
-        kinds
-            .iter()
-            .all(|kind| self.sweeps.dead(*kind, id.0).is_none())
+        let is_empty = |kind| self.sweeps.dead(kind, id.0).is_none();
+        is_empty(keys::ENTRY) && is_empty(keys::TURN) && is_empty(keys::ACKED)
     }
 
     /// Returns the progress of a queue in this move.
@@ -121,7 +122,8 @@ impl Machine<dyn Tables> {
         queue.map_or(Taken::Done, |queue| queue.move_progress(revision))
     }
 
-    /// Applies the entries of one pass, unless the queue is in the other pass.
+    /// Applies entries, unless they belong to the wrong pass. Urgent entries, which the queue needs
+    /// before it can serve receives, may come in a pass of their own before the others.
     fn apply_entries(
         &mut self,
         revision: Revision,
@@ -130,13 +132,13 @@ impl Machine<dyn Tables> {
         chunk: &Chunk<'_>,
     ) -> Result<Taken, Fault> {
         check_payloads(chunk.entries.len(), chunk.payloads)?;
-        let take = match (is_urgent, self.move_progress(revision, id)) {
+        let store = match (is_urgent, self.move_progress(revision, id)) {
             (true, Taken::Urgent { .. }) => Queue::store_urgent_chunk,
             (false, Taken::Entries { .. } | Taken::Rest { .. }) => Queue::store_chunk,
-            (_, taken) => return Ok(taken),
+            (_, progress) => return Ok(progress),
         };
         if let Some(queue) = self.queues.touch(id) {
-            take(queue, &mut self.tables, self.state.at, chunk)?;
+            store(queue, &mut self.tables, self.state.at, chunk)?;
         }
         Ok(self.move_progress(revision, id))
     }
@@ -170,13 +172,10 @@ impl Machine<dyn Tables> {
         if self.move_progress(revision, id) == (Taken::Keys { after })
             && let Some(queue) = self.queues.touch(id)
         {
+            let scope = KeyScope::Queue(id);
             for record in keys {
-                self.deduplications.upsert(
-                    &mut self.tables,
-                    &self.state,
-                    KeyScope::Queue(id),
-                    record,
-                )?;
+                self.deduplications
+                    .upsert(&mut self.tables, &self.state, scope, record)?;
             }
             let last = keys.last().map(|record| record.key);
             queue.note_keys_arrived(&mut self.tables, last, is_last);

@@ -10,7 +10,7 @@ use super::{IncomingTopic, Phase, TopicMove};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// Freezes a topic, or awaits it if this group is `to`.
+    /// Freezes a topic in the source group, or prepares for its arrival if this group is `to`.
     pub(crate) fn begin_topic_move(
         &mut self,
         id: TopicId,
@@ -20,12 +20,10 @@ impl Machine<dyn Tables> {
     ) {
         if let Some(earlier) = self.topic_moves.remove(&mut self.tables, id) {
             let current: BTreeSet<_> = subscriptions.iter().collect();
-            for deleted in earlier
-                .subscriptions
-                .iter()
-                .filter(|it| !current.contains(it))
-            {
-                self.drop_parked(*deleted);
+            for subscription in &earlier.subscriptions {
+                if !current.contains(subscription) {
+                    self.drop_parked(*subscription);
+                }
             }
         }
         let phase = if to == self.group {
@@ -39,15 +37,12 @@ impl Machine<dyn Tables> {
         } else {
             Phase::Leaving(to)
         };
-        self.topic_moves.put(
-            &mut self.tables,
-            id,
-            TopicMove {
-                revision,
-                subscriptions,
-                phase,
-            },
-        );
+        let topic_move = TopicMove {
+            revision,
+            subscriptions,
+            phase,
+        };
+        self.topic_moves.put(&mut self.tables, id, topic_move);
     }
 
     /// Deletes the rows of a frozen topic. Its idempotency keys expire by themselves.
@@ -63,12 +58,13 @@ impl Machine<dyn Tables> {
         for subscription in subscriptions {
             self.drop_cursor(subscription);
             self.redos.remove(&mut self.tables, subscription);
-            if let Some(dead) = self.parked.delete(&mut self.tables, subscription) {
-                self.sweeps.add_parked(&mut self.tables, subscription, dead);
+            if let Some(sequences) = self.parked.delete(&mut self.tables, subscription) {
+                self.sweeps
+                    .add_parked(&mut self.tables, subscription, sequences);
             }
         }
-        let dead = self.topics.remove(&mut self.tables, id);
-        self.sweeps.add_retained(&mut self.tables, id, dead);
+        let sequences = self.topics.remove(&mut self.tables, id);
+        self.sweeps.add_retained(&mut self.tables, id, sequences);
         self.topic_moves
             .set_phase(&mut self.tables, id, Phase::Left(to));
     }
@@ -83,6 +79,7 @@ impl Machine<dyn Tables> {
             return self.change(change);
         };
         match &mut change {
+            // The topic's own row has not arrived, so every change must wait.
             _ if arrival.stage == TopicStage::Begin => {}
             Change::TopicKeeps { .. } => return self.change(change),
             // The cursor must see all events published from now on, however late it is created.
@@ -90,9 +87,8 @@ impl Machine<dyn Tables> {
                 if start.is_none_or(|it| it.sequence.is_some()) =>
             {
                 let end = self.topics.last(id) + 1;
-                let sequence = start
-                    .and_then(|it| it.sequence)
-                    .map_or(end, |it| it.min(end));
+                let requested = start.and_then(|it| it.sequence);
+                let sequence = requested.unwrap_or(end).min(end);
                 *start = Some(Start {
                     sequence: Some(sequence),
                     time: None,
@@ -109,20 +105,19 @@ impl Machine<dyn Tables> {
     /// Removes the move record of a topic that has arrived or is being deleted.
     pub(crate) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
         self.finish_topic_departure(id);
-        let Some(moving) = self.topic_moves.remove(&mut self.tables, id) else {
+        let Some(topic_move) = self.topic_moves.remove(&mut self.tables, id) else {
             return Ok(());
         };
-        let Phase::Arriving(arrival) = moving.phase else {
-            moving
-                .subscriptions
-                .into_iter()
-                .for_each(|it| self.drop_parked(it));
+        let Phase::Arriving(arrival) = topic_move.phase else {
+            for subscription in topic_move.subscriptions {
+                self.drop_parked(subscription);
+            }
             return Ok(());
         };
         self.skip_dropped_events(&[id])?;
-        arrival
-            .deferred
-            .into_iter()
-            .try_for_each(|it| self.change(it))
+        for change in arrival.deferred {
+            self.change(change)?;
+        }
+        Ok(())
     }
 }

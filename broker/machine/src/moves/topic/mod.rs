@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
 
+/// The stored state of one topic's move in this group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TopicMove {
     /// The revision that began the move.
@@ -33,17 +34,19 @@ pub(crate) enum Phase {
     Arriving(IncomingTopic),
 }
 
+/// The progress of a topic that is moving to this group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct IncomingTopic {
     pub(crate) stage: TopicStage,
     /// An upper bound for the times of copied events, in case the source's clock is ahead.
     pub(crate) began_at: Timestamp,
-    /// The owner of each state space of the source, and whether it is the space of a migration.
+    /// The owner of each plugin state, by its space (its numbered key range) in the source group,
+    /// and whether that state is the one that a migration is building.
     pub(crate) spaces: BTreeMap<u32, (SubscriptionId, bool)>,
     /// The owner of each space of the source that holds timers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) timer_spaces: BTreeMap<u32, SubscriptionId>,
-    /// Catalog changes that wait for the rows.
+    /// Catalog changes to apply once the topic's rows have arrived.
     pub(crate) deferred: Vec<Change>,
 }
 
@@ -65,18 +68,19 @@ impl Phase {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct TopicMoves {
     moves: BTreeMap<TopicId, TopicMove>,
+    /// The topic of each subscription in `moves`.
     topics: BTreeMap<SubscriptionId, TopicId>,
 }
 
 impl TopicMoves {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
-        let mut all = Self::default();
+        let mut moves = Self::default();
         each_tagged(tables, keys::TOPIC_MOVE, |key, value| {
             let id = keys::number(key).ok_or_else(|| damaged("a topic's move"))?;
-            all.insert(TopicId(id), row::decode_json("a topic's move", value)?);
+            moves.insert(TopicId(id), row::decode_json("a topic's move", value)?);
             Ok(())
         })?;
-        Ok(all)
+        Ok(moves)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -117,35 +121,31 @@ impl TopicMoves {
         }
     }
 
-    pub(crate) fn put(&mut self, tables: &mut dyn Tables, id: TopicId, moving: TopicMove) {
-        tables.put(
-            &keys::numbered(keys::TOPIC_MOVE, id.0),
-            row::encode_json(&moving),
-        );
-        self.insert(id, moving);
+    pub(crate) fn put(&mut self, tables: &mut dyn Tables, id: TopicId, topic_move: TopicMove) {
+        let key = keys::numbered(keys::TOPIC_MOVE, id.0);
+        tables.put(&key, row::encode_json(&topic_move));
+        self.insert(id, topic_move);
     }
 
     pub(crate) fn set_phase(&mut self, tables: &mut dyn Tables, id: TopicId, phase: Phase) {
-        let moving = self.moves.get_mut(&id).expect("the topic moves");
-        moving.phase = phase;
-        tables.put(
-            &keys::numbered(keys::TOPIC_MOVE, id.0),
-            row::encode_json(moving),
-        );
+        let topic_move = self.moves.get_mut(&id).expect("the topic moves");
+        topic_move.phase = phase;
+        let key = keys::numbered(keys::TOPIC_MOVE, id.0);
+        tables.put(&key, row::encode_json(topic_move));
     }
 
     pub(crate) fn remove(&mut self, tables: &mut dyn Tables, id: TopicId) -> Option<TopicMove> {
-        let moving = self.moves.remove(&id)?;
+        let topic_move = self.moves.remove(&id)?;
         tables.remove(&keys::numbered(keys::TOPIC_MOVE, id.0));
-        for subscription in &moving.subscriptions {
+        for subscription in &topic_move.subscriptions {
             self.topics.remove(subscription);
         }
-        Some(moving)
+        Some(topic_move)
     }
 
-    fn insert(&mut self, id: TopicId, moving: TopicMove) {
+    fn insert(&mut self, id: TopicId, topic_move: TopicMove) {
         self.topics
-            .extend(moving.subscriptions.iter().map(|it| (*it, id)));
-        self.moves.insert(id, moving);
+            .extend(topic_move.subscriptions.iter().map(|it| (*it, id)));
+        self.moves.insert(id, topic_move);
     }
 }

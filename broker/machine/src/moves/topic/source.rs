@@ -26,6 +26,7 @@ struct SubscriptionRows {
     ranges: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
+/// The rows that one command carries, with the payloads that they refer to.
 #[derive(Default)]
 struct Part {
     rows: Vec<Row>,
@@ -36,9 +37,10 @@ struct Part {
 impl Part {
     /// Adds a row with its payloads, unless the part is full. The first row always fits.
     fn add(&mut self, row: Row) -> Result<bool, Fault> {
+        let (key, value) = &row;
         let mut payloads = Vec::new();
-        references(&row.0, &row.1, &mut |place| payloads.push(place))?;
-        self.bytes += row.0.len() + row.1.len();
+        references(key, value, &mut |payload| payloads.push(payload))?;
+        self.bytes += key.len() + value.len();
         self.bytes += payloads.iter().map(|it| it.len as usize).sum::<usize>();
         let fits = self.rows.is_empty()
             || (self.bytes <= limit::CARRY_BYTES_MAX && self.rows.len() < limit::CARRY_ROWS_MAX);
@@ -62,12 +64,12 @@ impl Machine<dyn Tables> {
         revision: Revision,
         stage: TopicStage,
     ) -> Result<Option<(TakeTopic, Vec<PayloadRef>)>, Fault> {
-        let moving = self.topic_moves.get(topic);
-        let Some(moving) =
-            moving.filter(|it| it.revision == revision && matches!(it.phase, Phase::Leaving(_)))
-        else {
+        let Some(moving) = self.topic_moves.get(topic) else {
             return Ok(None);
         };
+        if moving.revision != revision || !matches!(moving.phase, Phase::Leaving(_)) {
+            return Ok(None);
+        }
         let mut part = Part::default();
         let next = match &stage {
             TopicStage::Begin => {
@@ -77,22 +79,22 @@ impl Machine<dyn Tables> {
             TopicStage::Keys(after) => {
                 let RecordPage { records, is_last } =
                     Deduplications::page(&self.tables, KeyScope::Topic(topic), *after)?;
-                part.rows.extend(
-                    records
-                        .iter()
-                        .map(|it| (vec![keys::IDEMPOTENCY], row::encode(it))),
-                );
+                // The target rebuilds the keys of these rows, so only their kind is sent.
+                for record in &records {
+                    part.rows
+                        .push((vec![keys::IDEMPOTENCY], row::encode(record)));
+                }
                 match records.last() {
                     Some(last) if !is_last => TopicStage::Keys(Some(last.key)),
                     _ => TopicStage::Rows(Vec::new()),
                 }
             }
-            TopicStage::Rows(from) => self
-                .add_rows(&mut part, &moving.subscriptions, from)?
-                .map_or(
-                    TopicStage::Events(self.topics.last(topic) + 1),
-                    TopicStage::Rows,
-                ),
+            TopicStage::Rows(from) => {
+                match self.add_rows(&mut part, &moving.subscriptions, from)? {
+                    Some(next_key) => TopicStage::Rows(next_key),
+                    None => TopicStage::Events(self.topics.last(topic) + 1),
+                }
+            }
             TopicStage::Events(before) => self.add_events(&mut part, topic, *before)?,
             TopicStage::Finish => TopicStage::Done,
             TopicStage::Ask(_) | TopicStage::Done => return Ok(None),
@@ -108,6 +110,7 @@ impl Machine<dyn Tables> {
         Ok(Some((command, part.payloads)))
     }
 
+    /// Reads the rows that the target needs before it accepts events.
     fn headers(&self, topic: TopicId, subscriptions: &[SubscriptionId]) -> Result<Vec<Row>, Fault> {
         let key = keys::numbered(keys::TOPIC_EVENTS, topic.0).to_vec();
         let mut rows = Vec::from_iter(self.tables.get(&key)?.map(|value| (key, value)));
@@ -126,9 +129,10 @@ impl Machine<dyn Tables> {
         rows
     }
 
+    /// Adds a subscription's header row or key ranges of one kind, if it has any.
     fn add_kind(&self, rows: &mut SubscriptionRows, id: SubscriptionId, kind: TopicRow) {
         let key = |tag, number| keys::numbered(tag, number).to_vec();
-        let all_of = |tag, number| (key(tag, number), key(tag, number + 1));
+        let key_range = |tag, number| (key(tag, number), key(tag, number + 1));
         let SubscriptionRows { headers, ranges } = rows;
         let cursor = self.cursors.get(id);
         match kind {
@@ -144,22 +148,25 @@ impl Machine<dyn Tables> {
                 headers.extend(timers.map(|it| (key(keys::TIMERS, id.0), row::encode(it))));
             }
             TopicRow::Value => {
-                let next = cursor
-                    .and_then(|it| it.migration.as_ref())
-                    .map(|it| it.size);
-                let sizes = next.into_iter().chain(cursor.map(|it| it.state));
+                let migration = cursor.and_then(|it| it.migration.as_ref());
+                let sizes = migration
+                    .iter()
+                    .map(|it| it.size)
+                    .chain(cursor.map(|it| it.state));
                 let sizes = sizes.chain([self.timers_size(id)]);
                 let spaces = sizes.filter(|it| it.keys > 0);
-                ranges.extend(spaces.map(|it| all_of(keys::VALUE, it.space)));
+                ranges.extend(spaces.map(|it| key_range(keys::VALUE, it.space)));
             }
-            TopicRow::Redo => ranges.extend(self.redos.get(id).map(|_| all_of(keys::REDO, id.0))),
+            TopicRow::Redo => {
+                if self.redos.get(id).is_some() {
+                    ranges.push(key_range(keys::REDO, id.0));
+                }
+            }
             TopicRow::Parked => {
-                let parked = |sequence| keys::parked(id, sequence).to_vec();
-                ranges.extend(
-                    self.parked
-                        .extent(id)
-                        .map(|it| (parked(it.start), parked(it.end))),
-                );
+                let parked_key = |sequence| keys::parked(id, sequence).to_vec();
+                if let Some(extent) = self.parked.extent(id) {
+                    ranges.push((parked_key(extent.start), parked_key(extent.end)));
+                }
             }
             // The topic's own rows have their stages, and the target rebuilds the expiries.
             TopicRow::Header | TopicRow::Results | TopicRow::Events | TopicRow::ValueExpiry => {}
@@ -177,9 +184,10 @@ impl Machine<dyn Tables> {
             let mut next = start.max(from.to_vec());
             while next < end {
                 let rows = self.tables.scan(&next, &end, SCAN_ROWS)?;
-                next = rows
-                    .get(SCAN_ROWS - 1)
-                    .map_or_else(|| end.clone(), |(key, _)| after(key));
+                next = match rows.last() {
+                    Some((last_key, _)) if rows.len() == SCAN_ROWS => after(last_key),
+                    _ => end.clone(),
+                };
                 for (key, value) in rows {
                     if !part.add((key.clone(), value))? {
                         return Ok(Some(key));
@@ -190,6 +198,7 @@ impl Machine<dyn Tables> {
         Ok(None)
     }
 
+    /// Adds retained events below the sequence `before`, newest first. Returns the next stage.
     fn add_events(
         &self,
         part: &mut Part,
@@ -201,11 +210,8 @@ impl Machine<dyn Tables> {
             return Ok(TopicStage::Finish);
         }
         let from = first.max(before.saturating_sub(limit::CARRY_ROWS_MAX as u64));
-        let rows = self.tables.scan(
-            &keys::retained(topic, from),
-            &keys::retained(topic, before),
-            limit::CARRY_ROWS_MAX,
-        )?;
+        let (start, end) = (keys::retained(topic, from), keys::retained(topic, before));
+        let rows = self.tables.scan(&start, &end, limit::CARRY_ROWS_MAX)?;
         if rows.is_empty() {
             return Err(damaged("events of a topic"));
         }

@@ -22,6 +22,7 @@ use crate::topic::EventRow;
 const ROW_NAME: &str = "a moving topic";
 
 impl Machine<dyn Tables> {
+    /// Applies a part if the move is at its stage. Returns the stage that this group needs next.
     pub(crate) fn apply_topic_move(
         &mut self,
         part: TakeTopic,
@@ -33,38 +34,29 @@ impl Machine<dyn Tables> {
         let id = part.topic;
         if let TopicStage::Ask(subscriptions) = &part.stage {
             let is_ready = self.is_topic_swept(id, subscriptions);
-            return Ok(Outcome::TopicTaken(if is_ready {
-                part.next
-            } else {
-                part.stage
-            }));
+            let next_stage = if is_ready { part.next } else { part.stage };
+            return Ok(Outcome::TopicTaken(next_stage));
         }
-        let moving = self
-            .topic_moves
-            .get(id)
-            .filter(|it| it.revision == part.revision);
-        let Some((moving, arrival)) = moving.zip(self.topic_moves.arrival(id)) else {
-            return Ok(Outcome::TopicTaken(TopicStage::Done));
+        let (moving, arrival) = match (self.topic_moves.get(id), self.topic_moves.arrival(id)) {
+            (Some(moving), Some(arrival)) if moving.revision == part.revision => (moving, arrival),
+            _ => return Ok(Outcome::TopicTaken(TopicStage::Done)),
         };
         let must_wait =
             part.stage == TopicStage::Begin && !self.is_topic_swept(id, &moving.subscriptions);
         if arrival.stage == part.stage && !must_wait {
             self.apply_topic_part(arrival.clone(), part, payloads)?;
         }
-        Ok(Outcome::TopicTaken(
-            self.topic_moves
-                .arrival(id)
-                .map_or(TopicStage::Done, |it| it.stage.clone()),
-        ))
+        let arrival = self.topic_moves.arrival(id);
+        let next_stage = arrival.map_or(TopicStage::Done, |it| it.stage.clone());
+        Ok(Outcome::TopicTaken(next_stage))
     }
 
-    /// Whether no rows of an earlier stay remain. Events keep their sequences, so keys would
-    /// collide.
+    /// Whether the topic's rows from an earlier time in this group are all deleted. Events keep
+    /// their sequences, so their keys would collide.
     fn is_topic_swept(&self, id: TopicId, subscriptions: &[SubscriptionId]) -> bool {
-        self.sweeps.dead(keys::RETAINED, id.0).is_none()
-            && subscriptions
-                .iter()
-                .all(|it| self.sweeps.dead(keys::PARKED, it.0).is_none())
+        let is_empty = |kind, id| self.sweeps.dead(kind, id).is_none();
+        is_empty(keys::RETAINED, id.0)
+            && subscriptions.iter().all(|it| is_empty(keys::PARKED, it.0))
     }
 
     fn apply_topic_part(
@@ -81,6 +73,7 @@ impl Machine<dyn Tables> {
         for row in &part.rows {
             self.apply_row(part.topic, &mut arrival, row, &mut payloads)?;
         }
+        // The first part brings the topic's own row, so some deferred changes can apply now.
         let mut changes = Vec::new();
         if part.stage == TopicStage::Begin {
             arrival.began_at = self.state.at;
@@ -93,6 +86,7 @@ impl Machine<dyn Tables> {
             .try_for_each(|it| self.change_moving_topic(part.topic, it))
     }
 
+    /// Stores one row of the source group, and takes its payloads from the front of `payloads`.
     fn apply_row(
         &mut self,
         topic: TopicId,
@@ -100,11 +94,8 @@ impl Machine<dyn Tables> {
         (key, value): &Row,
         payloads: &mut &[PayloadRef],
     ) -> Result<(), Fault> {
-        let id = || {
-            keys::number(key)
-                .map(SubscriptionId)
-                .ok_or_else(|| damaged(ROW_NAME))
-        };
+        let number = || keys::number(key).ok_or_else(|| damaged(ROW_NAME));
+        let id = || number().map(SubscriptionId);
         let sequence = || keys::sequence(key).ok_or_else(|| damaged(ROW_NAME));
         match TopicRow::of(key).ok_or_else(|| damaged(ROW_NAME))? {
             TopicRow::Header => self.topics.continue_topic(topic, value)?,
@@ -119,12 +110,9 @@ impl Machine<dyn Tables> {
             TopicRow::Redo => *self.redos.touch(id()?) = row::decode(ROW_NAME, value)?,
             TopicRow::Results => {
                 let record = row::decode(ROW_NAME, value)?;
-                self.deduplications.upsert(
-                    &mut self.tables,
-                    &self.state,
-                    KeyScope::Topic(topic),
-                    &record,
-                )?;
+                let scope = KeyScope::Topic(topic);
+                self.deduplications
+                    .upsert(&mut self.tables, &self.state, scope, &record)?;
             }
             TopicRow::Parked => {
                 let parked = ParkedRow {
@@ -137,14 +125,12 @@ impl Machine<dyn Tables> {
             TopicRow::Events => {
                 let row = EventRow::decode(value)?;
                 let own_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
-                if !self.topics.prepend(
-                    &mut self.tables,
-                    topic,
-                    sequence()?,
-                    row,
-                    own_payloads,
-                    arrival.began_at,
-                ) {
+                let (tables, last) = (&mut self.tables, sequence()?);
+                let is_retained =
+                    self.topics
+                        .prepend(tables, topic, last, row, own_payloads, arrival.began_at);
+                if !is_retained {
+                    // Retention would drop all older events too.
                     arrival.stage = TopicStage::Finish;
                 }
             }
@@ -154,26 +140,28 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Spaces are numbered per group, so the state gets a new one, which fills as values arrive.
+    /// Stores a cursor. A plugin's state lives in a *space*, a key range numbered per group. So
+    /// each state gets a new, empty space, which fills as its values arrive.
     fn apply_cursor(
         &mut self,
         arrival: &mut IncomingTopic,
         id: SubscriptionId,
         mut cursor: Cursor,
     ) {
-        let next = cursor.migration.iter_mut().map(|it| (&mut it.size, true));
-        for (size, is_migration) in next.chain([(&mut cursor.state, false)]) {
-            let old = std::mem::take(size).space;
-            if old > 0 {
+        let migration = cursor.migration.iter_mut().map(|it| (&mut it.size, true));
+        for (size, is_migration) in migration.chain([(&mut cursor.state, false)]) {
+            let source_space = std::mem::take(size).space;
+            if source_space > 0 {
                 self.state.space += 1;
                 size.space = self.state.space;
-                arrival.spaces.insert(old, (id, is_migration));
+                arrival.spaces.insert(source_space, (id, is_migration));
             }
         }
         self.topics.pin(cursor.topic, id, Some(cursor.needs));
         *self.cursors.touch(id) = cursor;
     }
 
+    /// Writes a plugin's value or timer to the local space that replaces its space in the source.
     fn apply_value(
         &mut self,
         arrival: &IncomingTopic,
@@ -189,10 +177,8 @@ impl Machine<dyn Tables> {
         if let Some(id) = arrival.timer_spaces.get(&space) {
             return self.write_timers(*id, &[write]);
         }
-        let &(id, is_migration) = arrival
-            .spaces
-            .get(&space)
-            .ok_or_else(|| damaged(ROW_NAME))?;
+        let owner = arrival.spaces.get(&space);
+        let &(id, is_migration) = owner.ok_or_else(|| damaged(ROW_NAME))?;
         let cursor = self.cursors.touch(id);
         let size = match &mut cursor.migration {
             Some(migration) if is_migration => &mut migration.size,

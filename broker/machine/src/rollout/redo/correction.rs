@@ -1,4 +1,8 @@
 //! The correction of one event in a redo: its counts, and its new delivery record.
+//!
+//! The record lists the messages that the event was delivered as. A recorded message is *wrong* if
+//! the new plan lacks it, and a planned message is *missing* if the record lacks it. A wrong
+//! message that still is_waiting in its queue is *retracted*, that is, deleted.
 
 use millrace_model::log::command::{Delivery, Redo, Replanned};
 use millrace_model::log::delivered::{Difference, Message};
@@ -30,11 +34,12 @@ pub(super) struct Correction<'r> {
     /// The retained event.
     pub(super) payload: PayloadRef,
     /// The subscription's last recorded output for the event.
-    pub(super) made: EventOutputs,
+    pub(super) outputs: EventOutputs,
+    /// The messages of `outputs`.
     pub(super) record: Vec<Message>,
     /// The messages of the new plan.
-    pub(super) wanted: Vec<Message>,
-    /// Set if the event is still parked.
+    pub(super) planned: Vec<Message>,
+    /// The event's sequence and payload in the parked list, if it is still there.
     pub(super) parked: Option<(u64, PayloadRef)>,
     pub(super) difference: Difference,
     /// The state of each message in `difference.wrong`.
@@ -46,18 +51,18 @@ pub(super) struct Correction<'r> {
 
 impl Correction<'_> {
     pub(super) fn is_needed(&self) -> bool {
-        let waits = |state: &MessageState| {
+        let is_waiting = |state: &MessageState| {
             matches!(
                 state,
                 MessageState::Waiting(..) | MessageState::WaitingRemotely(..)
             )
         };
-        self.difference.is_change || self.parked.is_some() || self.states.iter().any(waits)
+        self.difference.is_change || self.parked.is_some() || self.states.iter().any(is_waiting)
     }
 
     pub(super) fn missing(&self) -> Vec<Delivery> {
         let indexes = self.difference.missing.iter();
-        indexes.map(|at| self.event.deliveries[*at]).collect()
+        indexes.map(|index| self.event.deliveries[*index]).collect()
     }
 
     /// Returns the missing deliveries that need capacity. The others replace a retracted message.
@@ -65,8 +70,11 @@ impl Correction<'_> {
         let mut freed: Vec<QueueId> = self.waiting().map(|(queue, _)| queue).collect();
         let mut missing = self.missing();
         missing.retain(|delivery| {
-            let index = freed.iter().position(|queue| *queue == delivery.target());
-            index.map(|at| freed.swap_remove(at)).is_none()
+            let Some(index) = freed.iter().position(|queue| *queue == delivery.target()) else {
+                return true;
+            };
+            freed.swap_remove(index);
+            false
         });
         missing
     }
@@ -81,26 +89,33 @@ impl Correction<'_> {
 
     /// Whether there are wrong messages in other groups.
     pub(super) fn has_remote_messages(&self) -> bool {
-        self.states.contains(&MessageState::Remote) || self.marks_messages()
+        self.states.contains(&MessageState::Remote) || self.starts_remote_retraction()
     }
 
     /// Whether the redo must return for wrong messages in other groups.
     pub(super) fn needs_revisit(&self) -> bool {
-        self.marks_messages() || (self.states.contains(&MessageState::Remote) && !self.is_settled())
+        let has_remote = self.states.contains(&MessageState::Remote);
+        self.starts_remote_retraction() || (has_remote && !self.are_remote_retracted())
     }
 
-    fn marks_messages(&self) -> bool {
+    /// Whether this step marks messages in other groups as being retracted.
+    fn starts_remote_retraction(&self) -> bool {
         let mut states = self.states.iter();
         !self.mode.is_dry()
             && states.any(|state| matches!(state, MessageState::WaitingRemotely(..)))
     }
 
-    fn is_settled(&self) -> bool {
+    /// Whether the service has already retracted the event's wrong messages in other groups.
+    fn are_remote_retracted(&self) -> bool {
         self.redo.settled.contains(&self.event.sequence)
     }
 
     fn wrong(&self) -> impl Iterator<Item = (Message, MessageState)> {
-        let wrong = self.difference.wrong.iter().map(|at| self.record[*at]);
+        let wrong = self
+            .difference
+            .wrong
+            .iter()
+            .map(|index| self.record[*index]);
         wrong.zip(self.states.iter().copied())
     }
 
@@ -136,8 +151,7 @@ impl Correction<'_> {
         }
     }
 
-    /// Counts the changes. The event itself is counted once nothing is left to do. So is a consumed
-    /// message, unless the record notes that it was counted.
+    /// Adds the correction to `counts`. The event itself is counted only on its last visit.
     pub(super) fn count(&self, counts: &mut RedoCounts) {
         let needs_revisit = self.needs_revisit();
         if !needs_revisit {
@@ -151,13 +165,16 @@ impl Correction<'_> {
                 MessageState::WaitingRemotely(queue, _) => {
                     counts.queue(queue).recalled += u64::from(self.mode.is_dry());
                 }
+                // An earlier visit or redo has counted this message.
                 MessageState::Leased | MessageState::Gone
                     if !message.detail.status.is_uncounted() => {}
-                MessageState::Leased | MessageState::Gone | MessageState::Remote => {
-                    let is_counted =
-                        state != MessageState::Remote && (self.keeps_record || !needs_revisit);
+                MessageState::Leased | MessageState::Gone => {
+                    // Format 1 cannot record that a message was counted, so the last visit counts.
+                    let is_counted = self.keeps_record || !needs_revisit;
                     counts.queue(message.queue).consumed += u64::from(is_counted);
                 }
+                // The service counts this message. Its queue still gets its place in the counts.
+                MessageState::Remote => _ = counts.queue(message.queue),
             }
         }
         for delivery in self.missing() {
@@ -168,9 +185,9 @@ impl Correction<'_> {
     /// Builds the event's new delivery record. `sent` has the deliveries that were missing.
     pub(super) fn decisions(&self, plugin: String, sent: &Decisions) -> Decisions {
         let missing = self.difference.missing.iter().zip(&sent.entries);
-        let missing = missing.map(|(at, (_, sequence))| Message {
+        let missing = missing.map(|(index, (_, sequence))| Message {
             sequence: *sequence,
-            ..self.wanted[*at]
+            ..self.planned[*index]
         });
         let mut decision = self.event.decisions[0].clone();
         let mut messages: Vec<Message>;
@@ -187,7 +204,7 @@ impl Correction<'_> {
             entries: messages.iter().map(|it| (it.queue, it.sequence)).collect(),
             parked: Vec::new(),
             redone_by: Some(plugin),
-            times: self.made.times.clone(),
+            times: self.outputs.times.clone(),
             revision: sent.revision,
         }
     }
@@ -195,11 +212,12 @@ impl Correction<'_> {
     /// Returns the recorded messages with those that were sent, and without the retracted ones.
     fn extended(&self, sent: impl Iterator<Item = Message>) -> Vec<Message> {
         let Difference { right, wrong, .. } = &self.difference;
-        let kept = right.iter().map(|at| self.record[*at]);
-        let kept = kept.map(|message| message.with_status(Status::Current));
-        let earlier = self.wrong().filter_map(|(message, state)| match state {
+        let right_messages = right
+            .iter()
+            .map(|index| self.record[*index].with_status(Status::Current));
+        let wrong_messages = self.wrong().filter_map(|(message, state)| match state {
             MessageState::Waiting(..) => None,
-            MessageState::Remote => (!self.is_settled()).then_some(message),
+            MessageState::Remote => (!self.are_remote_retracted()).then_some(message),
             MessageState::WaitingRemotely(queue, sequence) => Some(Message {
                 queue,
                 sequence,
@@ -209,25 +227,34 @@ impl Correction<'_> {
                 Some(message.with_status(Status::Superseded))
             }
         });
-        let is_copy = |at: &usize| !right.contains(at) && !wrong.contains(at);
+        // Further copies of a message are neither right nor wrong, and stay as they are.
+        let is_copy = |index: &usize| !right.contains(index) && !wrong.contains(index);
         let copies = (0..self.record.len()).filter(is_copy);
-        let copies = copies.map(|at| self.record[at]);
-        let mut all: Vec<_> = kept.chain(sent).chain(earlier).chain(copies).collect();
-        if all.len() > limit::DECISIONS_KEPT_MAX {
+        let copies = copies.map(|index| self.record[index]);
+        let mut messages: Vec<_> = right_messages
+            .chain(sent)
+            .chain(wrong_messages)
+            .chain(copies)
+            .collect();
+        if messages.len() > limit::DECISIONS_KEPT_MAX {
             // A message that is being retracted must stay in the record until that is done.
-            all.sort_by_key(|it| (!it.is_current(), !it.detail.status.is_uncounted()));
-            all.truncate(limit::DECISIONS_KEPT_MAX);
+            messages.sort_by_key(|it| (!it.is_current(), !it.detail.status.is_uncounted()));
+            messages.truncate(limit::DECISIONS_KEPT_MAX);
         }
-        all
+        messages
     }
 
     /// Returns the messages that stay listed at format 1: right and leased ones, and while the redo
     /// must return, all that were not retracted.
     fn kept_at_format_1(&self) -> impl Iterator<Item = Message> {
         let needs_revisit = self.needs_revisit();
-        let is_kept = move |at: &usize| {
-            let wrong = self.difference.wrong.iter().position(|wrong| wrong == at);
-            wrong.is_none_or(|index| match self.states[index] {
+        let is_kept = move |index: &usize| {
+            let position = self
+                .difference
+                .wrong
+                .iter()
+                .position(|wrong| wrong == index);
+            position.is_none_or(|position| match self.states[position] {
                 MessageState::Leased => true,
                 MessageState::Remote | MessageState::WaitingRemotely(..) | MessageState::Gone => {
                     needs_revisit
@@ -236,10 +263,11 @@ impl Correction<'_> {
             })
         };
         let kept = (0..self.record.len()).filter(is_kept);
-        kept.map(|at| self.record[at])
+        kept.map(|index| self.record[index])
     }
 }
 
+/// Writes the number and forms of `messages` into a decision. Form 0 is the unedited event.
 fn describe_at_format_1(decision: &mut Decision, messages: &[Message]) {
     let forms: Vec<u64> = messages.iter().map(|message| message.form).collect();
     let bytes = decision.edited.as_ref().map_or(0, |edited| edited.bytes);

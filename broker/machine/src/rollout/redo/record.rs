@@ -21,7 +21,7 @@ impl Record for LastRedo {
             return Some("its position is outside its range");
         }
         let has_ended = task.ended_at.is_some();
-        (has_ended == task.is_running()).then_some("it runs and has ended, or neither")
+        (has_ended == task.is_running()).then_some("its end time contradicts its state")
     }
 }
 
