@@ -16,18 +16,12 @@ use super::{CatalogEdit, ChangeResult, check_precondition};
 impl NamedRules for AccountConfig {
     /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
-        let named = for_each_named!(C => (
-            C::KIND,
-            first_in(C::all(catalog), name).filter(|_| C::OWNERSHIP == Ownership::BlocksAccount),
-        ));
-        let first = [
-            ("topic", first_in(&catalog.topics, name)),
-            ("queue", first_in(&catalog.queues, name)),
-        ];
-        let mut first =
-            (first.into_iter().chain(named)).chain([("plugin", first_plugin(catalog, name))]);
-        let found = first.find_map(|(kind, it)| Some((kind, it?)));
-        match found {
+        let topic = ("topic", first_in(&catalog.topics, name));
+        let queue = ("queue", first_in(&catalog.queues, name));
+        let named = for_each_named!(C => (C::KIND, first_blocking::<C>(catalog, name)));
+        let plugin = ("plugin", first_plugin(catalog, name));
+        let mut first_by_kind = [topic, queue].into_iter().chain(named).chain([plugin]);
+        match first_by_kind.find_map(|(kind, resource)| Some((kind, resource?))) {
             Some((kind, resource)) => Err(Refusal::InUse(format!(
                 "account {name} has {kind} {resource:?}: delete its topics, queues, schedules and \
                  plugins first"
@@ -43,30 +37,38 @@ impl NamedRules for CollaboratorConfig {
     }
 }
 
-/// Returns the resources of an account, sorted by name.
-fn resources_of<'m, V>(
-    all: &'m SharedMap<Name, V>,
+/// Returns the names of an account's resources, in order.
+fn names_in<'m, V>(
+    resources: &'m SharedMap<Name, V>,
     account: &Name,
-) -> impl Iterator<Item = (&'m Name, &'m V)> {
-    let first = format!("{account}:");
-    let from = all.range::<_, str>((Bound::Included(first.as_str()), Bound::Unbounded));
-    from.take_while(move |(name, _)| name.as_str().starts_with(&first))
+) -> impl Iterator<Item = &'m Name> {
+    let prefix = format!("{account}:");
+    let from_prefix = (Bound::Included(prefix.as_str()), Bound::Unbounded);
+    let names = resources.range::<_, str>(from_prefix).map(|(name, _)| name);
+    names.take_while(move |name| name.as_str().starts_with(&prefix))
 }
 
-fn first_in<V>(all: &SharedMap<Name, V>, account: &Name) -> Option<Name> {
-    resources_of(all, account)
-        .next()
-        .map(|(name, _)| name.clone())
+fn first_in<V>(resources: &SharedMap<Name, V>, account: &Name) -> Option<Name> {
+    names_in(resources, account).next().cloned()
+}
+
+/// Returns the account's first resource of a kind, unless that kind is deleted with the account.
+fn first_blocking<C: NamedConfig>(catalog: &Catalog, account: &Name) -> Option<Name> {
+    match C::OWNERSHIP {
+        Ownership::BlocksAccount => first_in(C::all(catalog), account),
+        _ => None,
+    }
 }
 
 fn first_plugin(catalog: &Catalog, account: &Name) -> Option<Name> {
     let mut names = catalog.plugins.keys().map(|(name, _)| name);
-    let is_own = |name: &&Name| Some(account.as_str()) == account_of(name).as_deref();
-    names.find(is_own).cloned()
+    names.find(|name| belongs_to(name, account)).cloned()
 }
 
-pub(super) fn account_of(name: &Name) -> Option<String> {
-    name.account().map(|it| it.to_string())
+pub(super) fn belongs_to(resource: &Name, account: &Name) -> bool {
+    resource
+        .account()
+        .is_some_and(|owner| owner.to_string() == account.as_str())
 }
 
 /// A kind of resource with a limit per account.
@@ -103,10 +105,13 @@ impl LimitedKind {
 impl CatalogEdit<'_> {
     /// Refuses a command that names a missing account.
     pub(super) fn check_account(&self, command: &CatalogCommand) -> Result<(), Refusal> {
-        let access = command.access_request();
-        let (owner, _) = account::Account::split(access.as_ref().map_or("", |access| &access.name));
-        let missing = owner.filter(|owner| self.catalog.account(*owner).is_none());
-        missing.map_or(Ok(()), |it| Err(Refusal::AccountNotFound(it.to_string())))
+        if let Some(access) = command.access_request()
+            && let (Some(owner), _) = account::Account::split(&access.name)
+            && self.catalog.account(owner).is_none()
+        {
+            return Err(Refusal::AccountNotFound(owner.to_string()));
+        }
+        Ok(())
     }
 
     /// Creates or updates an account. A new account gets the built-in alarms.
@@ -116,22 +121,21 @@ impl CatalogEdit<'_> {
         config: AccountConfig,
         expect: Expect,
     ) -> ChangeResult {
-        let put = self.put_named(name.clone(), config, expect)?;
-        if matches!(put, Outcome::Account { created: true, .. }) {
+        let outcome = self.put_named(name.clone(), config, expect)?;
+        if matches!(outcome, Outcome::Account { created: true, .. }) {
             self.add_built_in_alarms(name);
         }
-        Ok(put)
+        Ok(outcome)
     }
 
     /// Deletes an account with its users, keys, alarms and other named resources.
     pub(super) fn delete_account(&mut self, name: &Name, expect: Expect) -> ChangeResult {
-        let present = self.catalog.accounts.get(name);
-        let version = present.map(|account| account.settings.version);
-        let missing = || Refusal::AccountNotFound(name.to_string());
-        check_precondition(expect, Some(version.ok_or_else(missing)?))?;
+        let account = self.catalog.accounts.get(name);
+        let account = account.ok_or_else(|| Refusal::AccountNotFound(name.to_string()))?;
+        check_precondition(expect, Some(account.settings.version))?;
         AccountConfig::check_unused(name, self.catalog)?;
         let keys = self.catalog.keys.values();
-        let user_keys = keys.filter(|key| account_of(&key.user).as_deref() == Some(name.as_str()));
+        let user_keys = keys.filter(|key| belongs_to(&key.user, name));
         let user_keys: Vec<_> = user_keys.map(|key| key.id).collect();
         user_keys.into_iter().for_each(|key| self.remove_key(key));
         for_each_named!(C => self.remove_all::<C>(name));
@@ -140,11 +144,8 @@ impl CatalogEdit<'_> {
     }
 
     fn remove_all<C: NamedRules>(&mut self, account: &Name) {
-        let all = C::all(self.catalog);
-        let own: Vec<_> = resources_of(all, account)
-            .map(|(name, _)| name.clone())
-            .collect();
-        for name in own {
+        let names: Vec<_> = names_in(C::all(self.catalog), account).cloned().collect();
+        for name in names {
             self.remove_named::<C>(&name);
         }
     }

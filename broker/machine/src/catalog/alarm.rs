@@ -1,11 +1,15 @@
 //! Stores alarms, notifiers and silences, the status of each alarm, and the alarm log.
+//!
+//! The service evaluates the alarms, and delivers the notifications that each log record lists.
+//! The catalog holds the statuses in its field `standing`. Built-in alarms have version 0, and no
+//! row until a user changes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::base::row;
-use millrace_model::catalog::{self, Alarm, ByName, Notifier, SharedMap};
-use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::catalog::{self, Alarm, ByName, SharedMap};
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::Expect;
 use millrace_model::observe::alarm::{
     self, AlarmChanges, AlarmConfig, AlarmDelivery, AlarmEvaluation, AlarmStatus, NewsKind,
@@ -17,7 +21,7 @@ use millrace_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::account::account_of;
+use super::account::belongs_to;
 use super::named::{self, NamedRules};
 use super::{CatalogEdit, ChangeResult, check_precondition};
 use crate::storage::keys;
@@ -38,19 +42,14 @@ impl NamedRules for AlarmConfig {
 impl NamedRules for NotifierConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
-    fn following(self, before: Option<&Self>) -> Self {
+    fn inherit_from(self, before: Option<&Self>) -> Self {
         self.with_secrets_of(before)
     }
 
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         match self.inside() {
-            Some(Destination::Queue(name)) if !catalog.queues.contains_key(&name) => {
-                Err(Refusal::QueueNotFound((&name).into()))
-            }
-            Some(Destination::Topic(name)) if !catalog.topics.contains_key(&name) => {
-                Err(Refusal::TopicNotFound(name.to_string()))
-            }
-            _ => Ok(()),
+            Some(destination) => super::check_exists(catalog, destination.as_ref()),
+            None => Ok(()),
         }
     }
 
@@ -81,21 +80,23 @@ struct StatusRow {
 impl CatalogEdit<'_> {
     /// Records an evaluation. Refuses it if the alarm's configuration or status has changed since
     /// it was evaluated.
-    pub(super) fn note_alarm(&mut self, note: AlarmEvaluation) -> ChangeResult {
-        let alarm = self.catalog.alarms.get(&note.alarm).cloned();
-        let alarm = alarm.ok_or_else(|| Refusal::AlarmNotFound(note.alarm.to_string()))?;
-        check_precondition(Expect::Version(note.version), Some(alarm.settings.version))?;
-        let status = self.catalog.standing.get(&note.alarm);
-        if status.map_or(0, |it| it.last) != note.last {
+    pub(super) fn record_evaluation(&mut self, evaluation: AlarmEvaluation) -> ChangeResult {
+        let alarm = self.catalog.alarms.get(&evaluation.alarm).cloned();
+        let alarm = alarm.ok_or_else(|| Refusal::AlarmNotFound(evaluation.alarm.to_string()))?;
+        check_precondition(
+            Expect::Version(evaluation.version),
+            Some(alarm.settings.version),
+        )?;
+        let status = self.catalog.standing.get(&evaluation.alarm);
+        if status.map_or(0, |it| it.last) != evaluation.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
-        let mut last = note.last;
-        for changes in note.news {
-            let rule = &alarm.settings.config;
-            last = self.log(&note.alarm, rule, note.at, changes, &rule.notify);
+        let (name, rule) = (&evaluation.alarm, &alarm.settings.config);
+        let (firing, mut last) = (evaluation.firing, evaluation.last);
+        for changes in evaluation.news {
+            last = self.append_record(name, rule, evaluation.at, changes, &rule.notify);
         }
-        let firing = note.firing;
-        self.set_status(&note.alarm, Some(AlarmStatus { firing, last }));
+        self.set_status(name, Some(AlarmStatus { firing, last }));
         Ok(Outcome::AlarmNoted(last))
     }
 
@@ -113,10 +114,11 @@ impl CatalogEdit<'_> {
             self.clear(&alarm);
         }
         let account = name.account().unwrap_or_default();
-        let shipped =
-            shipped(&alarm::shipped(self.catalog.version), account).find(|it| it.name == *name);
-        let alarms = &mut Arc::make_mut(self.catalog).alarms;
-        alarms.extend(shipped.map(|alarm| (name.clone(), alarm)));
+        let defaults = alarm::shipped(self.catalog.version);
+        if let Some(default) = built_in_alarms(&defaults, account).find(|it| it.name == *name) {
+            let alarms = &mut Arc::make_mut(self.catalog).alarms;
+            alarms.insert(name.clone(), default);
+        }
         Ok(deleted)
     }
 
@@ -125,40 +127,34 @@ impl CatalogEdit<'_> {
         let Ok(account) = account.as_str().parse() else {
             return;
         };
-        let all = alarm::shipped(self.catalog.version);
-        let shipped = shipped(&all, account).map(|alarm| (alarm.name.clone(), alarm));
-        Arc::make_mut(self.catalog).alarms.extend(shipped);
+        let defaults = alarm::shipped(self.catalog.version);
+        let alarms = built_in_alarms(&defaults, account).map(|it| (it.name.clone(), it));
+        Arc::make_mut(self.catalog).alarms.extend(alarms);
     }
 
     /// Removes the statuses and log records of an account's alarms.
     pub(super) fn remove_alarm_state(&mut self, account: &Name) {
-        let is_own = |name: &Name| account_of(name).as_deref() == Some(account.as_str());
-        let status = self.catalog.standing.keys();
-        let status: Vec<_> = status.filter(|name| is_own(name)).cloned().collect();
-        status.iter().for_each(|alarm| self.set_status(alarm, None));
-        let log = self.catalog.alarm_log.values();
-        let log: Vec<_> = log
-            .filter(|record| is_own(&record.alarm))
-            .map(|record| record.number)
-            .collect();
-        log.into_iter()
-            .for_each(|record| self.remove_alarm_record(record));
+        let mut alarms: Vec<_> = self.catalog.standing.keys().cloned().collect();
+        alarms.retain(|alarm| belongs_to(alarm, account));
+        alarms.iter().for_each(|alarm| self.set_status(alarm, None));
+        let records = self.catalog.alarm_log.values();
+        let records = records.filter(|record| belongs_to(&record.alarm, account));
+        for number in Vec::from_iter(records.map(|record| record.number)) {
+            self.remove_alarm_record(number);
+        }
     }
 
-    /// Removes an alarm's status. If notifiers were notified that it fires, logs that it has
-    /// cleared.
+    /// Removes an alarm's status. Logs that the alarm has cleared, if its firing was announced.
     fn clear(&mut self, alarm: &Alarm) {
         let Some(status) = self.catalog.standing.get(&alarm.name).cloned() else {
             return;
         };
-        let notified = status.firing.iter().filter(|(_, it)| it.told_at.is_some());
-        let notified: Vec<_> = notified
-            .map(|(name, fired)| ObjectValue::new(name, fired))
-            .collect();
-        if !notified.is_empty() {
-            let changes = AlarmChanges::new(NewsKind::Cleared, false, notified);
+        let announced = status.firing.iter().filter(|(_, it)| it.told_at.is_some());
+        let objects = Vec::from_iter(announced.map(|(name, it)| ObjectValue::new(name, it)));
+        if !objects.is_empty() {
+            let changes = AlarmChanges::new(NewsKind::Cleared, false, objects);
             let rule = &alarm.settings.config;
-            self.log(&alarm.name, rule, self.at(), changes, &rule.notify);
+            self.append_record(&alarm.name, rule, self.at(), changes, &rule.notify);
         }
         self.set_status(&alarm.name, None);
     }
@@ -170,7 +166,7 @@ impl CatalogEdit<'_> {
         }
         let changes = AlarmChanges::new(NewsKind::Test, false, Vec::new());
         let notify = std::slice::from_ref(name);
-        let number = self.log(name, &AlarmConfig::example(), self.at(), changes, notify);
+        let number = self.append_record(name, &AlarmConfig::example(), self.at(), changes, notify);
         Ok(Outcome::AlarmNoted(number))
     }
 
@@ -196,7 +192,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Appends a record to the alarm log, and returns its number.
-    fn log(
+    fn append_record(
         &mut self,
         alarm: &Name,
         rule: &AlarmConfig,
@@ -206,8 +202,8 @@ impl CatalogEdit<'_> {
     ) -> u64 {
         let newest = self.catalog.alarm_log.get_max();
         let number = newest.map_or(0, |(number, _)| *number) + 1;
-        let notify = notify.iter().filter(|_| !changes.silenced);
-        let deliveries = notify.map(|notifier| AlarmDelivery {
+        let notifiers = if changes.silenced { &[] } else { notify };
+        let deliveries = notifiers.iter().map(|notifier| AlarmDelivery {
             notifier: notifier.clone(),
             ended_at: None,
             failure: None,
@@ -221,8 +217,7 @@ impl CatalogEdit<'_> {
             news: changes,
         });
         if self.catalog.alarm_log.len() > limit::ALARM_RECORDS_MAX {
-            let last = record_to_drop(&self.catalog.alarm_log).unwrap_or(number);
-            self.remove_alarm_record(last);
+            self.remove_alarm_record(record_to_drop(&self.catalog.alarm_log).unwrap_or(number));
         }
         number
     }
@@ -250,8 +245,8 @@ impl CatalogEdit<'_> {
         let alarm = alarm.clone();
         let row = StatusRow { alarm, status };
         self.tables.put(&key, row::encode_json(&row));
-        let all = &mut self.edit_alarm_state().standing;
-        all.insert(row.alarm, Arc::new(row.status));
+        let statuses = &mut self.edit_alarm_state().standing;
+        statuses.insert(row.alarm, Arc::new(row.status));
     }
 
     /// Returns the catalog for a change of alarm state. No plan depends on such a change, so it
@@ -263,14 +258,11 @@ impl CatalogEdit<'_> {
 
     /// Names a notifier that delivers to `to`, for an error message.
     pub(super) fn notifier_to(&self, to: DestinationRef<'_>) -> Option<String> {
-        let mut notifiers = self.catalog.notifiers.values();
-        let delivers_to = |notifier: &&Arc<Notifier>| {
-            let inside = notifier.settings.config.inside();
-            inside.is_some_and(|inside| inside.as_ref() == to)
-        };
-        notifiers
-            .find(delivers_to)
-            .map(|it| format!("notifier {:?}", it.name))
+        let notifier = self.catalog.notifiers.values().find(|notifier| {
+            let destination = notifier.settings.config.inside();
+            destination.is_some_and(|it| it.as_ref() == to)
+        })?;
+        Some(format!("notifier {:?}", notifier.name))
     }
 }
 
@@ -282,17 +274,19 @@ fn record_to_drop(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
         *counts.entry(record.alarm.account()).or_default() += 1;
     }
     let (account, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-    let own = || log.values().filter(move |it| it.alarm.account() == account);
-    let ended = own().find(|record| !record.waits());
-    ended.or_else(|| own().next()).map(|record| record.number)
+    let records = || log.values().filter(move |it| it.alarm.account() == account);
+    let finished = records().find(|record| !record.waits());
+    finished.or_else(|| records().next()).map(|it| it.number)
 }
 
-/// Returns an account's instances of the built-in alarms `all`.
-fn shipped(all: &[(Name, AlarmConfig)], account: Account) -> impl Iterator<Item = Arc<Alarm>> {
-    let own = all
-        .iter()
-        .filter(move |(_, config)| account.is_default() || !config.is_on_broker());
-    own.map(move |(name, config)| {
+/// Returns an account's built-in alarms. Only the default account gets those on the broker itself.
+fn built_in_alarms(
+    defaults: &[(Name, AlarmConfig)],
+    account: Account,
+) -> impl Iterator<Item = Arc<Alarm>> {
+    let applies = move |config: &AlarmConfig| account.is_default() || !config.is_on_broker();
+    let defaults = defaults.iter().filter(move |(_, config)| applies(config));
+    defaults.map(move |(name, config)| {
         let settings = Versioned {
             version: Revision(0),
             created_at: Timestamp(0),
@@ -311,14 +305,11 @@ pub(super) fn open(
     accounts: &SharedMap<Name, Arc<catalog::Account>>,
     format: FormatVersion,
 ) -> Result<ByName<AlarmConfig>, Fault> {
-    let all = alarm::shipped(format);
-    let others = accounts
-        .keys()
-        .filter_map(|name| name.as_str().parse().ok());
-    let accounts = others.chain([Account::DEFAULT]);
-    let shipped = accounts.flat_map(|account| shipped(&all, account));
-    let mut alarms: ByName<AlarmConfig> =
-        shipped.map(|alarm| (alarm.name.clone(), alarm)).collect();
+    let defaults = alarm::shipped(format);
+    let accounts = accounts.keys().filter_map(|it| it.as_str().parse().ok());
+    let accounts = accounts.chain([Account::DEFAULT]);
+    let built_in = accounts.flat_map(|account| built_in_alarms(&defaults, account));
+    let mut alarms: ByName<AlarmConfig> = built_in.map(|it| (it.name.clone(), it)).collect();
     alarms.extend(named::open::<AlarmConfig>(tables)?);
     Ok(alarms)
 }
@@ -326,13 +317,13 @@ pub(super) fn open(
 pub(super) fn open_statuses(
     tables: &dyn Tables,
 ) -> Result<SharedMap<Name, Arc<AlarmStatus>>, Fault> {
-    let mut all = SharedMap::new();
+    let mut statuses = SharedMap::new();
     each_tagged(tables, keys::ALARM_STATUS, |_, value| {
         let row: StatusRow = row::decode_json("the state of an alarm", value)?;
-        all.insert(row.alarm, Arc::new(row.status));
+        statuses.insert(row.alarm, Arc::new(row.status));
         Ok(())
     })?;
-    Ok(all)
+    Ok(statuses)
 }
 
 /// Checks the references of alarms, notifiers and statuses.
@@ -347,8 +338,8 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
             violations.push(format!("notifier {}: {missing}", notifier.name));
         }
     }
-    let mut status = catalog.standing.keys();
-    if let Some(name) = status.find(|name| !catalog.alarms.contains_key(*name)) {
+    let mut with_status = catalog.standing.keys();
+    if let Some(name) = with_status.find(|name| !catalog.alarms.contains_key(*name)) {
         violations.push(format!("alarm {name} is firing but does not exist"));
     }
 }

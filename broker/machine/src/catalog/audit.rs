@@ -6,8 +6,8 @@ use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{Catalog, Fault, Tables, limit};
 
 use super::{
-    CatalogState, account, alarm, audit_log, component, cursor, deployment, qualified_name,
-    subscription, user,
+    CatalogState, account, alarm, audit_log, check_exists, component, cursor, deployment,
+    qualified_name, subscription, user,
 };
 use crate::group::GroupState;
 
@@ -22,9 +22,9 @@ impl CatalogState {
         let catalog = &self.catalog;
         // Loading derives each `owner` from the links again, so this checks the owners too.
         if Self::open(tables, state.revision)?.catalog != *catalog {
-            violations.push("the catalog is not what the rows say".to_owned());
+            violations.push("the catalog in memory differs from its rows".to_owned());
         }
-        audit_ids(catalog, state.topic, state.queue, violations);
+        audit_ids(catalog, state, violations);
         audit_dead_letters(catalog, violations);
         audit_moves(catalog, violations);
         audit_subscriptions(catalog, violations);
@@ -36,16 +36,17 @@ impl CatalogState {
         audit_log::audit(tables, state, violations)?;
         audit_former(catalog, state.former, violations);
         violations.extend(subscription::audit_chains(catalog));
-        violations.extend(cursor::audit(catalog));
+        cursor::audit(catalog, violations);
         component::audit(catalog, tables, violations)
     }
 }
 
-fn audit_ids(catalog: &Catalog, topic: u32, queue: u32, violations: &mut Vec<String>) {
-    let topics = catalog.topics.values().map(|route| route.topic.id.0).max();
-    let queues = catalog.queues.values().map(|queue| queue.id.0).max();
-    if topics.is_some_and(|last| last > topic) || queues.is_some_and(|last| last > queue) {
-        violations.push("an id was given that is not counted".to_owned());
+/// Checks that no topic or queue has an id above the last assigned one.
+fn audit_ids(catalog: &Catalog, state: &GroupState, violations: &mut Vec<String>) {
+    let mut topic_ids = catalog.topics.values().map(|route| route.topic.id.0);
+    let mut queue_ids = catalog.queues.values().map(|queue| queue.id.0);
+    if topic_ids.any(|id| id > state.topic) || queue_ids.any(|id| id > state.queue) {
+        violations.push("a topic or queue has an id that was never assigned".to_owned());
     }
 }
 
@@ -68,7 +69,8 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
         if queue.delivered_to() != catalog.placement.queue(queue.id) {
             violations.push(format!("the placement index is wrong for {name}"));
         }
-        let is_placed = queue.moving.is_none_or(|moving| {
+        // A moving queue belongs to the target group from the start of the handover (`leaves`).
+        let matches_move = queue.moving.is_none_or(|moving| {
             let group = if moving.leaves {
                 moving.to
             } else {
@@ -76,28 +78,27 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
             };
             moving.from != moving.to && queue.group == group
         });
-        if !is_placed || queue.left.contains(&queue.group) {
-            violations.push(format!("{name} is not where its move says"));
+        if !matches_move || queue.left.contains(&queue.group) {
+            violations.push(format!("the group of {name} contradicts its moves"));
         }
     }
 }
 
-/// Checks that exactly the latest former subscriptions are stored, and that no subscription changed
-/// after its route's `since`.
+/// Checks that the archive of replaced and deleted subscriptions ends with the number `last` and
+/// has no gap, and that no subscription changed after the last change that its topic has recorded.
 fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
     let first = 1 + last.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
     if !catalog.former.keys().copied().eq(first..=last) {
-        violations.push("a former subscription is missing, or one too many is there".to_owned());
+        violations.push("the archive of subscriptions has missing or extra rows".to_owned());
     }
-    let former = catalog.former.values();
-    let changed: BTreeMap<_, _> = former.map(|former| (former.topic, former.until)).collect();
+    let archive = catalog.former.values();
+    let archived_at: BTreeMap<_, _> = archive.map(|it| (it.topic, it.until)).collect();
     for (name, route) in &catalog.topics {
-        let present = route.subscriptions.values();
-        let present = present.map(|subscription| subscription.settings.version);
-        let former = changed.get(&route.topic.id).copied();
-        if present.chain(former).any(|changed| changed > route.since) {
+        let versions = route.subscriptions.values().map(|it| it.settings.version);
+        let mut changes = versions.chain(archived_at.get(&route.topic.id).copied());
+        if changes.any(|revision| revision > route.since) {
             violations.push(format!(
-                "the subscriptions of {name} changed later than it says"
+                "topic {name} has not recorded a subscription's change"
             ));
         }
     }
@@ -105,28 +106,22 @@ fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
 
 fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
     for schedule in catalog.schedules.values() {
-        if !exists(catalog, schedule.settings.config.to.as_ref()) {
+        if check_exists(catalog, schedule.settings.config.to.as_ref()).is_err() {
             let name = &schedule.name;
             violations.push(format!("schedule {name} publishes to a missing resource"));
         }
     }
 }
 
-fn exists(catalog: &Catalog, to: DestinationRef<'_>) -> bool {
-    match to {
-        DestinationRef::Queue(name) => catalog.queues.contains_key(name),
-        DestinationRef::Topic(name) => catalog.topics.contains_key(name),
-    }
-}
-
+/// Checks the references, versions and deployments of each admission and subscription.
 fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
-    let is_bound = |it: &PluginBinding| catalog.plugin(&it.name, &it.version).is_some();
+    let plugin_exists = |it: &PluginBinding| catalog.plugin(&it.name, &it.version).is_some();
     for (topic, route) in &catalog.topics {
         let config = &route.topic.settings.config;
-        if !config.all_plugins().all(is_bound) {
+        if !config.all_plugins().all(plugin_exists) {
             violations.push(format!("topic {topic} has a missing admission plugin"));
         }
-        if !deployment::is_last(&route.topic.history(), config) {
+        if !deployment::matches_last(&route.topic.history(), config) {
             violations.push(format!("topic {topic} differs from its last deployment"));
         }
         let versions = catalog.versions_of_topic(&route.topic);
@@ -135,31 +130,24 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
         }
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
-            let is_elsewhere = |to: DestinationRef<'_>| match to {
-                DestinationRef::Queue(name) => {
-                    config.is_loose() || name.account() != topic.account()
-                }
-                DestinationRef::Topic(_) => false,
+            // A queue may be missing if the subscription is loose or another account owns it.
+            let may_be_missing = |to: DestinationRef<'_>| {
+                matches!(to, DestinationRef::Queue(queue)
+                    if config.is_loose() || queue.account() != topic.account())
             };
-            let mut to = config.all_destinations();
-            let reached = to.all(|to| is_elsewhere(to) || exists(catalog, to));
-            let mut plugins = config.all_plugins();
-            let bound = plugins.all(is_bound);
-            let name = || qualified_name(topic, &subscription.name);
-            if !reached || !bound {
-                violations.push(format!(
-                    "subscription {} refers to a missing resource",
-                    name()
-                ));
+            let is_valid = |to| may_be_missing(to) || check_exists(catalog, to).is_ok();
+            let name = qualified_name(topic, &subscription.name);
+            if !config.all_destinations().all(is_valid) || !config.all_plugins().all(plugin_exists)
+            {
+                violations.push(format!("subscription {name} refers to a missing resource"));
             }
             let versions = catalog.versions_of(subscription);
             if !versions.match_with(&config.routing(), config.canary.as_ref()) {
-                violations.push(format!("subscription {} differs from its versions", name()));
+                violations.push(format!("subscription {name} differs from its versions"));
             }
-            if !deployment::is_last(&subscription.deployments, config) {
+            if !deployment::matches_last(&subscription.deployments, config) {
                 violations.push(format!(
-                    "subscription {} has not the plugin deployed last",
-                    name()
+                    "subscription {name} differs from its last deployment"
                 ));
             }
         }

@@ -5,7 +5,7 @@ use millrace_model::auth::audit::{Actor, ChainedRecord, Record};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::row;
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::{Fault, Outcome, PayloadRef, Tables, limit};
+use millrace_model::{Fault, PayloadRef, Tables, limit};
 
 use super::{CatalogEdit, ChangeResult};
 use crate::group::GroupState;
@@ -21,32 +21,28 @@ impl CatalogEdit<'_> {
         payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<ChangeResult, Fault> {
-        let before = self.state.revision;
+        let old_revision = self.state.revision;
         let access = command
             .access_request()
             .map(|it| (it.action_text(), it.thing_text()));
         self.actor = Some(actor.clone());
-        let changed = self.run(command, payloads, body)?;
-        if let Some((action, resource)) = access.filter(|_| self.state.revision > before) {
-            self.record(actor, action, resource)?;
+        let result = self.run(command, payloads, body)?;
+        if self.state.revision > old_revision
+            && let Some((action, resource)) = access
+        {
+            self.append_audit_record(actor, action, resource)?;
         }
-        Ok(changed)
+        Ok(result)
     }
 
-    /// Records an action that takes place in a data group.
-    pub(super) fn note(
+    /// Appends a record, and drops the oldest one if the log is full.
+    pub(super) fn append_audit_record(
         &mut self,
         actor: Actor,
         action: String,
         resource: String,
-    ) -> Result<Outcome, Fault> {
-        self.record(actor, action, resource)?;
-        Ok(Outcome::Adopted(self.state.revision))
-    }
-
-    fn record(&mut self, actor: Actor, action: String, resource: String) -> Result<(), Fault> {
-        let last = self.state.audit_sequence;
-        let before = hash(self.tables, last)?;
+    ) -> Result<(), Fault> {
+        let previous_hash = read_hash(self.tables, self.state.audit_sequence)?;
         self.state.audit_sequence += 1;
         let record = Record {
             sequence: self.state.audit_sequence,
@@ -57,31 +53,27 @@ impl CatalogEdit<'_> {
             revision: self.state.revision,
         };
         let key = keys::audit_record(record.sequence);
-        let chained = ChainedRecord::new(before, record);
+        let chained = ChainedRecord::new(previous_hash, record);
         self.tables.insert(&key, row::encode_json(&chained));
-        if let Some(old) = self
-            .state
-            .audit_sequence
-            .checked_sub(limit::TRAIL_RECORDS_MAX)
-            && old > 0
-        {
-            self.tables.remove(&keys::audit_record(old));
+        if self.state.audit_sequence > limit::TRAIL_RECORDS_MAX {
+            let oldest = self.state.audit_sequence - limit::TRAIL_RECORDS_MAX;
+            self.tables.remove(&keys::audit_record(oldest));
         }
         Ok(())
     }
 }
 
 /// Returns the hash of a record, or `None` for sequence 0.
-fn hash(tables: &dyn Tables, sequence: u64) -> Result<Option<Digest>, Fault> {
+fn read_hash(tables: &dyn Tables, sequence: u64) -> Result<Option<Digest>, Fault> {
     if sequence == 0 {
         return Ok(None);
     }
     let row = tables.get(&keys::audit_record(sequence))?;
-    let chained: ChainedRecord = read(&row.ok_or_else(|| damaged("an audit record"))?)?;
+    let chained: ChainedRecord = decode(&row.ok_or_else(|| damaged("an audit record"))?)?;
     Ok(Some(chained.hash))
 }
 
-fn read(row: &[u8]) -> Result<ChainedRecord, Fault> {
+fn decode(row: &[u8]) -> Result<ChainedRecord, Fault> {
     row::decode_json("an audit record", row)
 }
 
@@ -95,15 +87,11 @@ pub(crate) fn page(
     let end = before.unwrap_or(u64::MAX).min(state.audit_sequence + 1);
     let begin = end.saturating_sub(limit.into()).max(1);
     let mut page = Vec::new();
-    each_row(
-        tables,
-        &keys::audit_record(begin),
-        &keys::audit_record(end),
-        |_, row| {
-            page.push(read(row)?);
-            Ok(())
-        },
-    )?;
+    let (from, until) = (keys::audit_record(begin), keys::audit_record(end));
+    each_row(tables, &from, &until, |_, row| {
+        page.push(decode(row)?);
+        Ok(())
+    })?;
     page.reverse();
     Ok(page)
 }
@@ -114,21 +102,21 @@ pub(super) fn audit(
     state: &GroupState,
     violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
-    let mut next = 1 + state
-        .audit_sequence
-        .saturating_sub(limit::TRAIL_RECORDS_MAX);
-    let (mut before, mut is_intact) = (None, true);
-    let is_truncated = next > 1;
+    let last = state.audit_sequence;
+    let dropped_count = last.saturating_sub(limit::TRAIL_RECORDS_MAX);
+    let mut expected_sequence = dropped_count + 1;
+    let mut previous_hash = None;
+    let mut is_intact = true;
     each_tagged(tables, keys::AUDIT_RECORD, |_, row| {
-        let chained = read(row)?;
-        // The predecessor of the first record has been dropped.
-        let is_first = is_truncated && before.is_none();
-        is_intact &= chained.record.sequence == next && (is_first || chained.follows(before));
-        before = Some(chained.hash);
-        next += 1;
+        let chained = decode(row)?;
+        let is_predecessor_dropped = dropped_count > 0 && previous_hash.is_none();
+        is_intact &= chained.record.sequence == expected_sequence;
+        is_intact &= is_predecessor_dropped || chained.follows(previous_hash);
+        previous_hash = Some(chained.hash);
+        expected_sequence += 1;
         Ok(())
     })?;
-    if !is_intact || next != state.audit_sequence + 1 {
+    if !is_intact || expected_sequence != last + 1 {
         violations.push("an audit record is missing or was changed".to_owned());
     }
     Ok(())

@@ -30,7 +30,10 @@ impl Machine<dyn Tables> {
             former: catalog.former.get_max().map_or(0, |(number, _)| *number),
             ..GroupState::default()
         };
-        let catalog = CatalogState::copy_of(catalog);
+        let catalog = CatalogState {
+            catalog,
+            updates_from: Revision(0),
+        };
         Box::new(DetachedCatalog { catalog, state })
     }
 
@@ -61,6 +64,7 @@ impl Machine<dyn Tables> {
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn updates(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
         let mut adopt = catalog::updates(&self.tables, &self.state, after, group)?;
+        // The format and the recovery state are not stored as updates, so each batch repeats them.
         let recovery = self.catalog.current().recovery.at(self.format);
         if recovery != Recovery::default() {
             adopt.changes.insert(0, Change::Recovery(recovery));
@@ -73,16 +77,16 @@ impl Machine<dyn Tables> {
     }
 }
 
-/// A catalog without rows. The rules of configuration read only the copy in memory.
+/// The catalog of a dry run. It needs no rows, because validation reads only the catalog in memory.
 struct DetachedCatalog {
     catalog: CatalogState,
     state: GroupState,
 }
 
-/// A copy gets no payloads, so it stores a plugin version with an empty component.
-fn empty_component(command: &mut CatalogCommand) {
+/// A dry run gets no payloads, so it stores a plugin version with an empty component.
+fn clear_component(command: &mut CatalogCommand) {
     match command {
-        CatalogCommand::By { command, .. } => empty_component(command),
+        CatalogCommand::By { command, .. } => clear_component(command),
         CatalogCommand::PutPlugin { version } => version.bytes = 0,
         _ => {}
     }
@@ -94,14 +98,14 @@ impl CatalogCopy for DetachedCatalog {
         // The rows are dropped after each command, so its audit record has no predecessor.
         self.state.audit_sequence = 0;
         let rows: &mut dyn Tables = &mut MemoryTables::default();
-        empty_component(&mut command);
-        let empty = PayloadRef {
+        clear_component(&mut command);
+        let empty_payload = PayloadRef {
             index: 0,
             offset: 0,
             len: 0,
         };
         self.catalog
-            .change(rows, &mut self.state, command, &[empty], &[])
+            .change(rows, &mut self.state, command, &[empty_payload], &[])
     }
 
     fn current(&self) -> Arc<Catalog> {

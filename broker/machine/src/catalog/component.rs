@@ -22,26 +22,18 @@ struct Upload {
 }
 
 impl Upload {
-    fn new(digest: &str) -> Self {
-        Self {
-            digest: digest.to_owned(),
-            bytes: 0,
-            rows: 0,
-        }
-    }
-
     /// Writes the bytes of `part` that are new. Returns `false` if earlier bytes are missing.
     fn add(&mut self, tables: &mut dyn Tables, offset: u64, part: &[u8]) -> bool {
-        let Some(known) = self.bytes.checked_sub(offset) else {
+        let Some(overlap) = self.bytes.checked_sub(offset) else {
             return false;
         };
-        let known = usize::try_from(known).unwrap_or(usize::MAX);
-        let new = part.get(known..).unwrap_or_default();
-        for chunk in new.chunks(limit::COMPONENT_CHUNK_BYTES) {
+        let overlap = usize::try_from(overlap).unwrap_or(usize::MAX);
+        let new_bytes = part.get(overlap..).unwrap_or_default();
+        for chunk in new_bytes.chunks(limit::COMPONENT_CHUNK_BYTES) {
             tables.insert(&keys::component(&self.digest, self.rows), chunk.to_vec());
             self.rows += 1;
         }
-        self.bytes += new.len() as u64;
+        self.bytes += new_bytes.len() as u64;
         true
     }
 }
@@ -54,18 +46,30 @@ fn load_uploads(tables: &dyn Tables) -> Result<Vec<Upload>, Fault> {
     })
 }
 
-/// Removes the upload with this digest from `all` and returns it, or starts a new one.
-fn take_upload(all: &mut Vec<Upload>, digest: &str) -> Upload {
-    let known = all.iter().position(|upload| upload.digest == digest);
-    known.map_or_else(|| Upload::new(digest), |at| all.remove(at))
+/// Removes the upload with this digest from `uploads` and returns it, or starts a new one.
+fn take_upload(uploads: &mut Vec<Upload>, digest: &str) -> Upload {
+    match uploads.iter().position(|upload| upload.digest == digest) {
+        Some(index) => uploads.remove(index),
+        None => Upload {
+            digest: digest.to_owned(),
+            bytes: 0,
+            rows: 0,
+        },
+    }
 }
 
-/// Returns the key range of a component's rows.
-fn key_range(digest: &str) -> (Vec<u8>, Vec<u8>) {
-    (
-        keys::component(digest, 0),
-        keys::component(digest, u32::MAX),
-    )
+/// Calls `each` with the key and the bytes of every row of a component.
+fn each_chunk(
+    tables: &dyn Tables,
+    digest: &str,
+    mut each: impl FnMut(&[u8], &[u8]),
+) -> Result<(), Fault> {
+    let from = keys::component(digest, 0);
+    let until = keys::component(digest, u32::MAX);
+    each_large_row(tables, &from, &until, |key, chunk| {
+        each(key, chunk);
+        Ok(())
+    })
 }
 
 impl CatalogState {
@@ -80,11 +84,7 @@ impl CatalogState {
             return Ok(None);
         }
         let mut bytes = Vec::new();
-        let (from, until) = key_range(digest);
-        each_large_row(tables, &from, &until, |_, chunk| {
-            bytes.extend_from_slice(chunk);
-            Ok(())
-        })?;
+        each_chunk(tables, digest, |_, chunk| bytes.extend_from_slice(chunk))?;
         Ok(Some(bytes))
     }
 }
@@ -102,17 +102,17 @@ impl CatalogEdit<'_> {
         if self.has_component(digest) {
             return accepted;
         }
-        let mut all = load_uploads(self.tables)?;
-        let mut component = take_upload(&mut all, digest);
-        if !component.add(self.tables, offset, part) {
+        let mut uploads = load_uploads(self.tables)?;
+        let mut upload = take_upload(&mut uploads, digest);
+        if !upload.add(self.tables, offset, part) {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
-        if all.len() == limit::COMPONENTS_ARRIVING_MAX {
-            let dropped = all.remove(0);
-            self.remove_component(&dropped.digest)?;
+        if uploads.len() == limit::COMPONENTS_ARRIVING_MAX {
+            let evicted = uploads.remove(0);
+            self.remove_component(&evicted.digest)?;
         }
-        all.push(component);
-        self.tables.put(keys::UPLOADS, row::encode_json(&all));
+        uploads.push(upload);
+        self.tables.put(keys::UPLOADS, row::encode_json(&uploads));
         accepted
     }
 
@@ -120,18 +120,18 @@ impl CatalogEdit<'_> {
     pub(super) fn complete_upload(
         &mut self,
         version: &PluginVersion,
-        rest: &[u8],
+        last_part: &[u8],
     ) -> Result<bool, Fault> {
         if self.has_component(&version.digest) {
             return Ok(true);
         }
-        let mut all = load_uploads(self.tables)?;
-        let offset = version.bytes.saturating_sub(rest.len() as u64);
-        let mut component = take_upload(&mut all, &version.digest);
-        let came_in_parts = component.bytes > 0;
-        let is_whole = component.add(self.tables, offset, rest);
+        let mut uploads = load_uploads(self.tables)?;
+        let offset = version.bytes.saturating_sub(last_part.len() as u64);
+        let mut upload = take_upload(&mut uploads, &version.digest);
+        let came_in_parts = upload.bytes > 0;
+        let is_whole = upload.add(self.tables, offset, last_part);
         if is_whole && came_in_parts {
-            self.tables.put(keys::UPLOADS, row::encode_json(&all));
+            self.tables.put(keys::UPLOADS, row::encode_json(&uploads));
         }
         Ok(is_whole)
     }
@@ -142,13 +142,9 @@ impl CatalogEdit<'_> {
     }
 
     pub(super) fn remove_component(&mut self, digest: &str) -> Result<(), Fault> {
-        let mut old = Vec::new();
-        let (from, until) = key_range(digest);
-        each_large_row(self.tables, &from, &until, |key, _| {
-            old.push(key.to_vec());
-            Ok(())
-        })?;
-        old.iter().for_each(|key| self.tables.remove(key));
+        let mut row_keys = Vec::new();
+        each_chunk(self.tables, digest, |key, _| row_keys.push(key.to_vec()))?;
+        row_keys.iter().for_each(|key| self.tables.remove(key));
         Ok(())
     }
 }
@@ -160,24 +156,24 @@ pub(super) fn audit(
     violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
     let plugins = catalog.plugins.values();
-    let mut wanted: BTreeMap<_, _> = plugins.map(|it| (it.digest.clone(), it.bytes)).collect();
-    for component in load_uploads(tables)? {
-        let (digest, bytes) = (component.digest, component.bytes);
-        if wanted.insert(digest, bytes).is_some() {
+    let mut expected_sizes: BTreeMap<_, _> =
+        plugins.map(|it| (it.digest.clone(), it.bytes)).collect();
+    for upload in load_uploads(tables)? {
+        if expected_sizes.insert(upload.digest, upload.bytes).is_some() {
             violations.push("the component of a plugin version is incomplete".to_owned());
         }
     }
-    let mut found = BTreeMap::new();
+    let mut stored_sizes = BTreeMap::new();
     let (from, until) = keys::tag_range(keys::COMPONENT);
     each_large_row(tables, &from, &until, |key, chunk| {
         if key != keys::UPLOADS {
             let digest = keys::component_digest(key).ok_or_else(|| damaged("a component"))?;
-            *found.entry(digest.to_owned()).or_insert(0) += chunk.len() as u64;
+            *stored_sizes.entry(digest.to_owned()).or_insert(0) += chunk.len() as u64;
         }
         Ok(())
     })?;
-    if found != wanted {
-        violations.push("a component has other bytes, or belongs to no version".to_owned());
+    if stored_sizes != expected_sizes {
+        violations.push("a component has the wrong size, or no plugin version".to_owned());
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
 //! The catalog's rules for asynchronous subscriptions, which read their topic's retained events.
+//! The model calls such a subscription a *follower*.
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
@@ -23,18 +24,17 @@ impl CatalogEdit<'_> {
             if let DestinationRef::Topic(to) = to
                 && self.catalog.topics[to].followers().next().is_some()
             {
-                return Err(not_retained(topic, to));
+                return Err(chain_refusal(topic, to));
             }
         }
         let was_asynchronous = before.is_some_and(Subscription::is_follower);
         if config.run.is_at_publish() {
+            if !was_asynchronous {
+                return Ok(());
+            }
             let detail = "a subscription that runs from events cannot be switched to run at \
                  publish, because it would miss the events in between: create another one";
-            return if was_asynchronous {
-                Err(Refusal::AlreadyExists(detail.to_owned()))
-            } else {
-                Ok(())
-            };
+            return Err(Refusal::AlreadyExists(detail.to_owned()));
         }
         if route.topic.settings.config.retention_bytes == 0 {
             return Err(Refusal::EventsNotStored(format!(
@@ -42,7 +42,7 @@ impl CatalogEdit<'_> {
             )));
         }
         if let Some(from) = self.catalog.uses.leading_to(topic).next() {
-            return Err(not_retained(from, topic));
+            return Err(chain_refusal(from, topic));
         }
         let count = route.followers().count() - usize::from(was_asynchronous);
         let what = "subscriptions of a topic that run from events";
@@ -80,21 +80,22 @@ impl CatalogEdit<'_> {
         if !before.is_some_and(Subscription::is_follower) {
             let change = Change::SubscriptionFollows {
                 id,
-                topic: route.topic.id,
+                topic: topic.id,
                 start: config.start,
             };
             self.push_topic_update(topic, change);
         } else if old_state == OldState::Reset {
             self.push_topic_update(topic, Change::SubscriptionForgets { id });
         }
-        let before = before.map(|before| &before.settings.config);
-        let is_same = |before: &SubscriptionConfig| {
-            (before.stages(), &before.canary) == (config.stages(), &config.canary)
-        };
-        if before.is_some_and(is_same) {
+        let old_config = before.map(|before| &before.settings.config);
+        if old_config
+            .is_some_and(|old| old.stages() == config.stages() && old.canary == config.canary)
+        {
             return;
         }
-        if before.is_some_and(|before| before.migration().is_some()) {
+        // Other plugins end the running migration. Its result replaces the state only if the new
+        // plugins ask for it and are not on trial.
+        if old_config.is_some_and(|old| old.migration().is_some()) {
             let takes_over = old_state == OldState::Migrate && config.canary.is_none();
             self.push_topic_update(topic, Change::SubscriptionMigrated { id, takes_over });
         }
@@ -106,23 +107,21 @@ impl CatalogEdit<'_> {
 }
 
 /// Reports topics whose asynchronous subscriptions would miss events.
-pub(super) fn audit(catalog: &Catalog) -> Vec<String> {
-    let topics = catalog.topics.iter();
-    let followed = topics.filter(|(_, route)| route.followers().next().is_some());
-    let wrong = followed.filter(|(name, route)| {
-        let retains = route.topic.settings.config.retention_bytes > 0;
-        !retains || catalog.uses.leading_to(name).next().is_some()
-    });
-    wrong
-        .map(|(name, _)| {
-            format!("topic {name} does not retain the events that its subscriptions run from")
-        })
-        .collect()
+pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
+    for (name, route) in &catalog.topics {
+        let has_retention = route.topic.settings.config.retention_bytes > 0;
+        let gets_forwarded_events = catalog.uses.leading_to(name).next().is_some();
+        if route.followers().next().is_some() && (!has_retention || gets_forwarded_events) {
+            violations.push(format!(
+                "topic {name} does not retain the events that its subscriptions run from"
+            ));
+        }
+    }
 }
 
 /// Builds the refusal for a chain of topics. A topic does not retain the events that another topic
 /// forwards to it.
-fn not_retained(from: &Name, to: &Name) -> Refusal {
+fn chain_refusal(from: &Name, to: &Name) -> Refusal {
     Refusal::EventsNotStored(format!(
         "topic {to:?} does not retain events from topic {from:?}, and one of its subscriptions \
          runs from retained events: deliver to a queue, or run that subscription at publish"

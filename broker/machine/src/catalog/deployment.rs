@@ -5,23 +5,36 @@ use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
 use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
-/// A configuration with a current version of plugins, and perhaps a canary.
+/// The estimated size of one destination in a deployment.
+const DESTINATION_BYTES: usize = 2 * limit::NAME_BYTES_MAX;
+
+/// A configuration with a pipeline of plugins, and perhaps a canary.
 pub(super) trait HasPlugins {
-    fn versions(&self) -> (&[PluginBinding], Option<&Canary>);
+    fn pipeline(&self) -> &[PluginBinding];
+    fn canary(&self) -> Option<&Canary>;
 }
 
 impl HasPlugins for SubscriptionConfig {
-    fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
-        (self.stages(), self.canary.as_ref())
+    fn pipeline(&self) -> &[PluginBinding] {
+        self.stages()
+    }
+
+    fn canary(&self) -> Option<&Canary> {
+        self.canary.as_ref()
     }
 }
 
 impl HasPlugins for TopicConfig {
-    fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
-        (self.stages(), self.admission_canary.as_ref())
+    fn pipeline(&self) -> &[PluginBinding] {
+        self.stages()
+    }
+
+    fn canary(&self) -> Option<&Canary> {
+        self.admission_canary.as_ref()
     }
 }
 
+/// The destinations of a subscription before and after a write.
 #[derive(Clone, Copy)]
 pub(super) struct DestinationChange<'a> {
     pub(super) from: &'a Destinations,
@@ -34,129 +47,120 @@ pub(super) struct DestinationChange<'a> {
 /// Drops the oldest deployments beyond [`limit::DEPLOYMENTS_KEPT_MAX`], or while their plugin
 /// configurations and destinations exceed [`limit::CONFIG_BYTES_MAX`]. The last two always stay.
 pub(super) fn record(
-    before: &[Deployment],
+    old_history: &[Deployment],
     settings: &Versioned<impl HasPlugins>,
-    moved: Option<DestinationChange<'_>>,
+    destinations: Option<DestinationChange<'_>>,
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
-    let (mut all, config) = (before.to_vec(), &settings.config);
-    if is_last(before, config) && !cause.deploys_routing {
-        if let Some((last, DestinationChange { from, to })) = all.last_mut().zip(moved)
+    let (mut history, config) = (old_history.to_vec(), &settings.config);
+    if matches_last(old_history, config) && !cause.deploys_routing {
+        // This is not a deployment. But plugins refer to destinations by name, so if the names
+        // change, a rollback of the last deployment must also restore the old destinations.
+        if let Some(last) = history.last_mut()
+            && let Some(DestinationChange { from, to }) = destinations
             && from.names() != to.names()
         {
             last.previous_to.get_or_insert_with(|| from.clone());
         }
-        return all;
+        return history;
     }
-    if let Some(ended) = all.last_mut().filter(|last| last.canary.is_some()) {
-        ended.score = cause.score;
+    // A new deployment ends the trial of a canary, which gets its final score.
+    if let Some(trial) = history.last_mut().filter(|last| last.canary.is_some()) {
+        trial.score = cause.score;
     }
-    let (stages, canary) = config.versions();
-    all.push(Deployment {
-        number: before.last().map_or(1, |last| last.number + 1),
+    history.push(Deployment {
+        number: old_history.last().map_or(1, |last| last.number + 1),
         revision: settings.version,
         at: settings.updated_at,
         by,
-        pipeline: stages.into(),
-        canary: canary.cloned(),
+        pipeline: config.pipeline().into(),
+        canary: config.canary().cloned(),
         reason: cause.reason,
         score: None,
         old_state: cause.old_state,
         follows_no_plugin: false,
-        to: moved.map(|it| it.to.clone()),
-        previous_to: moved.map(|it| it.from.clone()),
+        to: destinations.map(|it| it.to.clone()),
+        previous_to: destinations.map(|it| it.from.clone()),
         version: None,
         previous_version: None,
     });
-    let is_full = |all: &[Deployment]| {
-        let bytes: usize = all.iter().map(config_bytes).sum();
-        all.len() > limit::DEPLOYMENTS_KEPT_MAX || bytes > limit::CONFIG_BYTES_MAX
+    let is_full = |history: &[Deployment]| {
+        let bytes: usize = history.iter().map(config_bytes).sum();
+        history.len() > limit::DEPLOYMENTS_KEPT_MAX || bytes > limit::CONFIG_BYTES_MAX
     };
-    while all.len() > 2 && is_full(&all) {
-        all.remove(0);
+    while history.len() > 2 && is_full(&history) {
+        history.remove(0);
     }
-    all
+    history
 }
 
-/// Whether a configuration has the plugin and the canary of its last deployment.
-pub(super) fn is_last(all: &[Deployment], config: &impl HasPlugins) -> bool {
-    let last = all.last();
-    let last = last.map(|last| (&last.pipeline[..], last.canary.as_ref()));
-    last.unwrap_or_default() == config.versions()
+/// Returns whether `config` has the pipeline and the canary of the last deployment. An empty
+/// history matches a configuration without plugins.
+pub(super) fn matches_last(history: &[Deployment], config: &impl HasPlugins) -> bool {
+    match history.last() {
+        Some(last) => {
+            last.pipeline[..] == *config.pipeline() && last.canary.as_ref() == config.canary()
+        }
+        None => config.pipeline().is_empty() && config.canary().is_none(),
+    }
 }
 
+/// Estimates the size of a deployment's plugin configurations and destinations.
 fn config_bytes(deployment: &Deployment) -> usize {
-    let canary = deployment.canary.iter().flat_map(Canary::stages);
-    let plugins = deployment.pipeline.iter().chain(canary);
-    let configs = plugins.map(|plugin| plugin.config.0.to_string().len());
-    let tried = deployment.canary.iter().flat_map(|it| &it.to);
-    let destinations = deployment
-        .to
-        .iter()
-        .chain(&deployment.previous_to)
-        .chain(tried);
-    let destinations = destinations.map(|it| it.iter().count() * 2 * limit::NAME_BYTES_MAX);
-    configs.chain(destinations).sum()
+    let canary_plugins = deployment.canary.iter().flat_map(Canary::stages);
+    let plugins = deployment.pipeline.iter().chain(canary_plugins);
+    let plugin_bytes: usize = plugins.map(|it| it.config.0.to_string().len()).sum();
+    let canary_destinations = deployment.canary.iter().flat_map(|it| &it.to);
+    let destinations = deployment.to.iter().chain(&deployment.previous_to);
+    let destinations = destinations.chain(canary_destinations);
+    let destination_count: usize = destinations.map(|it| it.iter().count()).sum();
+    plugin_bytes + destination_count * DESTINATION_BYTES
 }
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::document::JsonDocument;
     use millrace_model::{Revision, Timestamp};
     use serde_json::{Value, json};
 
     use super::*;
 
-    fn plugin(version: usize, config: Value) -> PluginBinding {
-        PluginBinding {
-            name: "router".parse().expect("a name"),
-            version: version.to_string(),
-            config: JsonDocument(config),
-        }
+    fn plugin(version: usize, config: &Value) -> Option<Value> {
+        Some(json!({"name": "router", "version": version.to_string(), "config": config}))
     }
 
-    fn history(plugins: &[Option<PluginBinding>]) -> Vec<Deployment> {
-        let add = |all: Vec<_>, plugin: &Option<PluginBinding>| {
-            let to = json!({"to": {"queue": "q"}, "plugin": plugin});
+    /// Writes a subscription with each plugin in turn. Returns the numbers in its history.
+    fn deploy_each(plugins: impl IntoIterator<Item = Option<Value>>) -> Vec<u64> {
+        let mut history = Vec::new();
+        for plugin in plugins {
+            let subscription = json!({"to": {"queue": "q"}, "plugin": plugin});
             let settings = Versioned::<SubscriptionConfig> {
                 version: Revision(7),
                 created_at: Timestamp(7),
                 updated_at: Timestamp(7),
                 project: None,
-                config: serde_json::from_value(to).expect("a configuration"),
+                config: serde_json::from_value(subscription).expect("the configuration is valid"),
             };
-            record(&all, &settings, None, None, Cause::default())
-        };
-        plugins.iter().fold(Vec::new(), add)
+            history = record(&history, &settings, None, None, Cause::default());
+        }
+        history.iter().map(|it| it.number).collect()
     }
 
     #[test]
     fn only_a_change_of_plugin_is_a_deployment() {
-        let it = Some(plugin(1, json!({})));
-        let same = history(&[None, it.clone(), it.clone()]);
-        assert_eq!(same.len(), 1);
-        let other = Some(plugin(1, json!({"a": 1})));
-        let all = history(&[it.clone(), other, None, it]);
-        let numbers: Vec<_> = all.iter().map(|it| it.number).collect();
-        assert_eq!(numbers, [1, 2, 3, 4]);
+        let first = || plugin(1, &json!({}));
+        assert_eq!(deploy_each([None, first(), first()]), [1]);
+        let second = plugin(1, &json!({"a": 1}));
+        assert_eq!(deploy_each([first(), second, None, first()]), [1, 2, 3, 4]);
     }
 
     #[test]
     fn the_oldest_deployments_are_dropped_except_the_last_two() {
-        let small: Vec<_> = (0..130)
-            .map(|version| Some(plugin(version, json!({}))))
-            .collect();
-        let all = history(&small);
-        assert_eq!(
-            (all.len(), all[0].number),
-            (limit::DEPLOYMENTS_KEPT_MAX, 31)
-        );
-        let config = json!("x".repeat(limit::CONFIG_BYTES_MAX));
-        let large: Vec<_> = (0..4)
-            .map(|version| Some(plugin(version, config.clone())))
-            .collect();
-        let numbers: Vec<_> = history(&large).iter().map(|it| it.number).collect();
-        assert_eq!(numbers, [3, 4]);
+        let numbers = deploy_each((0..130).map(|version| plugin(version, &json!({}))));
+        assert_eq!(numbers.len(), limit::DEPLOYMENTS_KEPT_MAX);
+        assert_eq!(numbers[0], 31);
+        let large_config = json!("x".repeat(limit::CONFIG_BYTES_MAX));
+        let large_plugins = (0..4).map(|version| plugin(version, &large_config));
+        assert_eq!(deploy_each(large_plugins), [3, 4]);
     }
 }

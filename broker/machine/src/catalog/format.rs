@@ -41,7 +41,7 @@ impl CatalogEdit<'_> {
 
 /// Stores the version of a group.
 pub(crate) fn write(tables: &mut dyn Tables, version: FormatVersion) -> Result<(), Fault> {
-    check(version)?;
+    check_supported(version)?;
     tables.put(keys::VERSION, row::encode(&version));
     Ok(())
 }
@@ -52,12 +52,13 @@ pub(crate) fn open(tables: &dyn Tables) -> Result<FormatVersion, Fault> {
         Some(value) => row::decode("the format version", &value)?,
         None => FormatVersion::MIN,
     };
-    check(version)?;
+    check_supported(version)?;
     Ok(version)
 }
 
-/// Fails on an unknown version, with which this replica would diverge from newer ones.
-fn check(version: FormatVersion) -> Result<(), Fault> {
+/// Fails on an unknown version, with which this replica would diverge from newer ones. `REHEARSAL`
+/// is the number after the newest format, with which tests exercise an upgrade.
+fn check_supported(version: FormatVersion) -> Result<(), Fault> {
     if version <= FormatVersion::REHEARSAL {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Turns the cluster's hold on and off. Nothing expires during a hold.
+//! Turns the cluster's *hold* on and off: a recovery mode in which nothing expires.
 
 use std::sync::Arc;
 

@@ -13,18 +13,14 @@ impl CatalogEdit<'_> {
     /// Replaces the layout. This takes no revision, because no plan depends on the layout, and it
     /// must be able to change while a data group is unavailable.
     pub(super) fn set_layout(&mut self, layout: Layout) -> ChangeResult {
-        let stored = self.catalog.layout.version;
-        if layout.version != stored + 1 {
-            return Err(Refusal::PreconditionFailed(Some(Revision(stored))));
+        let old_version = self.catalog.layout.version;
+        if layout.version != old_version + 1 {
+            return Err(Refusal::PreconditionFailed(Some(Revision(old_version))));
         }
-        if let Some(group) = layout
-            .dissolved
-            .iter()
-            .find(|it| self.catalog.placement.load(**it) > 0)
-        {
-            return Err(Refusal::MoveInProgress(format!(
-                "group {group} is not empty"
-            )));
+        let mut dissolved = layout.dissolved.iter();
+        if let Some(group) = dissolved.find(|it| self.catalog.placement.load(**it) > 0) {
+            let reason = format!("group {group} is not empty");
+            return Err(Refusal::MoveInProgress(reason));
         }
         self.tables.put(keys::LAYOUT, row::encode_json(&layout));
         Arc::make_mut(self.catalog).layout = Arc::new(layout);
@@ -40,7 +36,7 @@ pub(super) fn open(tables: &dyn Tables) -> Result<Layout, Fault> {
 }
 
 /// Makes `node` the only holder of all groups in the layout of restored tables. The settings of the
-/// controller stay, and so do the numbers of dissolved groups.
+/// placement controller stay, and so do the numbers of dissolved groups.
 ///
 /// # Errors
 /// A [`Fault`] if the row cannot be read.
@@ -49,14 +45,15 @@ pub fn restore_layout(tables: &mut dyn Tables, node: u64, entry: NodeEntry) -> R
     if old == Layout::default() {
         return Ok(());
     }
+    // A group that was still forming has no data to restore.
     let forming = old.forming.map(|it| it.group);
-    let open = old.replicas.into_keys().filter(|it| Some(*it) != forming);
+    let groups = old.replicas.into_keys().filter(|it| Some(*it) != forming);
     let layout = Layout {
         // A joining node notices a layout by its version.
         version: 1,
         last_node: node,
         nodes: [(node, entry)].into(),
-        replicas: open.map(|group| (group, [node].into())).collect(),
+        replicas: groups.map(|group| (group, [node].into())).collect(),
         forming: None,
         history: Vec::new(),
         ..old

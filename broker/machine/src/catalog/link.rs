@@ -1,4 +1,5 @@
-//! Links of the catalog. An outbound link owns a subscription and a queue, which change with it.
+//! Creates and deletes links to other clusters. An outbound link owns two *parts*, which change
+//! with it: a subscription, and a queue that buffers the subscription's output.
 
 use std::sync::Arc;
 
@@ -17,12 +18,12 @@ use crate::storage::memory::MemoryTables;
 impl NamedRules for LinkConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
-    fn following(mut self, before: Option<&Self>) -> Self {
+    fn inherit_from(mut self, before: Option<&Self>) -> Self {
         self.remote.inherit(before.map(|it| &it.remote));
-        // A program that predates the setting must not reset it.
+        // A client that predates the setting must not reset it.
         self.drop_oldest = self.drop_oldest.or(before.and_then(|it| it.drop_oldest));
-        let stored = before.and_then(|it| it.filter.as_ref());
-        self.filter = FilterConfig::following(self.filter.as_ref(), stored);
+        let old_filter = before.and_then(|it| it.filter.as_ref());
+        self.filter = FilterConfig::following(self.filter.as_ref(), old_filter);
         self
     }
 
@@ -42,9 +43,8 @@ impl CatalogEdit<'_> {
         let before = self.catalog.links.get(name).cloned();
         self.atomically(|edit| {
             let outcome = edit.put_named(name.clone(), config.clone(), expect)?;
-            if before
-                .as_ref()
-                .is_some_and(|it| !it.settings.config.has_ends_of(config))
+            if let Some(old_link) = &before
+                && !old_link.settings.config.has_ends_of(config)
             {
                 return Err(Refusal::AlreadyExists(format!(
                     "link {name:?} cannot change its direction or its ends: create another link"
@@ -66,14 +66,8 @@ impl CatalogEdit<'_> {
                 if route.topic.moving.is_some() {
                     return Err(Refusal::TopicMoving);
                 }
-                let group = route.topic.group;
-                edit.put_queue(
-                    parts.buffer.clone(),
-                    LinkConfig::buffer(),
-                    group,
-                    &[],
-                    Expect::Any,
-                )?;
+                let (buffer, group) = (parts.buffer.clone(), route.topic.group);
+                edit.put_queue(buffer, LinkConfig::buffer(), group, &[], Expect::Any)?;
             }
             let mut subscription = config.subscription(&parts);
             subscription.normalize();
@@ -139,18 +133,16 @@ impl CatalogEdit<'_> {
 
     /// Names a link that uses a queue or topic, if there is one.
     pub(super) fn link_to(&self, to: DestinationRef<'_>) -> Option<String> {
-        self.catalog
-            .link_using(to)
-            .map(|link| format!("link {:?}", link.name))
+        let link = self.catalog.link_using(to)?;
+        Some(format!("link {:?}", link.name))
     }
 }
 
 /// Checks that the resources which each link names or owns exist.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for link in catalog.links.values() {
-        if link.settings.config.check(catalog).is_err()
-            || link.parts().is_some() != catalog.link_parts(link).is_some()
-        {
+        let lacks_parts = link.parts().is_some() != catalog.link_parts(link).is_some();
+        if link.settings.config.check(catalog).is_err() || lacks_parts {
             violations.push(format!("link {} lacks a resource", link.name));
         }
     }

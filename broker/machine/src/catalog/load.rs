@@ -15,18 +15,15 @@ use super::{CatalogState, alarm, format, named};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged, json_rows};
 
-impl CatalogState {
-    /// Wraps `catalog` without any rows, for a dry run.
-    pub(crate) fn copy_of(catalog: Arc<Catalog>) -> Self {
-        Self {
-            catalog,
-            updates_from: Revision(0),
-        }
-    }
+type ByName<V> = SharedMap<Name, Arc<V>>;
 
+/// Plugin versions by name and version.
+type Plugins = SharedMap<(Name, String), Arc<PluginVersion>>;
+
+impl CatalogState {
     /// Loads the whole catalog into memory.
     pub(crate) fn open(tables: &dyn Tables, revision: Revision) -> Result<Self, Fault> {
-        let topics = topics(tables)?;
+        let topics = load_topics(tables)?;
         let name = |plugin: &PluginVersion| (plugin.name.clone(), plugin.version.clone());
         let plugins = json_rows(tables, keys::PLUGIN, "a plugin version", name)?;
         let accounts = named::open(tables)?;
@@ -34,9 +31,9 @@ impl CatalogState {
         let mut catalog = Catalog {
             revision,
             version: format::open(tables)?,
-            placement: placement(&topics),
-            uses: uses(&topics),
-            sizes: sizes(&topics, &plugins),
+            placement: index_placement(&topics),
+            uses: index_uses(&topics),
+            sizes: count_resources(&topics, &plugins),
             queue_names: SharedMap::new(),
             topics,
             queues: SharedMap::new(),
@@ -57,13 +54,11 @@ impl CatalogState {
             whole: None,
             layout: Arc::new(super::layout::open(tables)?),
             recovery: crate::group::recovery::open(tables)?,
-            former: former(tables)?,
+            former: load_archive(tables)?,
         };
         each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {
-            add_queue(
-                &mut catalog,
-                row::decode_json("a queue of the catalog", value)?,
-            );
+            let queue = row::decode_json("a queue of the catalog", value)?;
+            add_queue(&mut catalog, queue);
             Ok(())
         })?;
         for link in catalog.links.clone().values() {
@@ -76,7 +71,7 @@ impl CatalogState {
     }
 }
 
-fn placement(topics: &ByName<TopicRoute>) -> Placement {
+fn index_placement(topics: &ByName<TopicRoute>) -> Placement {
     let mut placement = Placement::default();
     for route in topics.values() {
         let group = route.topic.group;
@@ -91,17 +86,16 @@ fn placement(topics: &ByName<TopicRoute>) -> Placement {
 /// Adds a queue to the catalog and its indexes, so that startup needs only one pass.
 fn add_queue(catalog: &mut Catalog, queue: Queue) {
     let placement = &mut catalog.placement;
-    for queue in queue.partitions() {
-        catalog.queue_names.insert(queue.id, queue.name.clone());
-        if queue.is_partitioned() {
-            placement.partitions.insert(
-                queue.id,
-                queue.partitions().skip(1).map(|it| it.id).collect(),
-            );
-        }
-        placement.add_queue(queue.id, queue.delivered_to());
-        if let Some(moving) = queue.moving {
-            placement.begin_move(queue.id, moving);
+    if queue.is_partitioned() {
+        let other_ids = queue.partitions().skip(1).map(|it| it.id).collect();
+        placement.partitions.insert(queue.id, other_ids);
+    }
+    for partition in queue.partitions() {
+        let id = partition.id;
+        catalog.queue_names.insert(id, partition.name.clone());
+        placement.add_queue(id, partition.delivered_to());
+        if let Some(moving) = partition.moving {
+            placement.begin_move(id, moving);
         }
     }
     catalog.uses.add_queue(&queue.name, &queue.settings.config);
@@ -109,7 +103,8 @@ fn add_queue(catalog: &mut Catalog, queue: Queue) {
     catalog.queues.insert(queue.name.clone(), Arc::new(queue));
 }
 
-fn uses(topics: &ByName<TopicRoute>) -> Uses {
+/// Builds the index of which topics use each queue, topic and plugin version.
+fn index_uses(topics: &ByName<TopicRoute>) -> Uses {
     let mut uses = Uses::default();
     for (topic, route) in topics {
         uses.add_topic(&route.topic.settings.config);
@@ -120,7 +115,8 @@ fn uses(topics: &ByName<TopicRoute>) -> Uses {
     uses
 }
 
-fn sizes(topics: &ByName<TopicRoute>, plugins: &Versions) -> Sizes {
+/// Counts the topics, subscriptions and plugin versions of each account.
+fn count_resources(topics: &ByName<TopicRoute>, plugins: &Plugins) -> Sizes {
     let mut sizes = Sizes::default();
     for (name, route) in topics {
         let subscriptions = route.subscriptions.len();
@@ -135,14 +131,15 @@ fn sizes(topics: &ByName<TopicRoute>, plugins: &Versions) -> Sizes {
     sizes
 }
 
-fn topics(tables: &dyn Tables) -> Result<ByName<TopicRoute>, Fault> {
-    let (mut subscriptions, mut since) = (subscriptions(tables)?, routed(tables)?);
+fn load_topics(tables: &dyn Tables) -> Result<ByName<TopicRoute>, Fault> {
+    let mut subscriptions = load_subscriptions(tables)?;
+    let mut last_changes = load_last_changes(tables)?;
     let mut topics = SharedMap::new();
     each_tagged(tables, keys::TOPIC, |_, value| {
         let topic: Topic = row::decode_json("a topic", value)?;
         let route = TopicRoute {
             subscriptions: subscriptions.remove(&topic.id).unwrap_or_default(),
-            since: since.remove(&topic.id).unwrap_or_default(),
+            since: last_changes.remove(&topic.id).unwrap_or_default(),
             topic: Arc::new(topic),
         };
         topics.insert(route.topic.name.clone(), Arc::new(route));
@@ -151,9 +148,9 @@ fn topics(tables: &dyn Tables) -> Result<ByName<TopicRoute>, Fault> {
     Ok(topics)
 }
 
-type ByName<V> = SharedMap<Name, Arc<V>>;
-
-fn subscriptions(tables: &dyn Tables) -> Result<BTreeMap<TopicId, ByName<Subscription>>, Fault> {
+fn load_subscriptions(
+    tables: &dyn Tables,
+) -> Result<BTreeMap<TopicId, ByName<Subscription>>, Fault> {
     let mut topics = BTreeMap::<_, ByName<Subscription>>::new();
     each_tagged(tables, keys::SUBSCRIPTION, |key, value| {
         let topic = keys::subscription_topic(key).ok_or_else(|| damaged("a subscription"))?;
@@ -167,7 +164,7 @@ fn subscriptions(tables: &dyn Tables) -> Result<BTreeMap<TopicId, ByName<Subscri
 }
 
 /// Loads the last revision that changed the subscriptions of each topic.
-fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
+fn load_last_changes(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
     let mut topics = BTreeMap::new();
     each_tagged(tables, keys::ROUTED, |key, value| {
         let topic = keys::number(key).ok_or_else(|| damaged("the route of a topic"))?;
@@ -177,16 +174,14 @@ fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
     Ok(topics)
 }
 
-fn former(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<FormerSubscription>>, Fault> {
-    let mut all = SharedMap::new();
+/// Loads the replaced and deleted subscriptions, by their numbers in the archive.
+fn load_archive(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<FormerSubscription>>, Fault> {
+    let mut archive = SharedMap::new();
     each_tagged(tables, keys::FORMER, |key, value| {
         let number = keys::sequence(key).ok_or_else(|| damaged("a former subscription"))?;
         let former = row::decode_json("a former subscription", value)?;
-        all.insert(number, Arc::new(former));
+        archive.insert(number, Arc::new(former));
         Ok(())
     })?;
-    Ok(all)
+    Ok(archive)
 }
-
-/// Plugin versions by name and version.
-type Versions = SharedMap<(Name, String), Arc<PluginVersion>>;

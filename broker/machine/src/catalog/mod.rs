@@ -65,7 +65,7 @@ pub(crate) use updates::updates;
 #[derive(Debug)]
 pub(crate) struct CatalogState {
     catalog: Arc<Catalog>,
-    /// No stored update is older. Only a hint, which keeps scans off tombstones.
+    /// No stored update has an older revision. Scans start here, to skip deleted rows.
     updates_from: Revision,
 }
 
@@ -79,7 +79,7 @@ struct CatalogEdit<'a> {
     update_count: u32,
     /// `None` when the broker makes the change on its own.
     actor: Option<Actor>,
-    /// The project record that the put has yet to store.
+    /// Says which project file the put comes from. Taken when it is stored with the resource.
     project: Option<Arc<ProjectRecord>>,
 }
 
@@ -94,6 +94,7 @@ impl CatalogState {
         self.catalog.layout.version
     }
 
+    /// Applies a command. A refusal is an outcome, not an error.
     pub(crate) fn change(
         &mut self,
         tables: &mut dyn Tables,
@@ -111,12 +112,12 @@ impl CatalogState {
             actor: None,
             project: None,
         };
-        let changed = edit.run(command, payloads, body)?;
+        let result = edit.run(command, payloads, body)?;
         assert_eq!(
             self.catalog.revision, state.revision,
-            "the catalog stands at the revision of the group"
+            "the catalog has the revision of its group"
         );
-        Ok(changed.unwrap_or_else(Outcome::Refused))
+        Ok(result.unwrap_or_else(Outcome::Refused))
     }
 }
 
@@ -195,7 +196,7 @@ impl CatalogEdit<'_> {
                 self.raise_partitions(&name, count, &among)
             }
             C::EndRaise { queue, count } => Ok(self.end_raise(queue, count)),
-            C::Leave { revision } => Ok(self.leave(revision)),
+            C::Leave { revision } => Ok(self.begin_handover(revision)),
             C::EndMove { revision } => Ok(self.end_move(revision)),
             C::PutSchedule {
                 name,
@@ -217,7 +218,7 @@ impl CatalogEdit<'_> {
                 expect,
             } => self.put_named(name, config, expect),
             C::DeleteAlarm { name, expect } => self.delete_alarm(&name, expect),
-            C::NoteAlarm(note) => self.note_alarm(note),
+            C::NoteAlarm(evaluation) => self.record_evaluation(evaluation),
             C::EndTelling {
                 record,
                 notifier,
@@ -293,7 +294,10 @@ impl CatalogEdit<'_> {
                 actor,
                 action,
                 resource,
-            } => return self.note(actor, action, resource).map(Ok),
+            } => {
+                self.append_audit_record(actor, action, resource)?;
+                Ok(Outcome::Adopted(self.state.revision))
+            }
         })
     }
 
@@ -319,7 +323,8 @@ impl CatalogEdit<'_> {
 
     /// Returns whether a put of `config` would change nothing.
     fn is_unchanged<C: Eq>(&mut self, before: &Versioned<C>, config: &C) -> bool {
-        // A link's parts are put after the link, and must not get its record.
+        // Drop a project record that is already stored. Otherwise it would pass from an unchanged
+        // link to the link's subscription, which is put next.
         self.project
             .take_if(|it| before.project.as_ref() == Some(it));
         self.project.is_none() && before.config == *config
@@ -340,18 +345,18 @@ impl CatalogEdit<'_> {
     }
 }
 
-/// Checks a precondition against `present`, the version of the resource if it exists.
-fn check_precondition(expect: Expect, present: Option<Revision>) -> Result<(), Refusal> {
+/// Checks a precondition against `current`, the version of the resource if it exists.
+fn check_precondition(expect: Expect, current: Option<Revision>) -> Result<(), Refusal> {
     let is_met = match expect {
         Expect::Any => true,
-        Expect::Absent | Expect::Unlike => present.is_none(),
-        Expect::Present => present.is_some(),
-        Expect::Version(version) => present == Some(version),
+        Expect::Absent | Expect::Unlike => current.is_none(),
+        Expect::Present => current.is_some(),
+        Expect::Version(version) => current == Some(version),
     };
     if is_met {
         Ok(())
     } else {
-        Err(Refusal::PreconditionFailed(present))
+        Err(Refusal::PreconditionFailed(current))
     }
 }
 
@@ -366,9 +371,9 @@ fn check_limit(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
 
 /// Returns the component bytes that came with a command.
 fn component_bytes<'a>(payloads: &[PayloadRef], body: &'a [u8]) -> Result<&'a [u8], Fault> {
-    let bytes = payloads.first().and_then(|place| {
-        let from = place.offset as usize;
-        body.get(from..from + place.len as usize)
+    let bytes = payloads.first().and_then(|payload| {
+        let from = payload.offset as usize;
+        body.get(from..from + payload.len as usize)
     });
     bytes.ok_or_else(|| Fault::new("add a plugin version", "its component did not come with it"))
 }

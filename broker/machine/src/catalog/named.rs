@@ -13,7 +13,7 @@ use super::{CatalogEdit, ChangeResult, check_precondition};
 use crate::storage::keys;
 use crate::storage::scan::json_rows;
 
-/// The rules of a kind of resource. All have defaults.
+/// The validation rules of a kind of named resource.
 pub(super) trait NamedRules: NamedConfig {
     /// Whether each account has its own share of [`NamedConfig::MAX`], so that none crowds out
     /// another.
@@ -21,7 +21,7 @@ pub(super) trait NamedRules: NamedConfig {
 
     /// Fills in the values that this configuration inherits from the one it replaces.
     #[must_use]
-    fn following(self, _before: Option<&Self>) -> Self {
+    fn inherit_from(self, _before: Option<&Self>) -> Self {
         self
     }
 
@@ -43,20 +43,18 @@ impl CatalogEdit<'_> {
         config: C,
         expect: Expect,
     ) -> ChangeResult {
-        let all = C::all_mut(Arc::make_mut(self.catalog));
-        let before = all.get(&name).cloned();
+        let before = C::all(self.catalog).get(&name).cloned();
         let settings = before.as_ref().map(|before| &before.settings);
         check_precondition(expect, settings.map(|settings| settings.version))?;
-        let config = config.following(settings.map(|settings| &settings.config));
-        if let Some(resource) = before
-            .as_ref()
-            .filter(|it| self.is_unchanged(&it.settings, &config))
+        let config = config.inherit_from(settings.map(|settings| &settings.config));
+        if let Some(resource) = &before
+            && self.is_unchanged(&resource.settings, &config)
         {
             return Ok(C::outcome(Arc::clone(resource), false));
         }
         config.check(self.catalog)?;
         if before.is_none() {
-            check_kind_limit(&name, C::all_mut(Arc::make_mut(self.catalog)))?;
+            check_kind_limit(&name, C::all(self.catalog))?;
         }
         let resource = Arc::new(Named {
             name,
@@ -77,10 +75,9 @@ impl CatalogEdit<'_> {
         name: &Name,
         expect: Expect,
     ) -> ChangeResult {
-        let present = C::all_mut(Arc::make_mut(self.catalog)).get(name);
-        let version = present.map(|resource| resource.settings.version);
-        let version = version.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
-        check_precondition(expect, Some(version))?;
+        let resource = C::all(self.catalog).get(name);
+        let resource = resource.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
+        check_precondition(expect, Some(resource.settings.version))?;
         C::check_unused(name, self.catalog)?;
         self.revise();
         self.remove_named::<C>(name);
@@ -93,20 +90,23 @@ impl CatalogEdit<'_> {
     }
 }
 
-/// Refuses to add `name` to `all` if that would exceed the limit of the kind.
-fn check_kind_limit<C: NamedRules>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
+/// Refuses to add `name` to `resources` if that would exceed the limit of the kind.
+fn check_kind_limit<C: NamedRules>(name: &Name, resources: &ByName<C>) -> Result<(), Refusal> {
     if !C::IS_LIMITED_BY_ACCOUNT {
-        return super::check_limit(C::PLURAL, all.len(), C::MAX);
+        return super::check_limit(C::PLURAL, resources.len(), C::MAX);
     }
     let account = name.account();
-    let own = all.values().filter(|it| it.name.account() == account);
+    let in_account = resources.values().filter(|it| it.name.account() == account);
     // The built-in alarms, which have version 0, do not count.
-    let own = own.filter(|it| it.settings.version > Revision(0)).count();
+    let count = in_account
+        .filter(|it| it.settings.version > Revision(0))
+        .count();
+    // The default account gets the full limit, and each other account a fraction of it.
     let Some(account) = account else {
-        return super::check_limit(C::PLURAL, own, C::MAX);
+        return super::check_limit(C::PLURAL, count, C::MAX);
     };
     let what = format!("{} of account {account}", C::PLURAL);
-    super::check_limit(&what, own, C::MAX / limit::ACCOUNT_PART)
+    super::check_limit(&what, count, C::MAX / limit::ACCOUNT_PART)
 }
 
 /// Reads the rows of a kind.

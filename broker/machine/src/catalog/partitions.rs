@@ -1,4 +1,7 @@
 //! Validates and creates the partitions of queues.
+//!
+//! A [`Queue`] is its own partition 0, and holds the others. A *raise* increases their number, and
+//! ends when the old partitions have handed over the keys that belong to the new ones.
 
 use std::sync::Arc;
 
@@ -20,37 +23,41 @@ impl CatalogEdit<'_> {
         count: u32,
     ) -> Result<(), Refusal> {
         let refuse = |reason: String| Err(Refusal::Partitioned(reason));
-        let target = self
-            .dead_letter_queue(config)
-            .filter(|it| it.settings.config.partitions_max() > 1);
-        let is_target =
-            config.partitions_max() > 1 && self.catalog.uses.sources_of(name).next().is_some();
-        if let Some(name) = target.map(|it| &it.name).or(is_target.then_some(name)) {
-            return refuse(format!(
+        let refuse_dead_letters = |name: &Name| {
+            refuse(format!(
                 "queue {name:?} cannot both have `partitions` and take dead letters"
-            ));
+            ))
+        };
+        if let Some(target) = self.dead_letter_queue(config)
+            && target.settings.config.partitions_max() > 1
+        {
+            return refuse_dead_letters(&target.name);
+        }
+        if config.partitions_max() > 1 && self.catalog.uses.sources_of(name).next().is_some() {
+            return refuse_dead_letters(name);
         }
         let Some(before) = before else { return Ok(()) };
-        let present = before.partition_count();
-        if config.partitions_max() < present {
+        let old_count = before.partition_count();
+        if config.partitions_max() < old_count {
             return refuse(format!(
-                "queue {name:?} has {present} partitions, and `partitions` cannot be lowered"
+                "queue {name:?} has {old_count} partitions, and `partitions` cannot be lowered"
             ));
         }
-        let is_growing = count > present || before.partitioning.raised_from.is_some();
+        let is_growing = count > old_count || before.partitioning.raised_from.is_some();
         if is_growing && config.kind == QueueKind::Fifo && config.rewind_seconds > 0 {
             // A rewind would restore messages in the old partition of their key.
             return refuse(format!(
                 "FIFO queue {name:?} cannot have `rewind_seconds` while its partitions are raised"
             ));
         }
-        if count > present {
+        if count > old_count {
             before.partitions().try_for_each(check_not_moving)?;
         }
         Ok(())
     }
 
     /// Adds partitions until the queue has `count`, and copies its settings to all of them.
+    /// Spreads them over the groups `among`, and prefers less loaded ones on a tie.
     pub(super) fn with_partitions(
         &mut self,
         mut queue: Queue,
@@ -58,35 +65,26 @@ impl CatalogEdit<'_> {
         among: &[GroupId],
         is_new: bool,
     ) -> Queue {
-        let present = queue.partition_count();
-        if count > present && !is_new {
-            queue.partitioning.raised_from.get_or_insert(present);
+        let old_count = queue.partition_count();
+        if count > old_count && !is_new {
+            queue.partitioning.raised_from.get_or_insert(old_count);
         }
         let mut others = std::mem::take(&mut queue.partitioning.others).into_vec();
         let catalog = Arc::make_mut(self.catalog);
-        for index in present..count {
-            let siblings = |group| {
-                others
-                    .iter()
-                    .map(|it| it.group)
-                    .chain([queue.group])
-                    .filter(|it| *it == group)
-                    .count()
+        for index in old_count..count {
+            let partitions_in = |group: GroupId| {
+                let groups = others.iter().map(|it| it.group).chain([queue.group]);
+                groups.filter(|it| *it == group).count()
             };
-            let emptiest = among
-                .iter()
-                .copied()
-                .filter(|it| !catalog.layout.is_closed(*it))
-                .min_by_key(|it| (siblings(*it), catalog.placement.load(*it)));
+            let open_groups = among.iter().filter(|it| !catalog.layout.is_closed(**it));
+            let group = *open_groups
+                .min_by_key(|it| (partitions_in(**it), catalog.placement.load(**it)))
+                .unwrap_or(&queue.group);
             self.state.queue += 1;
-            let (id, group) = (QueueId(self.state.queue), emptiest.unwrap_or(queue.group));
-            catalog.placement.add_queue(id, group);
-            catalog
-                .placement
-                .partitions
-                .entry(queue.id)
-                .or_default()
-                .push(id);
+            let id = QueueId(self.state.queue);
+            let placement = &mut catalog.placement;
+            placement.add_queue(id, group);
+            placement.partitions.entry(queue.id).or_default().push(id);
             catalog.queue_names.insert(id, queue.name.clone());
             others.push(Arc::new(Queue {
                 id,
@@ -123,14 +121,14 @@ impl CatalogEdit<'_> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
+    /// Ends the raise to `count` partitions. Does nothing if another raise has followed it.
     pub(super) fn end_raise(&mut self, id: QueueId, count: u32) -> Outcome {
-        let queue = self
-            .catalog
-            .whole_queue(id)
-            .filter(|it| it.partition_count() == count);
-        if let Some(mut queue) = queue.map(|it| Queue::clone(it))
-            && queue.partitioning.raised_from.take().is_some()
+        if let Some(queue) = self.catalog.whole_queue(id)
+            && queue.partition_count() == count
+            && queue.partitioning.raised_from.is_some()
         {
+            let mut queue = Queue::clone(queue);
+            queue.partitioning.raised_from = None;
             self.repartition(queue, count, &[]);
         }
         Outcome::Adopted(self.state.revision)
@@ -140,28 +138,22 @@ impl CatalogEdit<'_> {
         self.revise();
         let queue = self.with_partitions(queue, count, among, false);
         self.push_queue_updates(&queue);
-        self.replace(queue);
+        self.store_queue(queue);
     }
 }
 
 /// Returns the settings that the group of partition `index` stores.
 pub(crate) fn settings_of(catalog: &Catalog, queue: &Queue, index: u32) -> Settings {
     let config = queue.settings.config.clone();
-    let dead_letter = config
-        .dead_letter
-        .as_ref()
-        .and_then(|it| catalog.queues.get(&it.queue));
+    let dead_letter = config.dead_letter.as_ref();
+    let dead_letter = dead_letter.and_then(|it| catalog.queues.get(&it.queue));
     let partition = queue.is_partitioned().then(|| {
+        let locations = queue.partitions().map(|it| (it.id, it.delivered_to()));
+        let count_before_raise = queue.partitioning.raised_from;
         Box::new(Partition {
             index,
-            all: queue
-                .partitions()
-                .map(|it| (it.id, it.delivered_to()))
-                .collect(),
-            settled: queue
-                .partitioning
-                .raised_from
-                .unwrap_or(queue.partition_count()),
+            all: locations.collect(),
+            settled: count_before_raise.unwrap_or(queue.partition_count()),
             dead_letter_group: dead_letter.map(|it| it.delivered_to()),
         })
     });

@@ -11,33 +11,31 @@ use millrace_model::{Catalog, GroupId, Name};
 /// The characters that may separate a name from a suffix.
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
 
-/// Chooses one of `among` for a new topic or queue.
+/// Chooses a group for a new topic or queue: one of `among`, unless balancing is on.
 pub(super) fn choose_group(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
-    let family = group_of_prefix(catalog, name).or_else(|| group_of_extension(catalog, name));
-    let family = family.filter(|it| !catalog.layout.is_closed(*it));
+    let related_group = group_of_prefix(catalog, name)
+        .or_else(|| group_of_extension(catalog, name))
+        .filter(|group| !catalog.layout.is_closed(*group));
     if catalog.layout.balancing.is_some() && !among.is_empty() {
-        // A new resource has no known ties yet. The controller moves it once it has load.
-        let transactions = catalog
-            .transaction_queues(name)
-            .next()
-            .map(|it| it.target());
-        return transactions.or(family).or(Some(GroupId::DATA));
+        // Balancing moves the resource once it has load. Until then, it stays with the account's
+        // transaction queue, with a related resource, or in the first data group.
+        let transaction_queue = catalog.transaction_queues(name).next();
+        let group = transaction_queue.map(|it| it.target()).or(related_group);
+        return Some(group.unwrap_or(GroupId::DATA));
     }
-    let least_loaded = among
-        .iter()
-        .copied()
-        .min_by_key(|group| (catalog.placement.load(*group), *group));
-    family
-        .filter(|group| among.contains(group))
-        .or(least_loaded)
+    if related_group.is_some_and(|group| among.contains(&group)) {
+        return related_group;
+    }
+    let groups = among.iter().copied();
+    groups.min_by_key(|group| (catalog.placement.load(*group), *group))
 }
 
 /// Returns the group of the topic or queue whose name is the longest prefix of `name`.
 fn group_of_prefix(catalog: &Catalog, name: &Name) -> Option<GroupId> {
-    let cuts = name.as_str().rmatch_indices(SEPARATORS);
-    let shorter = cuts.map(|(at, _)| &name.as_str()[..at]);
+    let separators = name.as_str().rmatch_indices(SEPARATORS);
+    let prefixes = separators.map(|(at, _)| &name.as_str()[..at]);
     std::iter::once(name.as_str())
-        .chain(shorter)
+        .chain(prefixes)
         .find_map(|name| {
             let topic = catalog.topics.get(name).map(|route| route.topic.group);
             topic.or_else(|| catalog.queues.get(name).map(|queue| queue.group))
@@ -53,8 +51,8 @@ fn group_of_extension(catalog: &Catalog, name: &Name) -> Option<GroupId> {
         let queue = queue.map(|(name, queue)| (name, queue.group));
         let topic = catalog.topics.range::<_, str>(from).next();
         let topic = topic.map(|(name, route)| (name, route.topic.group));
-        let mut next = [queue, topic].into_iter().flatten();
-        let extension = next.find(|(name, _)| name.as_str().starts_with(&prefix));
+        let mut successors = [queue, topic].into_iter().flatten();
+        let extension = successors.find(|(name, _)| name.as_str().starts_with(&prefix));
         extension.map(|(_, group)| group)
     })
 }

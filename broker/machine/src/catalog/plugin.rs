@@ -11,33 +11,34 @@ use crate::storage::keys;
 
 impl CatalogEdit<'_> {
     /// Adds a plugin version. Versions are immutable, so a repeated put must have the same digest.
-    /// `rest` is the part of the component that was not uploaded before.
+    /// `last_part` is the part of the component that was not uploaded before.
     pub(super) fn put_plugin(
         &mut self,
         mut version: PluginVersion,
-        rest: &[u8],
+        last_part: &[u8],
     ) -> Result<ChangeResult, Fault> {
         let key = (version.name.clone(), version.version.clone());
         let label = format!("{}@{}", version.name, version.version);
-        if let Some(present) = self.catalog.plugins.get(&key) {
-            if present.digest != version.digest {
+        if let Some(existing) = self.catalog.plugins.get(&key) {
+            if existing.digest != version.digest {
                 let reason = format!(
-                    "plugin {label:?} already exists with different content: use a new \
-                         version"
+                    "plugin {label:?} already exists with different content: use a new version"
                 );
                 return Ok(Err(Refusal::AlreadyExists(reason)));
             }
-            let version = present.clone();
+            let version = existing.clone();
             return Ok(Ok(Outcome::Plugin {
                 version,
                 created: false,
             }));
         }
         let count = self.catalog.plugins.len();
-        if let Err(full) = super::check_limit("plugin versions", count, limit::CATALOG_ITEMS_MAX) {
-            return Ok(Err(full));
+        if let Err(refusal) = super::check_limit("plugin versions", count, limit::CATALOG_ITEMS_MAX)
+        {
+            return Ok(Err(refusal));
         }
-        if !self.complete_upload(&version, rest)? {
+        // Newer uploads may have evicted the earlier parts. The caller must then start again.
+        if !self.complete_upload(&version, last_part)? {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
         self.revise();
@@ -84,6 +85,7 @@ impl CatalogEdit<'_> {
         Ok(Ok(Outcome::Deleted))
     }
 
+    /// Names a topic or subscription that uses the plugin version, for an error message.
     fn plugin_user(&self, plugin: &PluginVersion) -> Option<String> {
         let is_this_plugin = |binding: &PluginBinding| {
             binding.name == plugin.name && binding.version == plugin.version
@@ -94,9 +96,13 @@ impl CatalogEdit<'_> {
         if let Some(topic) = admitting_topic {
             return Some(format!("topic {:?}", topic.name));
         }
-        let mut all = self.subscriptions();
-        let (topic, user) = all.find(|(_, it)| it.plugins_in_use().any(is_this_plugin))?;
-        let is_current = user.settings.config.all_plugins().any(is_this_plugin);
-        Some(super::topic::user_name(topic, user, is_current))
+        for (topic, route) in &self.catalog.topics {
+            let mut subscriptions = route.subscriptions.values();
+            if let Some(user) = subscriptions.find(|it| it.plugins_in_use().any(is_this_plugin)) {
+                let is_current = user.settings.config.all_plugins().any(is_this_plugin);
+                return Some(super::topic::describe_user(topic, user, is_current));
+            }
+        }
+        None
     }
 }

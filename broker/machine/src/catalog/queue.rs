@@ -12,25 +12,26 @@ use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limi
 use super::account::LimitedKind;
 use super::placement::choose_group;
 use super::{CatalogEdit, ChangeResult, check_precondition, settings_of};
-use crate::queue::Settings;
 use crate::storage::keys;
 
 impl CatalogEdit<'_> {
+    /// Creates or updates a queue. A new queue is placed in one of the groups `among`, or in
+    /// `default_group` if `among` is empty.
     pub(super) fn put_queue(
         &mut self,
         name: Name,
         config: QueueConfig,
-        group: GroupId,
+        default_group: GroupId,
         among: &[GroupId],
         expect: Expect,
     ) -> ChangeResult {
         let before = self.catalog.queues.get(&name).cloned();
         let config = with_secrets(config, before.as_deref());
-        let present = match expect {
-            Expect::Unlike => before.as_ref().or_else(|| self.queue_like(&name)),
+        let existing = match expect {
+            Expect::Unlike => before.as_ref().or_else(|| self.queue_ignoring_case(&name)),
             _ => before.as_ref(),
         };
-        check_precondition(expect, present.map(|queue| queue.settings.version))?;
+        check_precondition(expect, existing.map(|queue| queue.settings.version))?;
         if let Some(queue) = &before
             && self.is_unchanged(&queue.settings, &config)
         {
@@ -40,38 +41,25 @@ impl CatalogEdit<'_> {
                 created: false,
             });
         }
-        let group = if self.catalog.layout.is_closed(group) {
-            GroupId::DATA
-        } else {
-            group
-        };
         let group = match &before {
             Some(queue) => queue.group,
-            None => self.place_queue(&name, &config, among).unwrap_or(group),
+            None => self.place_queue(&name, &config, among, default_group),
         };
         check_kind(&name, &config, before.as_deref())?;
-        self.check_sources(&name, &config)?;
+        self.check_dead_letter_sources(&name, &config)?;
         self.check_dead_letter(&name, &config)?;
         let count = config.partitions.unwrap_or(1);
         self.check_partitions(&name, &config, before.as_deref(), count)?;
         self.check_moves(&config, before.as_deref())?;
-        // Last, because the service moves queues for a request that fails only here.
-        if let Some(target) = self
-            .dead_letter_queue(&config)
-            .filter(|it| it.group != group)
-        {
-            return Err(in_other_group(
-                &format!("dead-letter queue {:?}", target.name),
-                target.group,
-            ));
-        }
+        // This check is last: if it alone fails, the service moves the queues and tries again.
+        self.check_dead_letter_group(&config, group)?;
         let id = self.queue_id(&name, before.as_deref())?;
-        let queue = self.versioned(before.as_ref().map(|before| &before.settings), config);
+        let settings = self.versioned(before.as_ref().map(|before| &before.settings), config);
         let queue = Queue {
             id,
             group,
             name,
-            settings: queue,
+            settings,
             moving: before.as_ref().and_then(|before| before.moving),
             left: before.as_ref().map_or_else(Vec::new, |it| it.left.clone()),
             policy: before.as_ref().and_then(|before| before.policy.clone()),
@@ -91,6 +79,7 @@ impl CatalogEdit<'_> {
         })
     }
 
+    /// Replaces `before` in the catalog in memory, and in its indexes.
     fn insert_queue(&mut self, queue: &Arc<Queue>, before: Option<&Queue>) {
         let (name, id, group) = (queue.name.clone(), queue.id, queue.group);
         let catalog = Arc::make_mut(self.catalog);
@@ -110,20 +99,45 @@ impl CatalogEdit<'_> {
     }
 
     /// Finds a queue by name, ignoring case.
-    fn queue_like(&self, name: &Name) -> Option<&Arc<Queue>> {
+    fn queue_ignoring_case(&self, name: &Name) -> Option<&Arc<Queue>> {
         let (queues, lowercase) = (&self.catalog.queues, name.in_small_letters());
-        let with_capitals = || self.catalog.uses.with_capitals(&lowercase).next();
+        let mut other_spellings = self.catalog.uses.with_capitals(&lowercase);
         queues
             .get(&lowercase)
-            .or_else(|| queues.get(with_capitals()?))
+            .or_else(|| queues.get(other_spellings.next()?))
     }
 
     /// Chooses the group of a new queue. A queue with a dead-letter queue joins that queue's group.
-    fn place_queue(&self, name: &Name, config: &QueueConfig, among: &[GroupId]) -> Option<GroupId> {
-        let dead_letter = config.dead_letter.as_ref().filter(|_| !among.is_empty());
-        let dead_letter = dead_letter.and_then(|it| self.catalog.queues.get(&it.queue));
-        let group = dead_letter.map(|queue| queue.group);
-        group.or_else(|| choose_group(self.catalog, name, among))
+    fn place_queue(
+        &self,
+        name: &Name,
+        config: &QueueConfig,
+        among: &[GroupId],
+        default_group: GroupId,
+    ) -> GroupId {
+        if !among.is_empty()
+            && let Some(target) = self.dead_letter_queue(config)
+        {
+            return target.group;
+        }
+        match choose_group(self.catalog, name, among) {
+            Some(group) => group,
+            None if self.catalog.layout.is_closed(default_group) => GroupId::DATA,
+            None => default_group,
+        }
+    }
+
+    /// Refuses a dead-letter queue in another group, because an entry must reach it within one log
+    /// entry.
+    fn check_dead_letter_group(&self, config: &QueueConfig, group: GroupId) -> Result<(), Refusal> {
+        match self.dead_letter_queue(config) {
+            Some(target) if target.group != group => Err(Refusal::AlreadyExists(format!(
+                "dead-letter queue {:?} is placed in group {}: use one in the same group; a new \
+                 queue that names it is placed there",
+                target.name, target.group
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Checks the dead-letter queue that a configuration names.
@@ -133,8 +147,7 @@ impl CatalogEdit<'_> {
         };
         let target = &dead_letter.queue;
         self.check_cycle(name, target)?;
-        let queue = self.catalog.queues.get(target);
-        let queue = queue.ok_or_else(|| Refusal::QueueNotFound(target.into()))?;
+        let queue = self.queue(target)?;
         let sources = &queue.settings.config.dead_letter_sources;
         if sources.as_ref().is_some_and(|it| !it.contains(name)) {
             return Err(Refusal::DeadLetterNotAllowed {
@@ -152,12 +165,12 @@ impl CatalogEdit<'_> {
     }
 
     /// Refuses a `dead_letter_sources` that omits a queue which already dead-letters here.
-    fn check_sources(&self, name: &Name, config: &QueueConfig) -> Result<(), Refusal> {
+    fn check_dead_letter_sources(&self, name: &Name, config: &QueueConfig) -> Result<(), Refusal> {
         let Some(sources) = &config.dead_letter_sources else {
             return Ok(());
         };
-        let mut present = self.catalog.uses.sources_of(name);
-        match present.find(|source| !sources.contains(source)) {
+        let mut current_sources = self.catalog.uses.sources_of(name);
+        match current_sources.find(|source| !sources.contains(source)) {
             None => Ok(()),
             Some(source) => Err(Refusal::DeadLetterNotAllowed {
                 to: name.to_string(),
@@ -187,11 +200,8 @@ impl CatalogEdit<'_> {
             return Ok(before.id);
         }
         LimitedKind::Queues.check(self.catalog, name)?;
-        super::check_limit(
-            "queues",
-            self.catalog.queues.len(),
-            limit::CATALOG_ITEMS_MAX,
-        )?;
+        let count = self.catalog.queues.len();
+        super::check_limit("queues", count, limit::CATALOG_ITEMS_MAX)?;
         self.state.queue += 1;
         Ok(QueueId(self.state.queue))
     }
@@ -201,26 +211,21 @@ impl CatalogEdit<'_> {
         self.tables.put(&key, row::encode_json(queue));
     }
 
-    /// Queues the configuration of each partition for its group, and for the target of its move.
+    /// Sends the settings of each partition to its group, and to the target group of its move.
     pub(super) fn push_queue_updates(&mut self, queue: &Queue) {
         for partition in queue.partitions() {
-            let Settings {
-                name,
-                config,
-                dead_letter,
-                partition: layout,
-            } = settings_of(self.catalog, queue, partition.partitioning.index);
+            let settings = settings_of(self.catalog, queue, partition.partitioning.index);
             let change = Change::Queue {
                 id: partition.id,
-                name,
-                config,
-                dead_letter,
-                partition: layout,
+                name: settings.name,
+                config: settings.config,
+                dead_letter: settings.dead_letter,
+                partition: settings.partition,
             };
-            let target = Some(partition.target()).filter(|target| *target != partition.group);
-            for group in target.into_iter().chain([partition.group]) {
-                self.push_update(group, change.clone());
+            if partition.target() != partition.group {
+                self.push_update(partition.target(), change.clone());
             }
+            self.push_update(partition.group, change);
         }
     }
 
@@ -229,8 +234,7 @@ impl CatalogEdit<'_> {
     }
 
     pub(super) fn delete_queue(&mut self, name: &Name, expect: Expect) -> ChangeResult {
-        let queue = self.catalog.queues.get(name).cloned();
-        let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
+        let queue = self.queue(name)?;
         check_precondition(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
         self.revise();
@@ -246,6 +250,7 @@ impl CatalogEdit<'_> {
         Ok(Outcome::Deleted)
     }
 
+    /// Deletes a partition from the indexes, and from each group that has or had its rows.
     fn delete_partition(&mut self, queue: &Queue) {
         let mut groups = BTreeSet::from([queue.group, queue.delivered_to(), queue.target()]);
         groups.extend(&queue.left);
@@ -286,13 +291,10 @@ impl CatalogEdit<'_> {
             return Some(format!("queue {source:?}"));
         }
         let to = DestinationRef::Queue(name);
-        let Some(topic) = uses.keepers_of(name).next() else {
-            return self
-                .schedule_to(to)
-                .or_else(|| self.notifier_to(to))
-                .or_else(|| self.link_to(to));
-        };
-        Some(self.subscription_to(topic, to))
+        match uses.keepers_of(name).next() {
+            Some(topic) => Some(self.subscription_to(topic, to)),
+            None => self.named_resource_to(to),
+        }
     }
 }
 
@@ -313,13 +315,4 @@ fn check_kind(name: &Name, config: &QueueConfig, before: Option<&Queue>) -> Resu
     }
     let reason = format!("queue {name:?} cannot change its `kind`: create another queue");
     Err(Refusal::AlreadyExists(reason))
-}
-
-/// Builds the refusal for a dead-letter queue in another group. An entry must reach its dead-letter
-/// queue within one log entry.
-fn in_other_group(what: &str, group: GroupId) -> Refusal {
-    Refusal::AlreadyExists(format!(
-        "{what} is placed in group {group}: use one in the same group; a new queue that names it \
-         is placed there"
-    ))
 }

@@ -2,7 +2,7 @@
 //!
 //! A move takes three revisions. The first announces the queue to the target group. When the target
 //! is ready, the second freezes the queue in the source. When all rows have arrived, the third ends
-//! the move.
+//! the move. The second revision begins the *handover*, and sets `Moving::leaves`.
 //!
 //! Queues that are linked by dead-lettering form a *family* and move together, because an entry
 //! goes to its dead-letter queue within one log entry.
@@ -16,9 +16,7 @@ use millrace_model::{
     Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
 };
 
-use super::settings_of;
-use super::{CatalogEdit, ChangeResult};
-use crate::queue::Settings;
+use super::{CatalogEdit, ChangeResult, settings_of};
 
 impl CatalogEdit<'_> {
     /// Starts to move a queue and its family. Does nothing if it is in `to`, or moving there.
@@ -43,13 +41,13 @@ impl CatalogEdit<'_> {
 
     fn move_partition(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
         let queue = self.queue(name)?;
-        let queue = queue.partition(index);
-        match queue.moving {
-            _ if queue.target() == to => {}
-            Some(moving) if !moving.leaves && moving.from == to => {
-                self.cancel_move(moving.revision);
-            }
-            _ => self.begin_move_of(name, index, to)?,
+        let partition = queue.partition(index);
+        if partition.target() == to {
+            return Ok(());
+        }
+        match partition.moving {
+            Some(moving) if is_cancelled_by(moving, to) => self.cancel_move(moving.revision),
+            _ => self.begin_move(name, index, to)?,
         }
         Ok(())
     }
@@ -58,22 +56,20 @@ impl CatalogEdit<'_> {
     pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> ChangeResult {
         self.check_open(to)?;
         for resource in resources {
-            match (resource.place(self.catalog)?, resource) {
-                ((_, Some(moving)), _)
-                    if moving.to != to && (moving.leaves || moving.from != to) =>
-                {
+            let (group, moving) = resource.place(self.catalog)?;
+            if let Some(moving) = moving {
+                if moving.to != to && !is_cancelled_by(moving, to) {
                     return Err(Refusal::MoveInProgress(format!(
                         "{resource} is moving to group {}: wait for the move to finish",
                         moving.to
                     )));
                 }
-                ((group, None), Movable::Queue(name)) if group != to => {
-                    self.movable_family(name, 0)?;
+            } else if group != to {
+                match resource {
+                    Movable::Topic(_) => {}
+                    Movable::Queue(name) => _ = self.movable_family(name, 0)?,
+                    Movable::Partition(name, index) => _ = self.movable_family(name, *index)?,
                 }
-                ((group, None), Movable::Partition(name, index)) if group != to => {
-                    self.movable_family(name, *index)?;
-                }
-                _ => {}
             }
         }
         for resource in resources {
@@ -86,8 +82,8 @@ impl CatalogEdit<'_> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
-    /// Returns the queues that move with a partition. Only partition 0 is tied to the dead-letter
-    /// queue.
+    /// Returns the queues that move with a partition, or refuses if one of them cannot move. Only
+    /// partition 0 is tied to the dead-letter queue.
     fn movable_family(&self, name: &Name, index: u32) -> Result<Vec<Arc<Queue>>, Refusal> {
         if index > 0 {
             let partition = Arc::new(self.queue(name)?.partition(index).clone());
@@ -105,7 +101,7 @@ impl CatalogEdit<'_> {
         Ok(queues)
     }
 
-    fn begin_move_of(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
+    fn begin_move(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
         let queues = self.movable_family(name, index)?;
         let revision = self.revise();
         for queue in &queues {
@@ -126,27 +122,19 @@ impl CatalogEdit<'_> {
     }
 
     fn announce_move(&mut self, queue: &Queue, moving: Moving) {
-        let Settings {
-            name,
-            config,
-            dead_letter,
-            partition,
-        } = settings_of(
-            self.catalog,
-            &self.catalog.queues[&queue.name],
-            queue.partitioning.index,
-        );
-        let awaited = Change::QueueAwaited {
+        let whole_queue = &self.catalog.queues[&queue.name];
+        let settings = settings_of(self.catalog, whole_queue, queue.partitioning.index);
+        let change = Change::QueueAwaited {
             id: queue.id,
-            name,
-            dead_letter,
-            config,
+            name: settings.name,
+            dead_letter: settings.dead_letter,
+            config: settings.config,
             from: moving.from,
             revision: moving.revision,
-            partition,
+            partition: settings.partition,
         };
-        self.push_update(moving.to, awaited);
-        self.replace(Queue {
+        self.push_update(moving.to, change);
+        self.store_queue(Queue {
             moving: Some(moving),
             ..queue.clone()
         });
@@ -154,7 +142,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Returns the queues of the move that `revision` began.
-    fn moving(&self, revision: Revision) -> Vec<(Arc<Queue>, Moving)> {
+    fn moving_queues(&self, revision: Revision) -> Vec<(Arc<Queue>, Moving)> {
         let queues = self.catalog.placement.moving(revision);
         let queues = queues.filter_map(|id| self.catalog.queue(id));
         let moving = queues.filter_map(|queue| Some((Arc::clone(queue), queue.moving?)));
@@ -164,11 +152,11 @@ impl CatalogEdit<'_> {
     /// Cancels a move whose queues are not frozen yet.
     fn cancel_move(&mut self, revision: Revision) {
         self.revise();
-        for (queue, moving) in self.moving(revision) {
+        for (queue, moving) in self.moving_queues(revision) {
             let id = queue.id;
             self.push_update(moving.to, Change::QueueStays { id });
             self.placement().end_move(id, moving, moving.from);
-            self.replace(Queue {
+            self.store_queue(Queue {
                 moving: None,
                 ..(*queue).clone()
             });
@@ -176,9 +164,9 @@ impl CatalogEdit<'_> {
     }
 
     /// Freezes the resources of a move. From now on, the target group serves their requests.
-    pub(super) fn leave(&mut self, revision: Revision) -> Outcome {
+    pub(super) fn begin_handover(&mut self, revision: Revision) -> Outcome {
         self.freeze_topic(revision);
-        let mut queues = self.moving(revision);
+        let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| !moving.leaves);
         if !queues.is_empty() {
             self.revise();
@@ -187,14 +175,14 @@ impl CatalogEdit<'_> {
             let (id, to) = (queue.id, moving.to);
             self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
             self.placement().leave(id, revision);
-            let left = queue.left.iter().copied().filter(|it| *it != to);
-            self.replace(Queue {
+            let former_groups = queue.left.iter().copied().filter(|it| *it != to);
+            self.store_queue(Queue {
                 group: to,
                 moving: Some(Moving {
                     leaves: true,
                     ..moving
                 }),
-                left: left.collect(),
+                left: former_groups.collect(),
                 ..(*queue).clone()
             });
         }
@@ -204,7 +192,7 @@ impl CatalogEdit<'_> {
     /// Ends a move whose rows have all arrived. From now on, deliveries go to the target group.
     pub(super) fn end_move(&mut self, revision: Revision) -> Outcome {
         self.end_topic_move(revision);
-        let mut queues = self.moving(revision);
+        let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| moving.leaves);
         if !queues.is_empty() {
             self.revise();
@@ -214,13 +202,10 @@ impl CatalogEdit<'_> {
             let id = queue.id;
             self.push_update(moving.from, Change::QueueLeft { id, revision });
             self.placement().end_move(id, moving, moving.to);
-            let mut left = queue.left.clone();
-            left.push(moving.from);
-            self.replace(Queue {
-                moving: None,
-                left,
-                ..(*queue).clone()
-            });
+            let mut queue = Queue::clone(&queue);
+            queue.moving = None;
+            queue.left.push(moving.from);
+            self.store_queue(queue);
         }
         // Partitions deliver to each other and to their dead-letter queue, which moves with
         // them. They must not depend on the old group, since that may be dissolved.
@@ -237,8 +222,8 @@ impl CatalogEdit<'_> {
         &mut Arc::make_mut(self.catalog).placement
     }
 
-    /// Stores a changed queue or partition.
-    pub(super) fn replace(&mut self, mut queue: Queue) {
+    /// Stores a changed queue or partition. Partitions other than 0 are stored inside their queue.
+    pub(super) fn store_queue(&mut self, mut queue: Queue) {
         if let Some(at) = queue.partitioning.index.checked_sub(1) {
             let mut whole = Queue::clone(&self.catalog.queues[&queue.name]);
             whole.partitioning.others[at as usize] = Arc::new(queue);
@@ -255,16 +240,22 @@ impl CatalogEdit<'_> {
         config: &QueueConfig,
         before: Option<&Queue>,
     ) -> Result<(), Refusal> {
-        let old = before.and_then(|before| before.settings.config.dead_letter.as_ref());
-        let old = old.map(|dead_letter| &dead_letter.queue);
-        let new = config.dead_letter.as_ref().map(|it| &it.queue);
-        if old == new {
+        let old_target = before.and_then(|before| before.settings.config.dead_letter.as_ref());
+        let old_target = old_target.map(|dead_letter| &dead_letter.queue);
+        let new_target = config.dead_letter.as_ref().map(|it| &it.queue);
+        if old_target == new_target {
             return Ok(());
         }
         before.map_or(Ok(()), check_not_moving)?;
-        let target = new.and_then(|name| self.catalog.queues.get(name));
+        let target = new_target.and_then(|name| self.catalog.queues.get(name));
         target.map_or(Ok(()), |queue| check_not_moving(queue))
     }
+}
+
+/// Returns whether a request to move to `to` cancels `moving`: it names the source group, and the
+/// handover has not begun.
+fn is_cancelled_by(moving: Moving, to: GroupId) -> bool {
+    !moving.leaves && moving.from == to
 }
 
 /// Refuses a second move, and a move while FIFO keys are redistributed: a partition that is still
@@ -279,7 +270,6 @@ fn check_movable(queue: &Queue) -> Result<(), Refusal> {
     check_not_moving(queue)
 }
 
-/// Refuses if the queue is moving.
 pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
     let Some(moving) = queue.moving else {
         return Ok(());
@@ -293,19 +283,19 @@ pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
 /// Returns the queue and all queues linked to it by dead-lettering. Stops early once there are more
 /// than may move together.
 fn family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
-    const ENOUGH: usize = limit::MOVE_QUEUES_MAX + 1;
+    const TOO_MANY: usize = limit::MOVE_QUEUES_MAX + 1;
     let mut family = BTreeSet::from([name.clone()]);
-    let mut next = vec![name];
-    while family.len() < ENOUGH
-        && let Some(name) = next.pop()
+    let mut unvisited = vec![name];
+    while family.len() < TOO_MANY
+        && let Some(name) = unvisited.pop()
     {
         let queue = catalog.queues.get(name);
         let target = queue.and_then(|queue| queue.settings.config.dead_letter.as_ref());
         let target = target.map(|dead_letter| &dead_letter.queue).into_iter();
         let sources = catalog.uses.sources_of(name);
-        for tied in target.chain(sources).take(ENOUGH) {
-            if family.insert(tied.clone()) {
-                next.push(tied);
+        for linked_queue in target.chain(sources).take(TOO_MANY) {
+            if family.insert(linked_queue.clone()) {
+                unvisited.push(linked_queue);
             }
         }
     }

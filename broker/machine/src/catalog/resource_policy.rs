@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
-use millrace_model::base::row;
-use millrace_model::catalog::{Queue, ResourcePolicy, Topic, TopicRoute};
+use millrace_model::catalog::{Queue, ResourcePolicy, TopicRoute};
 use millrace_model::log::command::Expect;
 use millrace_model::{Outcome, Refusal};
 
 use super::{CatalogEdit, ChangeResult, check_precondition};
-use crate::storage::keys;
 
 impl CatalogEdit<'_> {
     pub(super) fn put_resource_policy(
@@ -21,9 +19,8 @@ impl CatalogEdit<'_> {
         let before = self.resource_policy(owner)?;
         let settings = before.as_ref().map(|before| &before.settings);
         check_precondition(expect, settings.map(|settings| settings.version))?;
-        if let Some(policy) = before
-            .as_ref()
-            .filter(|it| self.is_unchanged(&it.settings, &config))
+        if let Some(policy) = &before
+            && self.is_unchanged(&policy.settings, &config)
         {
             return Ok(Outcome::ResourcePolicy {
                 policy: Arc::clone(policy),
@@ -46,9 +43,9 @@ impl CatalogEdit<'_> {
         owner: &PolicyOwner,
         expect: Expect,
     ) -> ChangeResult {
-        let present = self.resource_policy(owner)?;
+        let policy = self.resource_policy(owner)?;
         let missing = || Refusal::PolicyNotFound(owner.name().to_string());
-        let version = present.ok_or_else(missing)?.settings.version;
+        let version = policy.ok_or_else(missing)?.settings.version;
         check_precondition(expect, Some(version))?;
         self.revise();
         self.set_resource_policy(owner, None);
@@ -56,62 +53,41 @@ impl CatalogEdit<'_> {
     }
 
     fn resource_policy(&self, owner: &PolicyOwner) -> Result<Option<Arc<ResourcePolicy>>, Refusal> {
-        match owner {
-            PolicyOwner::Queue(name) => {
-                let queue = self.catalog.queues.get(name);
-                let queue = queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
-                Ok(queue.policy.clone())
-            }
-            PolicyOwner::Topic(name) => {
-                let route = self.catalog.topics.get(name);
-                let route = route.ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
-                Ok(route.topic.policy.clone())
-            }
-        }
+        Ok(match owner {
+            PolicyOwner::Queue(name) => self.queue(name)?.policy.clone(),
+            PolicyOwner::Topic(name) => self.route(name)?.topic.policy.clone(),
+        })
     }
 
-    /// Invalidates the plans of the topics that deliver to a resource. Only policies that deny
-    /// topics affect plans, and format 1 has none.
+    /// Invalidates the plans of the topics that deliver to a resource.
     fn invalidate_sources(&mut self, owner: &PolicyOwner) {
         let uses = &self.catalog.uses;
         let topics: Vec<_> = match owner {
             PolicyOwner::Queue(name) => uses.keepers_of(name).cloned().collect(),
             PolicyOwner::Topic(name) => uses.leading_to(name).cloned().collect(),
         };
-        for topic in topics {
-            self.change_route(&topic, |_| {});
-        }
+        topics.iter().for_each(|topic| self.invalidate_plans(topic));
     }
 
     fn set_resource_policy(&mut self, owner: &PolicyOwner, policy: Option<Arc<ResourcePolicy>>) {
         let before = self.resource_policy(owner).ok().flatten();
-        if before
-            .iter()
-            .chain(&policy)
-            .any(|it| it.settings.config.denies_topics())
-        {
+        // Only a policy that denies topics affects plans. Format 1 has no such policies.
+        let mut old_and_new = before.iter().chain(&policy);
+        if old_and_new.any(|it| it.settings.config.denies_topics()) {
             self.invalidate_sources(owner);
         }
         match owner {
             PolicyOwner::Queue(name) => {
                 let queue = Queue::clone(&self.catalog.queues[name]);
-                self.replace(Queue { policy, ..queue });
+                self.store_queue(Queue { policy, ..queue });
                 self.invalidate_loose_sources(name);
             }
             PolicyOwner::Topic(name) => {
-                let route = TopicRoute::clone(&self.catalog.topics[name]);
-                let topic = Topic {
-                    policy,
-                    ..(*route.topic).clone()
-                };
-                let key = keys::numbered(keys::TOPIC, topic.id.0);
-                self.tables.put(&key, row::encode_json(&topic));
-                let route = Arc::new(TopicRoute {
-                    topic: Arc::new(topic),
-                    ..route
-                });
+                let mut route = TopicRoute::clone(&self.catalog.topics[name]);
+                Arc::make_mut(&mut route.topic).policy = policy;
+                self.write_topic(&route.topic);
                 let topics = &mut Arc::make_mut(self.catalog).topics;
-                topics.insert(name.clone(), route);
+                topics.insert(name.clone(), Arc::new(route));
             }
         }
     }

@@ -1,6 +1,8 @@
 //! Validates, creates, updates and deletes subscriptions.
+//!
+//! A topic's *route* is the topic together with its subscriptions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::base::row;
@@ -35,14 +37,11 @@ impl CatalogEdit<'_> {
         {
             notification.keep_token_of(before);
         }
-        let stored = before
-            .as_ref()
-            .and_then(|it| it.settings.config.filter.as_ref());
-        config.filter = FilterConfig::following(config.filter.as_ref(), stored);
-        check_precondition(
-            expect,
-            before.as_ref().map(|before| before.settings.version),
-        )?;
+        let old_settings = before.as_ref().map(|before| &before.settings);
+        let old_filter = old_settings.and_then(|it| it.config.filter.as_ref());
+        config.filter = FilterConfig::following(config.filter.as_ref(), old_filter);
+        check_precondition(expect, old_settings.map(|it| it.version))?;
+        // Moving the timers of earlier versions is a change even if the configuration is the same.
         if let Some(subscription) = &before
             && self.is_unchanged(&subscription.settings, &config)
             && !(cause.adopts_timers && subscription.versions.timed.len() > 1)
@@ -59,10 +58,9 @@ impl CatalogEdit<'_> {
         let selected = self.select_versions(before.as_deref(), &config, &cause)?;
         let id = match &before {
             Some(before) => before.id,
-            None => self.new_subscription(&route)?,
+            None => self.new_subscription_id(&route)?,
         };
-        let settings = before.as_ref().map(|before| &before.settings);
-        let settings = self.versioned(settings, config);
+        let settings = self.versioned(old_settings, config);
         self.push_cursor_updates(&route, id, before.as_deref(), &settings, cause.old_state);
         let mut deployments = self.record_deployment(before.as_deref(), &settings, cause);
         let subscription = Arc::new(Subscription {
@@ -103,19 +101,26 @@ impl CatalogEdit<'_> {
         mut cause: Cause,
     ) -> Vec<Deployment> {
         let history = before.map(|it| &it.deployments[..]).unwrap_or_default();
-        let configs = before.map(|it| (&it.settings.config, &settings.config));
-        let is_versioned = self.catalog.has(Feature::VersionedDestinations);
-        let moved = configs.map(|(from, to)| (&from.to, &to.to));
-        let moved = moved.filter(|(from, to)| is_versioned && from != to);
-        let moved = moved.map(|(from, to)| DestinationChange { from, to });
-        let has_other_filter = self.catalog.has(Feature::Versions)
-            && configs.is_some_and(|(from, to)| from.filter != to.filter);
-        cause.deploys_routing &= moved.is_some() || has_other_filter;
-        let mut all = deployment::record(history, settings, moved, self.actor.take(), cause);
-        if let ([], [first]) = (history, &mut all[..]) {
+        let config = &settings.config;
+        let mut destinations = None;
+        let mut has_new_filter = false;
+        if let Some(old_config) = before.map(|it| &it.settings.config) {
+            let (from, to) = (&old_config.to, &config.to);
+            if self.catalog.has(Feature::VersionedDestinations) && from != to {
+                destinations = Some(DestinationChange { from, to });
+            }
+            has_new_filter =
+                self.catalog.has(Feature::Versions) && old_config.filter != config.filter;
+        }
+        cause.deploys_routing &= destinations.is_some() || has_new_filter;
+        let actor = self.actor.take();
+        let mut new_history = deployment::record(history, settings, destinations, actor, cause);
+        if history.is_empty()
+            && let [first] = &mut new_history[..]
+        {
             first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
         }
-        all
+        new_history
     }
 
     /// Replaces `before` in the rows and in memory.
@@ -165,19 +170,17 @@ impl CatalogEdit<'_> {
         Ok(Outcome::Deleted)
     }
 
-    fn route(&self, topic: &Name) -> Result<Arc<TopicRoute>, Refusal> {
+    pub(super) fn route(&self, topic: &Name) -> Result<Arc<TopicRoute>, Refusal> {
         let route = self.catalog.topics.get(topic).cloned();
         route.ok_or_else(|| Refusal::TopicNotFound(topic.to_string()))
     }
 
-    fn new_subscription(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
+    /// Checks the limits, and assigns the id of a new subscription.
+    fn new_subscription_id(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
         LimitedKind::Subscriptions.check(self.catalog, &route.topic.name)?;
         let count = route.subscriptions.len();
-        super::check_limit(
-            "subscriptions of a topic",
-            count,
-            limit::TOPIC_SUBSCRIPTIONS_MAX,
-        )?;
+        let max = limit::TOPIC_SUBSCRIPTIONS_MAX;
+        super::check_limit("subscriptions of a topic", count, max)?;
         self.state.subscription += 1;
         Ok(SubscriptionId(self.state.subscription))
     }
@@ -191,7 +194,7 @@ impl CatalogEdit<'_> {
     ) {
         let since = self.state.revision;
         let topics = &mut Arc::make_mut(self.catalog).topics;
-        let route = topics.get_mut(topic).expect("the topic was found");
+        let route = topics.get_mut(topic).expect("the caller checked the topic");
         let route = Arc::make_mut(route);
         change(&mut route.subscriptions);
         route.since = since;
@@ -199,13 +202,16 @@ impl CatalogEdit<'_> {
         self.tables.put(&key, row::encode(&since));
     }
 
+    /// Invalidates the plans of a topic without changing its subscriptions.
+    pub(super) fn invalidate_plans(&mut self, topic: &Name) {
+        self.change_route(topic, |_| {});
+    }
+
     /// Invalidates the plans of the topics that deliver to a queue but do not block its deletion.
     /// Called when the queue is created or deleted, or its policy changes.
     pub(super) fn invalidate_loose_sources(&mut self, queue: &Name) {
         let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
-        for topic in topics {
-            self.change_route(&topic, |_| {});
-        }
+        topics.iter().for_each(|topic| self.invalidate_plans(topic));
     }
 
     /// Archives a subscription as it was before this revision, and drops the oldest archived one.
@@ -215,10 +221,10 @@ impl CatalogEdit<'_> {
         let number = self.state.former;
         self.tables
             .put(&keys::former(number), row::encode_json(&former));
-        let all = &mut Arc::make_mut(self.catalog).former;
-        all.insert(number, Arc::new(former));
+        let archive = &mut Arc::make_mut(self.catalog).former;
+        archive.insert(number, Arc::new(former));
         if let Some(oldest) = number.checked_sub(limit::FORMER_SUBSCRIPTIONS_MAX) {
-            all.remove(&oldest);
+            archive.remove(&oldest);
             self.tables.remove(&keys::former(oldest));
         }
     }
@@ -229,44 +235,32 @@ impl CatalogEdit<'_> {
         route: &TopicRoute,
         config: &SubscriptionConfig,
     ) -> Result<(), Refusal> {
-        let max = limit::DESTINATIONS_MAX;
-        super::check_limit(
-            "destinations",
-            config.to.iter().count().saturating_sub(1),
-            max,
-        )?;
+        // `check_limit` takes the count before the last item is added.
+        let count = config.to.iter().count().saturating_sub(1);
+        super::check_limit("destinations", count, limit::DESTINATIONS_MAX)?;
         let mut topics = Vec::new();
         for to in config.all_destinations() {
             match to {
-                DestinationRef::Queue(_) if config.is_loose() => {}
-                DestinationRef::Queue(name) => {
-                    let queue = self.catalog.queues.get(name);
-                    queue.ok_or_else(|| Refusal::QueueNotFound(name.into()))?;
-                }
-                DestinationRef::Topic(name) => {
-                    topics.push(name);
-                    self.route(name)?;
-                }
+                // A loose subscription may deliver to queues that do not exist.
+                DestinationRef::Queue(_) if config.is_loose() => continue,
+                DestinationRef::Queue(_) => {}
+                DestinationRef::Topic(name) => topics.push(name),
             }
+            super::check_exists(self.catalog, to)?;
         }
         check_chain(self.catalog, &route.topic.name, &topics)
     }
 
     pub(super) fn check_plugins<'p>(
         &self,
-        mut plugins: impl Iterator<Item = &'p PluginBinding>,
+        plugins: impl Iterator<Item = &'p PluginBinding>,
     ) -> Result<(), Refusal> {
-        let exists = |plugin: &PluginBinding| {
-            let found = self.catalog.plugin(&plugin.name, &plugin.version);
-            found.is_some()
-        };
-        match plugins.find(|plugin| !exists(plugin)) {
-            None => Ok(()),
-            Some(plugin) => {
-                let name = format!("{}@{}", plugin.name, plugin.version);
-                Err(Refusal::PluginNotFound(name))
+        for PluginBinding { name, version, .. } in plugins {
+            if self.catalog.plugin(name, version).is_none() {
+                return Err(Refusal::PluginNotFound(format!("{name}@{version}")));
             }
         }
+        Ok(())
     }
 }
 
@@ -276,33 +270,30 @@ fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(),
     if targets.is_empty() {
         return Ok(());
     }
-    let mut onward = 0;
+    let mut hops_after = 0;
     for target in targets {
         let lengths = chain_lengths(target, |from| forwards_to(catalog, from));
         if lengths.contains_key(topic) {
             return Err(Refusal::TopicCycle(target.to_string()));
         }
-        onward = onward.max(lengths[*target]);
+        hops_after = hops_after.max(lengths[*target]);
     }
-    let before = chain_lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
-    if before + 1 + onward > limit::TOPIC_HOPS_MAX {
+    let hops_before = chain_lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
+    if hops_before + 1 + hops_after > limit::TOPIC_HOPS_MAX {
         return Err(Refusal::TooManyHops(limit::TOPIC_HOPS_MAX as u64));
     }
     Ok(())
 }
 
-/// Reports topics at the end of an overlong chain. A cycle counts as one.
+/// Reports topics at the end of an overlong chain. A cycle counts as such a chain.
 pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
-    let mut reached: Vec<&Name> = catalog.topics.keys().collect();
+    let mut chain_ends: BTreeSet<&Name> = catalog.topics.keys().collect();
     for _ in 0..=limit::TOPIC_HOPS_MAX {
-        let onward = reached.iter().flat_map(|topic| forwards_to(catalog, topic));
-        let mut onward: Vec<_> = onward.collect();
-        onward.sort_unstable();
-        onward.dedup();
-        reached = onward;
+        let targets = chain_ends.iter().flat_map(|it| forwards_to(catalog, it));
+        chain_ends = targets.collect();
     }
-    let text = |topic: &Name| format!("topic {topic} ends a chain that is too long");
-    reached.into_iter().map(text).collect()
+    let describe = |topic: &Name| format!("topic {topic} ends a chain that is too long");
+    chain_ends.into_iter().map(describe).collect()
 }
 
 /// Returns the topics to which the subscriptions of `topic` deliver.
@@ -317,8 +308,8 @@ fn forwards_to<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     topics.collect()
 }
 
-/// Returns the length of the longest chain from each topic that is reachable from `from`,
-/// inclusive. The recursion ends because the catalog has no cycles and only short chains.
+/// Maps `from`, and each topic that it reaches along `edges`, to the hops of the longest chain that
+/// starts there. The recursion ends because the catalog has no cycles and only short chains.
 fn chain_lengths<'t>(
     from: &'t Name,
     edges: impl Fn(&Name) -> Vec<&'t Name>,
@@ -336,9 +327,10 @@ fn longest_chain<'t>(
     if let Some(length) = lengths.get(from) {
         return *length;
     }
-    let onward = edges(from).into_iter();
-    let onward = onward.map(|to| 1 + longest_chain(to, edges, lengths));
-    let length = onward.max().unwrap_or(0);
+    let mut length = 0;
+    for to in edges(from) {
+        length = length.max(1 + longest_chain(to, edges, lengths));
+    }
     lengths.insert(from, length);
     length
 }

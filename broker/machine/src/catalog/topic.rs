@@ -1,4 +1,7 @@
 //! Creates, updates and deletes topics.
+//!
+//! A topic's *route* is the topic together with its subscriptions. Its *admission* is the pipeline
+//! of plugins that checks each published event.
 
 use std::sync::Arc;
 
@@ -28,12 +31,12 @@ impl CatalogEdit<'_> {
         expect: Expect,
     ) -> ChangeResult {
         let before = self.catalog.topics.get(name).cloned();
-        let present = before.as_ref().map(|route| &route.topic);
-        check_precondition(expect, present.map(|topic| topic.settings.version))?;
+        let old_topic = before.as_ref().map(|route| &route.topic);
+        check_precondition(expect, old_topic.map(|topic| topic.settings.version))?;
         if let Some(webhook) = &mut config.webhook {
-            webhook.inherit_secrets(present.and_then(|it| it.settings.config.webhook.as_deref()));
+            webhook.inherit_secrets(old_topic.and_then(|it| it.settings.config.webhook.as_deref()));
         }
-        if let Some(topic) = present
+        if let Some(topic) = old_topic
             && self.is_unchanged(&topic.settings, &config)
         {
             let topic = topic.clone();
@@ -46,21 +49,23 @@ impl CatalogEdit<'_> {
         if let Some(route) = &before {
             self.check_retention(route, config.retention_bytes)?;
         }
-        let has_new_admission =
-            present.is_some_and(|topic| topic.settings.config.versions() != config.versions());
-        let (id, group) = match present {
+        let has_new_admission = old_topic.is_some_and(|topic| {
+            let old_config = &topic.settings.config;
+            old_config.pipeline() != config.pipeline() || old_config.canary() != config.canary()
+        });
+        let (id, group) = match old_topic {
             Some(topic) => (topic.id, topic.group),
             None => {
                 let group = choose_group(self.catalog, name, among).unwrap_or(GroupId::DATA);
-                (self.new_topic(name)?, group)
+                (self.new_topic_id(name)?, group)
             }
         };
         let old_retention =
-            present.map_or_else(Retention::default, |it| it.settings.config.retention());
+            old_topic.map_or_else(Retention::default, |it| it.settings.config.retention());
         let retention = config.retention();
-        let selected = self.select_admission(present.map(|it| &**it), &config);
-        let settings = self.versioned(present.map(|topic| &topic.settings), config);
-        let mut deployments = self.record_admission(present, &settings, cause);
+        let selected = self.select_admission(old_topic.map(|it| &**it), &config);
+        let settings = self.versioned(old_topic.map(|topic| &topic.settings), config);
+        let mut deployments = self.record_admission(old_topic, &settings, cause);
         let topic = Arc::new(Topic {
             id,
             group,
@@ -68,9 +73,9 @@ impl CatalogEdit<'_> {
             versions: selected.finish(&mut deployments),
             deployments,
             settings,
-            policy: present.and_then(|topic| topic.policy.clone()),
-            moving: present.and_then(|topic| topic.moving),
-            left: present.map_or_else(Vec::new, |topic| topic.left.clone()),
+            policy: old_topic.and_then(|topic| topic.policy.clone()),
+            moving: old_topic.and_then(|topic| topic.moving),
+            left: old_topic.map_or_else(Vec::new, |topic| topic.left.clone()),
         });
         if retention != old_retention {
             self.push_topic_update(&topic, Change::TopicKeeps { id, retention });
@@ -79,15 +84,19 @@ impl CatalogEdit<'_> {
         self.store_topic(&topic, before.as_deref());
         if has_new_admission {
             // Invalidate older plans, so that all nodes switch admission at the same event.
-            self.change_route(&topic.name, |_| {});
+            self.invalidate_plans(&topic.name);
         }
         Ok(Outcome::Topic { topic, created })
     }
 
+    pub(super) fn write_topic(&mut self, topic: &Topic) {
+        let key = keys::numbered(keys::TOPIC, topic.id.0);
+        self.tables.put(&key, row::encode_json(topic));
+    }
+
     /// Replaces `before` in the rows and in memory.
     pub(super) fn store_topic(&mut self, topic: &Arc<Topic>, before: Option<&TopicRoute>) {
-        let key = keys::numbered(keys::TOPIC, topic.id.0);
-        self.tables.put(&key, row::encode_json(&**topic));
+        self.write_topic(topic);
         let route = Arc::new(match before {
             Some(before) => TopicRoute {
                 topic: topic.clone(),
@@ -123,20 +132,21 @@ impl CatalogEdit<'_> {
         // An admission has no filter or destinations.
         cause.deploys_routing = false;
         let history = before.map(|topic| topic.history()).unwrap_or_default();
-        let mut all = deployment::record(&history, settings, None, self.actor.take(), cause);
-        if let ([], [first]) = (&history[..], &mut all[..]) {
+        let actor = self.actor.take();
+        let mut new_history = deployment::record(&history, settings, None, actor, cause);
+        if history.is_empty()
+            && let [first] = &mut new_history[..]
+        {
             first.follows_no_plugin = before.is_some();
         }
-        all
+        new_history
     }
 
-    fn new_topic(&mut self, name: &Name) -> Result<TopicId, Refusal> {
+    /// Checks the limits, and assigns the id of a new topic.
+    fn new_topic_id(&mut self, name: &Name) -> Result<TopicId, Refusal> {
         LimitedKind::Topics.check(self.catalog, name)?;
-        super::check_limit(
-            "topics",
-            self.catalog.topics.len(),
-            limit::CATALOG_ITEMS_MAX,
-        )?;
+        let count = self.catalog.topics.len();
+        super::check_limit("topics", count, limit::CATALOG_ITEMS_MAX)?;
         self.state.topic += 1;
         Ok(TopicId(self.state.topic))
     }
@@ -147,12 +157,18 @@ impl CatalogEdit<'_> {
         cascade: bool,
         expect: Expect,
     ) -> ChangeResult {
-        let route = self.catalog.topics.get(name).cloned();
-        let route = route.ok_or_else(|| Refusal::TopicNotFound(name.to_string()))?;
+        let route = self.route(name)?;
         let topic = &route.topic;
         check_precondition(expect, Some(topic.settings.version))?;
-        if let Some(reason) = self.topic_use(name, &route, cascade) {
+        if let Some(user) = self.topic_user(name) {
+            let reason = format!("topic {name:?} is used by {user}: change or delete it first");
             return Err(Refusal::InUse(reason));
+        }
+        let count = route.subscriptions.len();
+        if count > 0 && !cascade {
+            return Err(Refusal::InUse(format!(
+                "topic {name:?} has {count} subscriptions: delete them, or use cascade=true"
+            )));
         }
         self.revise();
         for subscription in route.subscriptions.values() {
@@ -173,7 +189,7 @@ impl CatalogEdit<'_> {
         catalog.uses.remove_topic(&topic.settings.config);
         catalog.sizes.change(name, |size| {
             size.topics -= 1;
-            size.subscriptions -= route.subscriptions.len();
+            size.subscriptions -= count;
         });
         for subscription in route.subscriptions.values() {
             catalog.placement.remove_subscription(subscription.id);
@@ -182,28 +198,20 @@ impl CatalogEdit<'_> {
         Ok(Outcome::Deleted)
     }
 
-    /// Returns the reason why a topic cannot be deleted, if any.
-    fn topic_use(&self, name: &Name, route: &TopicRoute, cascade: bool) -> Option<String> {
-        if let Some(topic) = self.catalog.uses.leading_to(name).next() {
-            let user = self.subscription_to(topic, DestinationRef::Topic(name));
-            return Some(format!(
-                "topic {name:?} is used by {user}: change or delete it first"
-            ));
-        }
+    /// Names a resource that refers to the topic, for an error message.
+    fn topic_user(&self, name: &Name) -> Option<String> {
         let to = DestinationRef::Topic(name);
-        if let Some(user) = self
-            .schedule_to(to)
+        match self.catalog.uses.leading_to(name).next() {
+            Some(topic) => Some(self.subscription_to(topic, to)),
+            None => self.named_resource_to(to),
+        }
+    }
+
+    /// Names a schedule, notifier or link that refers to `to`, for an error message.
+    pub(super) fn named_resource_to(&self, to: DestinationRef<'_>) -> Option<String> {
+        self.schedule_to(to)
             .or_else(|| self.notifier_to(to))
             .or_else(|| self.link_to(to))
-        {
-            return Some(format!(
-                "topic {name:?} is used by {user}: change or delete it first"
-            ));
-        }
-        let count = route.subscriptions.len();
-        (count > 0 && !cascade).then(|| {
-            format!("topic {name:?} has {count} subscriptions: delete them, or use cascade=true")
-        })
     }
 
     /// Names a subscription of `topic` that blocks the deletion of `to`. There must be one.
@@ -216,21 +224,12 @@ impl CatalogEdit<'_> {
         });
         let user = user.expect("the index of uses is up to date");
         let is_current = user.settings.config.all_destinations().any(|it| it == to);
-        user_name(topic, user, is_current)
-    }
-
-    /// All subscriptions, with the names of their topics.
-    pub(super) fn subscriptions(&self) -> impl Iterator<Item = (&Name, &Arc<Subscription>)> {
-        let topics = self.catalog.topics.iter();
-        topics.flat_map(|(name, route)| {
-            let subscriptions = route.subscriptions.values();
-            subscriptions.map(move |subscription| (name, subscription))
-        })
+        describe_user(topic, user, is_current)
     }
 }
 
 /// Names a subscription that uses a resource, in its current versions or only in an earlier one.
-pub(super) fn user_name(topic: &Name, user: &Subscription, is_current: bool) -> String {
+pub(super) fn describe_user(topic: &Name, user: &Subscription, is_current: bool) -> String {
     let name = qualified_name(topic, &user.name);
     if is_current {
         format!("subscription {name:?}")

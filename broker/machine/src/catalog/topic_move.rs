@@ -1,21 +1,24 @@
 //! The catalog's side of a topic move, which takes the same three revisions as a queue move.
+//!
+//! The first begins the move. The second freezes the topic in the source group, and sets
+//! `Moving::leaves`. The third ends the move.
 
 use std::sync::Arc;
 
-use millrace_model::base::row;
 use millrace_model::catalog::{Moving, Topic};
 use millrace_model::log::command::Change;
-use millrace_model::{GroupId, Name, Revision};
+use millrace_model::{Catalog, GroupId, Name, Revision};
 
 use super::CatalogEdit;
-use crate::storage::keys;
 
 impl CatalogEdit<'_> {
-    /// Begins, confirms or cancels a move that the caller has checked.
+    /// Begins a move that the caller has checked. A move to the topic's own group cancels the
+    /// current one.
     pub(super) fn move_topic(&mut self, name: &Name, to: GroupId) {
         let mut topic = Topic::clone(&self.catalog.topics[name].topic);
         let from = topic.group;
-        if topic.moving.map_or(from, |it| it.to) != to {
+        let current_target = topic.moving.map_or(from, |it| it.to);
+        if current_target != to {
             let revision = self.revise();
             topic.moving = (from != to).then_some(Moving {
                 from,
@@ -27,6 +30,7 @@ impl CatalogEdit<'_> {
         }
     }
 
+    /// Assigns the topic of the move that `revision` began to its target group.
     pub(super) fn freeze_topic(&mut self, revision: Revision) {
         let Some((mut topic, moving)) = self.moving_topic(revision).filter(|(_, it)| !it.leaves)
         else {
@@ -34,13 +38,10 @@ impl CatalogEdit<'_> {
         };
         self.revise();
         // The new group must not follow a plan before it knows that the topic is coming.
-        self.change_route(&topic.name, |_| {});
+        self.invalidate_plans(&topic.name);
         let catalog = Arc::make_mut(self.catalog);
-        let subscriptions: Vec<_> = catalog.topics[&topic.name]
-            .subscriptions
-            .values()
-            .map(|it| it.id)
-            .collect();
+        let route = &catalog.topics[&topic.name];
+        let subscriptions: Vec<_> = route.subscriptions.values().map(|it| it.id).collect();
         for id in &subscriptions {
             catalog.placement.remove_subscription(*id);
             catalog.placement.add_subscription(*id, moving.to);
@@ -85,6 +86,7 @@ impl CatalogEdit<'_> {
         self.push_update(topic.group, change);
     }
 
+    /// Returns the topic of the move that `revision` began, if that move has not ended.
     fn moving_topic(&self, revision: Revision) -> Option<(Topic, Moving)> {
         let name = self.catalog.placement.topic_moves().get(&revision)?;
         let topic = &self.catalog.topics[name].topic;
@@ -92,18 +94,12 @@ impl CatalogEdit<'_> {
     }
 
     fn replace_topic(&mut self, topic: Topic) {
-        self.tables.put(
-            &keys::numbered(keys::TOPIC, topic.id.0),
-            row::encode_json(&topic),
-        );
-        let catalog = Arc::make_mut(self.catalog);
-        let route = catalog
-            .topics
-            .get_mut(&topic.name)
-            .expect("the caller checked it");
-        catalog
-            .placement
-            .replace_topic(Some(&route.topic), Some(&topic));
+        self.write_topic(&topic);
+        let Catalog {
+            topics, placement, ..
+        } = Arc::make_mut(self.catalog);
+        let route = topics.get_mut(&topic.name).expect("the topic exists");
+        placement.replace_topic(Some(&route.topic), Some(&topic));
         Arc::make_mut(route).topic = Arc::new(topic);
     }
 }

@@ -26,31 +26,27 @@ pub(crate) fn updates(
     group: GroupId,
 ) -> Result<Adopt, Fault> {
     let (mut changes, mut bytes) = (Vec::new(), 0);
-    let mut revision = state.revision;
+    let mut last_revision = state.revision;
     let from = keys::update(Revision(after.0.saturating_add(1)), 0);
-    each_row(
-        tables,
-        &from,
-        &keys::after_tag(keys::UPDATE),
-        |key, value| {
-            let update_revision = keys::update_revision(key).ok_or_else(|| damaged("news"))?;
-            if update_revision > revision {
-                return Ok(());
-            }
-            let update: Update = row::decode_json("news", value)?;
-            if update.group == group {
-                changes.push(update.change);
-                bytes += value.len();
-            }
-            if bytes >= limit::NEWS_BYTES_MAX {
-                // All changes of one revision go together.
-                revision = update_revision;
-            }
-            Ok(())
-        },
-    )?;
+    let until = keys::after_tag(keys::UPDATE);
+    each_row(tables, &from, &until, |key, value| {
+        let revision = keys::update_revision(key).ok_or_else(|| damaged("a catalog update"))?;
+        if revision > last_revision {
+            return Ok(());
+        }
+        let update: Update = row::decode_json("a catalog update", value)?;
+        if update.group == group {
+            changes.push(update.change);
+            bytes += value.len();
+        }
+        if bytes >= limit::NEWS_BYTES_MAX {
+            // A group must adopt all changes of a revision together, so finish this one.
+            last_revision = revision;
+        }
+        Ok(())
+    })?;
     Ok(Adopt {
-        revision,
+        revision: last_revision,
         after,
         changes,
     })
@@ -59,15 +55,15 @@ pub(crate) fn updates(
 impl CatalogEdit<'_> {
     /// Deletes the updates up to and including a revision.
     pub(super) fn delete_updates(&mut self, upto: Revision) -> Result<Outcome, Fault> {
-        let mut old = Vec::new();
+        let mut row_keys = Vec::new();
         let until = keys::update(Revision(upto.0.saturating_add(1)), 0);
         let from = keys::update(*self.updates_from, 0);
         *self.updates_from = upto.min(self.state.revision).max(*self.updates_from);
         each_row(self.tables, &from, &until, |key, _| {
-            old.push(key.to_vec());
+            row_keys.push(key.to_vec());
             Ok(())
         })?;
-        old.iter().for_each(|key| self.tables.remove(key));
+        row_keys.iter().for_each(|key| self.tables.remove(key));
         Ok(Outcome::Deleted)
     }
 }

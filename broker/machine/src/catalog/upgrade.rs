@@ -29,14 +29,12 @@ impl CatalogEdit<'_> {
         }
     }
 
+    /// Keeps how the filters of current and archived subscriptions treat absent attributes.
     fn upgrade_subscriptions(&mut self, from: FormatVersion) {
         let before = Arc::clone(self.catalog);
         for (topic, route) in &before.topics {
-            for subscription in route
-                .subscriptions
-                .values()
-                .filter_map(|it| upgraded(it, from))
-            {
+            let subscriptions = route.subscriptions.values();
+            for subscription in subscriptions.filter_map(|it| upgrade_filter(it, from)) {
                 let key = keys::subscription(route.topic.id, subscription.id);
                 self.tables.put(&key, row::encode_json(&subscription));
                 self.change_route(topic, |subscriptions| {
@@ -44,22 +42,22 @@ impl CatalogEdit<'_> {
                 });
             }
         }
-        // Explanations judge past events by the filters of that time.
+        // The explanation of a past event uses the archived filter of that time.
         for (number, former) in &before.former {
-            let Some(subscription) = upgraded(&former.subscription, from) else {
+            let Some(subscription) = upgrade_filter(&former.subscription, from) else {
                 continue;
             };
             let mut former = Arc::unwrap_or_clone(Arc::clone(former));
             former.subscription = subscription;
-            self.tables
-                .put(&keys::former(*number), row::encode_json(&former));
-            Arc::make_mut(self.catalog)
-                .former
-                .insert(*number, Arc::new(former));
+            let key = keys::former(*number);
+            self.tables.put(&key, row::encode_json(&former));
+            let archive = &mut Arc::make_mut(self.catalog).former;
+            archive.insert(*number, Arc::new(former));
         }
     }
 
-    /// Before format 3, a pulled message counted as a new event, and filters were lenient.
+    /// Keeps two behaviours that links had before format 3: pulled messages may displace the oldest
+    /// ones of a full queue, and filters are lenient about absent attributes.
     fn upgrade_links(&mut self) {
         let before = Arc::clone(self.catalog);
         for link in before.links.values() {
@@ -80,7 +78,7 @@ impl CatalogEdit<'_> {
 
 /// Returns the subscription with the filter behaviour of format `from` made explicit, or `None` if
 /// its filter is not affected.
-fn upgraded(subscription: &Subscription, from: FormatVersion) -> Option<Subscription> {
+fn upgrade_filter(subscription: &Subscription, from: FormatVersion) -> Option<Subscription> {
     let filter = subscription.settings.config.filter.as_ref();
     let filter = filter.filter(|it| it.depends_on_absence())?;
     let mut upgraded = subscription.clone();

@@ -44,8 +44,8 @@ impl NamedRules for TeamConfig {
 fn all_users(catalog: &Catalog) -> impl Iterator<Item = (&Name, &UserConfig)> {
     let users = catalog.users.values();
     let users = users.map(|user| (&user.name, &user.settings.config));
-    let others = catalog.collaborators.values();
-    users.chain(others.map(|it| (&it.name, &it.settings.config.0)))
+    let collaborators = catalog.collaborators.values();
+    users.chain(collaborators.map(|it| (&it.name, &it.settings.config.0)))
 }
 
 fn check_policies(policies: &[Name], catalog: &Catalog) -> Result<(), Refusal> {
@@ -75,14 +75,11 @@ impl NamedRules for PolicyConfig {
 
 impl CatalogEdit<'_> {
     pub(super) fn delete_user(&mut self, name: &Name, expect: Expect) -> ChangeResult {
-        let deleted = self.delete_named::<UserConfig>(name, expect)?;
-        let keys: Vec<_> = self
-            .catalog
-            .keys_of(name.as_str())
-            .map(|key| key.id)
-            .collect();
-        keys.into_iter().for_each(|key| self.remove_key(key));
-        Ok(deleted)
+        let outcome = self.delete_named::<UserConfig>(name, expect)?;
+        let keys = self.catalog.keys_of(name.as_str());
+        let ids: Vec<_> = keys.map(|key| key.id).collect();
+        ids.into_iter().for_each(|id| self.remove_key(id));
+        Ok(outcome)
     }
 
     pub(super) fn add_key(

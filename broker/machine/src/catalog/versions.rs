@@ -1,4 +1,7 @@
 //! Selects the versions of a subscription or admission when its configuration is written.
+//!
+//! A *version* is a numbered pipeline of plugins with its routing. An earlier version is kept while
+//! timers that it has set may still fire.
 
 use std::sync::Arc;
 
@@ -15,13 +18,13 @@ use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 pub(super) struct SelectedVersions {
     versions: Versions,
     /// The version that was in force before the write.
-    before: Option<u64>,
+    previous: Option<u64>,
 }
 
 impl SelectedVersions {
-    fn after(before: Option<Versions>) -> Self {
+    fn new(before: Option<Versions>) -> Self {
         Self {
-            before: before.as_ref().map(|it| it.in_force),
+            previous: before.as_ref().map(|it| it.in_force),
             versions: before.unwrap_or_default(),
         }
     }
@@ -31,10 +34,11 @@ impl SelectedVersions {
         if self.versions.is_empty() {
             return self.versions;
         }
-        if let Some(new) = history.last_mut().filter(|it| it.version.is_none()) {
-            self.versions.describe(new, self.before);
+        if let Some(deployment) = history.last_mut().filter(|it| it.version.is_none()) {
+            self.versions.describe(deployment, self.previous);
         }
         self.versions.trim(history);
+        // Versions that follow from the configuration alone are not stored.
         if self.versions.are_implied() {
             Versions::default()
         } else {
@@ -57,8 +61,9 @@ impl CatalogEdit<'_> {
             return Ok(SelectedVersions::default());
         }
         let mut selected =
-            SelectedVersions::after(before.map(|it| catalog.versions_of(it).into_owned()));
-        let (last, versions) = (selected.versions.last, &mut selected.versions);
+            SelectedVersions::new(before.map(|it| catalog.versions_of(it).into_owned()));
+        let versions = &mut selected.versions;
+        let last_old_number = versions.last;
         let has_timers = |it: &_| catalog.has_timers(it);
         versions.select(config.routing(), config.canary.as_ref(), &has_timers);
         let replaces_state = cause.old_state != OldState::Keep && config.canary.is_none();
@@ -66,13 +71,15 @@ impl CatalogEdit<'_> {
             versions.adopt_timers();
         }
         let max = limit::TIMED_VERSIONS_MAX;
-        if versions.timed.len() > max && versions.timed.iter().any(|it| *it > last) {
+        let is_new_version_timed = versions.timed.iter().any(|it| *it > last_old_number);
+        if versions.timed.len() > max && is_new_version_timed {
             let what = "versions with pending timers";
             return Err(Refusal::LimitReached(what.to_owned(), max as u64));
         }
         Ok(selected)
     }
 
+    /// Selects the versions of a topic's admission plugins, which cannot set timers.
     pub(super) fn select_admission(
         &self,
         before: Option<&Topic>,
@@ -82,14 +89,15 @@ impl CatalogEdit<'_> {
             return SelectedVersions::default();
         }
         let before = before.map(|it| self.catalog.versions_of_topic(it).into_owned());
-        let mut selected = SelectedVersions::after(before);
+        let mut selected = SelectedVersions::new(before);
         let canary = config.admission_canary.as_ref();
-        selected
-            .versions
-            .select(config.routing(), canary, &|_| false);
+        let has_timers = |_: &_| false;
+        let versions = &mut selected.versions;
+        versions.select(config.routing(), canary, &has_timers);
         selected
     }
 
+    /// Releases earlier versions of a subscription, which no timer needs any more.
     pub(super) fn release_versions(
         &mut self,
         topic: &Name,
@@ -102,11 +110,11 @@ impl CatalogEdit<'_> {
         let before =
             before.ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
         check_precondition(expect, Some(before.settings.version))?;
-        let mut next = Subscription::clone(&before);
-        next.versions.release(numbers);
-        if next.versions != before.versions {
+        let mut subscription = Subscription::clone(&before);
+        subscription.versions.release(numbers);
+        if subscription.versions != before.versions {
             self.revise();
-            self.store_subscription(topic, Some(&before), Arc::new(next));
+            self.store_subscription(topic, Some(&before), Arc::new(subscription));
         }
         Ok(Outcome::Adopted(self.state.revision))
     }
@@ -119,10 +127,10 @@ impl CatalogEdit<'_> {
                 let topic = Arc::new(catalog.topic_with_versions(&route.topic));
                 self.store_topic(&topic, Some(route));
             }
-            let deployed = route.subscriptions.values();
-            for before in deployed.filter(|it| !it.deployments.is_empty()) {
-                let next = Arc::new(catalog.with_versions(before));
-                self.store_subscription(name, Some(before), next);
+            let subscriptions = route.subscriptions.values();
+            for before in subscriptions.filter(|it| !it.deployments.is_empty()) {
+                let subscription = Arc::new(catalog.with_versions(before));
+                self.store_subscription(name, Some(before), subscription);
             }
         }
     }

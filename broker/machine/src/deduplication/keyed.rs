@@ -1,4 +1,7 @@
 //! Runs a command once for an idempotency key.
+//!
+//! The record of such a command is a list of numbers: those that the service supplies as `context`,
+//! then a summary of the outcome. The service rebuilds its response from them.
 
 use millrace_model::log::command::Keyed;
 use millrace_model::log::outcome::Accepted;
@@ -15,15 +18,15 @@ impl Machine<dyn Tables> {
         payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
-        let (scope, once, mut record) = (keyed.scope, keyed.once, keyed.context);
+        let (scope, request_key, mut record) = (keyed.scope, keyed.once, keyed.context);
         if let KeyScope::Queue(id) = scope
             && self.queues.get(id).is_none()
         {
             return Ok(self.refuse_queue(id));
         }
-        if let Some(first) = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?
-        {
-            return Ok(first.map_or_else(Outcome::Refused, Outcome::Accepted));
+        let now = self.state.at;
+        if let Some(earlier) = Deduplications::lookup(&self.tables, now, scope, &request_key.key)? {
+            return Ok(earlier.map_or_else(Outcome::Refused, Outcome::Accepted));
         }
         let outcome = match keyed.command {
             None => Outcome::Accepted(to_results(&record)),
@@ -33,23 +36,27 @@ impl Machine<dyn Tables> {
                     _ => None,
                 };
                 let outcome = self.run(*command, payloads, body)?;
-                // A rewind that a full queue has stopped must go on when it is repeated.
-                let is_stopped = matches!(&outcome, Outcome::Rewound(step)
-                    if step.next.map(|(from, _)| from) == rewinds_from);
-                let Some(summary) = Keyed::summary(&outcome).filter(|_| !is_stopped) else {
+                // A rewind that a full queue stopped before any progress must run again on retry.
+                if let Outcome::Rewound(step) = &outcome
+                    && step.next.map(|(from, _)| from) == rewinds_from
+                {
+                    return Ok(outcome);
+                }
+                let Some(summary) = Keyed::summary(&outcome) else {
                     return Ok(outcome);
                 };
                 record.extend(summary);
                 outcome
             }
         };
-        let record = to_results(&record);
+        let (tables, results) = (&mut self.tables, to_results(&record));
         self.deduplications
-            .record(&mut self.tables, &self.state, scope, &once, &record)?;
+            .record(tables, &self.state, scope, &request_key, &results)?;
         Ok(outcome)
     }
 }
 
+/// Encodes numbers as the sequences of accepted events, the only form that a record can store.
 pub(crate) fn to_results(record: &[u64]) -> Vec<EventResult> {
     let result = |&sequence: &u64| Accepted {
         sequence,

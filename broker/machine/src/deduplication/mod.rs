@@ -1,6 +1,8 @@
 //! Idempotency records: a request with a known key gets the outcome of the first one.
 //!
 //! The same rows hold the deduplication ids of single events, and the machine's own [`Marker`]s.
+//! A key is unique within its *scope*, which is a topic or a queue.
+//!
 //! [`Deduplications`] lists the invariants. Uses only `storage` and `group`.
 
 pub(crate) mod keyed;
@@ -33,6 +35,27 @@ struct RecordRow {
     outcome: Vec<EventResult>,
 }
 
+impl RecordRow {
+    fn decode(value: &[u8]) -> Result<Self, Fault> {
+        row::decode("an idempotency record", value)
+    }
+
+    /// Writes the record and its row in the expiry index.
+    fn write(&self, tables: &mut dyn Tables, key: &RecordKey) {
+        tables.put(key, row::encode(self));
+        tables.insert(&expiry_key(self.expires, key), Vec::new());
+    }
+
+    fn into_stored(self, key: [u8; 16]) -> StoredResult {
+        StoredResult {
+            key,
+            request: self.request,
+            expires: self.expires,
+            outcome: self.outcome,
+        }
+    }
+}
+
 /// Consecutive records of one scope.
 pub(crate) struct RecordPage {
     pub(crate) records: Vec<StoredResult>,
@@ -56,9 +79,9 @@ pub(crate) struct Deduplications {
 /// queue or topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
-    /// The mark of a link's stream, the progress in its buffer, or its count of stored events.
+    /// A link's position in its stream or in its buffer, or its count of stored events.
     Link = 0,
-    /// Which entries of a block of sequences a purge has dropped.
+    /// A bitmap of the purged entries in a block of sequences.
     Purged = 1,
     /// The lease whose end made an entry a dead letter.
     LastLease = 2,
@@ -76,7 +99,10 @@ impl Marker {
 /// The length of a scoped key: the scope's kind and id, and the key.
 const SCOPED_KEY_BYTES: usize = 1 + 4 + 16;
 
-fn record_key(scope: KeyScope, key: &[u8; 16]) -> [u8; 1 + SCOPED_KEY_BYTES] {
+/// The row key of a record: a tag, then the scoped key.
+type RecordKey = [u8; 1 + SCOPED_KEY_BYTES];
+
+fn record_key(scope: KeyScope, key: &[u8; 16]) -> RecordKey {
     let (kind, id) = match scope {
         KeyScope::Topic(id) => (0, id.0),
         KeyScope::Queue(id) => (1, id.0),
@@ -97,17 +123,17 @@ pub(crate) fn merge_declined(
     if declined.is_empty() {
         return accepted;
     }
-    let all = accepted.len() + declined.len();
+    let event_count = accepted.len() + declined.len();
     let (mut accepted, mut declined) = (accepted.into_iter(), declined.iter().peekable());
-    let result = |at| match declined.next_if(|(index, _)| *index as usize == at) {
+    let result_at = |position| match declined.next_if(|(index, _)| *index as usize == position) {
         Some((_, reason)) => Some(Err(Refusal::Declined(Box::new(reason.clone())))),
         None => accepted.next(),
     };
-    (0..all).filter_map(result).collect()
+    (0..event_count).filter_map(result_at).collect()
 }
 
-/// Builds the expiry index key of a record.
-fn expiry_key(expires: Timestamp, key: &[u8; 1 + SCOPED_KEY_BYTES]) -> [u8; 9 + SCOPED_KEY_BYTES] {
+/// Builds the expiry index key of a record: a tag, eight bytes of time, and the scoped key.
+fn expiry_key(expires: Timestamp, key: &RecordKey) -> [u8; 9 + SCOPED_KEY_BYTES] {
     let mut bytes = [keys::EXPIRY; 9 + SCOPED_KEY_BYTES];
     bytes[1..9].copy_from_slice(&expires.0.to_be_bytes());
     bytes[9..].copy_from_slice(&key[1..]);
@@ -115,7 +141,7 @@ fn expiry_key(expires: Timestamp, key: &[u8; 1 + SCOPED_KEY_BYTES]) -> [u8; 9 + 
 }
 
 /// Splits an expiry index key into its time and the record's key.
-fn split_expiry(key: &[u8]) -> Option<(Timestamp, [u8; 1 + SCOPED_KEY_BYTES])> {
+fn split_expiry(key: &[u8]) -> Option<(Timestamp, RecordKey)> {
     let expires = Timestamp(u64::from_be_bytes(*key.get(1..9)?.first_chunk()?));
     let mut record = [keys::IDEMPOTENCY; 1 + SCOPED_KEY_BYTES];
     let scoped: &[u8; SCOPED_KEY_BYTES] = key.get(9..)?.try_into().ok()?;
@@ -135,7 +161,8 @@ impl Deduplications {
         self.next
     }
 
-    /// Returns the result of an earlier request with this key, unless it has expired.
+    /// Returns the result of an earlier request with this key, unless it has expired. The result
+    /// is a refusal if that request was a different one.
     pub(crate) fn lookup(
         tables: &dyn Tables,
         at: Timestamp,
@@ -157,12 +184,7 @@ impl Deduplications {
         key: [u8; 16],
     ) -> Result<Option<StoredResult>, Fault> {
         let record = read(tables, &record_key(scope, &key))?;
-        Ok(record.map(|record| StoredResult {
-            key,
-            request: record.request,
-            expires: record.expires,
-            outcome: record.outcome,
-        }))
+        Ok(record.map(|record| record.into_stored(key)))
     }
 
     /// Whether a scope has no rows.
@@ -214,8 +236,7 @@ impl Deduplications {
             expires,
             outcome: outcome.to_vec(),
         };
-        tables.put(&key, row::encode(&record));
-        tables.insert(&expiry_key(expires, &key), Vec::new());
+        record.write(tables, &key);
         self.next = Some(self.next.map_or(expires, |next| next.min(expires)));
         Ok(())
     }
@@ -224,54 +245,42 @@ impl Deduplications {
     pub(crate) fn page(
         tables: &dyn Tables,
         scope: KeyScope,
-        after: Option<[u8; 16]>,
+        after_key: Option<[u8; 16]>,
     ) -> Result<RecordPage, Fault> {
-        let bound = |key: [u8; 16]| [&record_key(scope, &key)[..], &[0]].concat();
-        let from = after.map_or_else(|| bound([0; 16])[..1 + SCOPED_KEY_BYTES].to_vec(), bound);
-        let rows = tables.scan(&from, &bound([u8::MAX; 16]), limit::CARRY_ROWS_MAX)?;
+        let from = match after_key {
+            Some(key) => after(&record_key(scope, &key)),
+            None => record_key(scope, &[0; 16]).to_vec(),
+        };
+        let until = after(&record_key(scope, &[u8::MAX; 16]));
+        let rows = tables.scan(&from, &until, limit::CARRY_ROWS_MAX)?;
+        let mut is_last = rows.len() < limit::CARRY_ROWS_MAX;
         let mut bytes = 0;
-        let mut stored = Vec::with_capacity(rows.len());
+        let mut records = Vec::with_capacity(rows.len());
         for (key, value) in &rows {
             bytes += value.len();
-            if bytes > limit::CARRY_BYTES_MAX && !stored.is_empty() {
-                return Ok(RecordPage {
-                    records: stored,
-                    is_last: false,
-                });
+            if bytes > limit::CARRY_BYTES_MAX && !records.is_empty() {
+                is_last = false;
+                break;
             }
-            let record: RecordRow = row::decode("an idempotency record", value)?;
-            let key = key.last_chunk();
-            stored.push(StoredResult {
-                key: *key.ok_or_else(|| damaged("an idempotency record"))?,
-                request: record.request,
-                expires: record.expires,
-                outcome: record.outcome,
-            });
+            records.push(RecordRow::decode(value)?.into_stored(unscoped_key(key)?));
         }
-        Ok(RecordPage {
-            records: stored,
-            is_last: rows.len() < limit::CARRY_ROWS_MAX,
-        })
+        Ok(RecordPage { records, is_last })
     }
 
     /// Estimates the bytes of a scope's records. Their keys are digests, so the first few show how
     /// dense all of them are.
     pub(crate) fn estimate_bytes(tables: &dyn Tables, scope: KeyScope) -> Result<u64, Fault> {
         const SAMPLE_ROWS: usize = 256;
-        let size = |rows: &[Row]| -> u128 {
-            // Each record has a second row, for its expiry.
-            let sizes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
-            sizes.sum::<usize>() as u128
-        };
         // Sample the middle of the range, to avoid the markers, whose keys are not digests.
         let (start, end) = ([0x80; 16], record_key(scope, &[0xf0; 16]));
         let rows = tables.scan(&record_key(scope, &start), &end, SAMPLE_ROWS)?;
-        let reached = rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key);
-        let reached = reached
-            .last_chunk()
-            .ok_or_else(|| damaged("an idempotency record"))?;
-        let covered = (u128::from_be_bytes(*reached) - u128::from_be_bytes(start)) >> 64;
-        Ok(u64::try_from((size(&rows) << 64) / covered.max(1)).unwrap_or(u64::MAX))
+        // Each record has a second row, for its expiry.
+        let row_bytes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
+        let sample_bytes = row_bytes.sum::<usize>() as u128;
+        let sample_end = unscoped_key(rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key))?;
+        // The sample's share of all possible keys, in units of 2^-64.
+        let share = (u128::from_be_bytes(sample_end) - u128::from_be_bytes(start)) >> 64;
+        Ok(u64::try_from((sample_bytes << 64) / share.max(1)).unwrap_or(u64::MAX))
     }
 
     /// Stores a record, unless it has expired or the existing one expires no earlier.
@@ -283,25 +292,25 @@ impl Deduplications {
         stored: &StoredResult,
     ) -> Result<(), Fault> {
         let key = record_key(scope, &stored.key);
-        let before = read(tables, &key)?.map(|before| before.expires);
-        if stored.expires <= state.at || before.is_some_and(|before| before >= stored.expires) {
+        let old_expiry = read(tables, &key)?.map(|record| record.expires);
+        if stored.expires <= state.at || old_expiry.is_some_and(|old| old >= stored.expires) {
             return Ok(());
         }
-        if let Some(before) = before {
-            tables.remove(&expiry_key(before, &key));
+        if let Some(old_expiry) = old_expiry {
+            tables.remove(&expiry_key(old_expiry, &key));
         }
         let record = RecordRow {
             request: stored.request,
             expires: stored.expires,
             outcome: stored.outcome.clone(),
         };
-        tables.put(&key, row::encode(&record));
-        tables.insert(&expiry_key(stored.expires, &key), Vec::new());
+        record.write(tables, &key);
         self.find_next(tables, state)
     }
 
-    /// Writes a record that never expires. Its expiry grows with the revision, so that a move
-    /// replaces the row of an earlier stay, and other writes leave the index of expiries alone.
+    /// Writes a record that never expires. Its nominal expiry grows with the catalog revision, so
+    /// that after a move it replaces a copy from the resource's earlier time in the target group.
+    /// Further writes at the same revision do not touch the expiry index.
     pub(crate) fn overwrite(
         &mut self,
         tables: &mut dyn Tables,
@@ -312,23 +321,19 @@ impl Deduplications {
     ) -> Result<(), Fault> {
         let row_key = record_key(scope, &key);
         let expires = NEVER.plus_ms(state.revision.0);
-        match read(tables, &row_key)?.filter(|it| it.expires >= expires) {
-            Some(before) => {
-                tables.put(&row_key, row::encode(&RecordRow { outcome, ..before }));
-                Ok(())
-            }
-            None => self.upsert(
-                tables,
-                state,
-                scope,
-                &StoredResult {
-                    key,
-                    request: 0,
-                    expires,
-                    outcome,
-                },
-            ),
+        if let Some(before) = read(tables, &row_key)?
+            && before.expires >= expires
+        {
+            tables.put(&row_key, row::encode(&RecordRow { outcome, ..before }));
+            return Ok(());
         }
+        let stored = StoredResult {
+            key,
+            request: 0,
+            expires,
+            outcome,
+        };
+        self.upsert(tables, state, scope, &stored)
     }
 
     /// Removes at most `budget` expired records, and returns how many.
@@ -341,9 +346,8 @@ impl Deduplications {
         if self.next.is_none_or(|next| state.at < next) || budget == 0 {
             return Ok(0);
         }
-        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
         let mut work = 0;
-        for (key, _) in tables.scan(&from, &until, budget)? {
+        for (key, _) in scan_expiries(tables, state, budget)? {
             let (expires, record) = split_expiry(&key).ok_or_else(|| damaged("an expiry"))?;
             if state.at < expires {
                 break;
@@ -358,9 +362,7 @@ impl Deduplications {
     }
 
     fn find_next(&mut self, tables: &dyn Tables, state: &GroupState) -> Result<(), Fault> {
-        let (from, until) = (first_expiry(state), keys::after_tag(keys::EXPIRY));
-        let first = tables.scan(&from, &until, 1)?;
-        self.next = match first.first() {
+        self.next = match scan_expiries(tables, state, 1)?.first() {
             Some((key, _)) => {
                 let (expires, _) = split_expiry(key).ok_or_else(|| damaged("an expiry"))?;
                 Some(expires)
@@ -378,27 +380,21 @@ impl Deduplications {
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let mut records = 0_u64;
-        let mut report = |text: String| violations.push(text);
         each_tagged(tables, keys::IDEMPOTENCY, |key, value| {
             records += 1;
-            let record: RecordRow = row::decode("an idempotency record", value)?;
+            let expires = RecordRow::decode(value)?.expires;
             let key = key
                 .try_into()
                 .map_err(|_| damaged("an idempotency record"))?;
-            if tables.get(&expiry_key(record.expires, key))?.is_none() {
-                report(format!("idempotency record {key:?} has no expiry"));
+            let mut report = |text| violations.push(format!("idempotency record {key:?} {text}"));
+            if tables.get(&expiry_key(expires, key))?.is_none() {
+                report("has no expiry");
             }
-            if self.next.is_none_or(|next| record.expires < next) {
-                report(format!(
-                    "a window ends before {:?}, the first end",
-                    self.next
-                ));
+            if self.next.is_none_or(|next| expires < next) {
+                report("expires before the next scheduled expiry");
             }
-            if record.expires < state.deduplication_from {
-                report(format!(
-                    "a window ends before the cursor {}",
-                    state.deduplication_from
-                ));
+            if expires < state.deduplication_from {
+                report("expires before the time at which scans of the index start");
             }
             Ok(())
         })?;
@@ -416,17 +412,20 @@ impl Deduplications {
     }
 }
 
-fn first_expiry(state: &GroupState) -> Vec<u8> {
-    [
-        &[keys::EXPIRY][..],
-        &state.deduplication_from.0.to_be_bytes(),
-    ]
-    .concat()
+/// Reads the first rows of the expiry index, skipping the range that earlier ticks have deleted.
+fn scan_expiries(tables: &dyn Tables, state: &GroupState, max: usize) -> Result<Vec<Row>, Fault> {
+    let time = state.deduplication_from.0.to_be_bytes();
+    let from = [&[keys::EXPIRY][..], &time].concat();
+    tables.scan(&from, &keys::after_tag(keys::EXPIRY), max)
+}
+
+/// Returns the key of a record without its tag and scope.
+fn unscoped_key(row_key: &[u8]) -> Result<[u8; 16], Fault> {
+    let key = row_key.last_chunk().copied();
+    key.ok_or_else(|| damaged("an idempotency record"))
 }
 
 fn read(tables: &dyn Tables, key: &[u8]) -> Result<Option<RecordRow>, Fault> {
     let value = tables.get(key)?;
-    value
-        .map(|value| row::decode("an idempotency record", &value))
-        .transpose()
+    value.map(|value| RecordRow::decode(&value)).transpose()
 }

@@ -1,8 +1,11 @@
 //! Releases the deduplication ids of purged entries, so that their messages can be sent again.
 //!
-//! An id is released when it is next used. Until the sweep, an entry's dead row shows that it was
-//! purged. The sweep then leaves a bitmap for as long as an id can live. At format 1 and during a
-//! move there is only a watermark (`Queue::purged_to`), which covers acked entries too.
+//! An id is released when it is next used. A purge leaves the rows of its entries behind as *dead
+//! rows*, which show that the entries were purged. When a later *sweep* deletes these rows, it
+//! marks them in a bitmap that lives as long as an id can. A marker record stores it as `request`.
+//!
+//! At format 1 and during a move there is only a watermark (`Queue::purged_to`). It releases the
+//! ids of all earlier entries, including acked ones.
 
 use std::collections::BTreeMap;
 
@@ -14,36 +17,38 @@ use crate::Machine;
 use crate::storage::keys;
 
 /// Sequences in one bitmap.
-const BLOCK: u64 = u64::BITS as u64;
+const BITMAP_BITS: u64 = u64::BITS as u64;
 
 impl Machine<dyn Tables> {
     /// Removes the record under `key` if its entry was purged, and returns whether it did.
-    /// `is_known` means that the record has not expired.
     pub(crate) fn release_if_purged(
         &mut self,
         scope: KeyScope,
         key: [u8; 16],
-        is_known: bool,
+        is_unexpired: bool,
     ) -> Result<bool, Fault> {
         let KeyScope::Queue(id) = scope else {
             return Ok(false);
         };
+        // Sequences start at 1, so a watermark of 1 releases nothing.
         let purged_to = self.queues.get(id).map_or(1, |queue| queue.purged_to());
-        let is_exact = is_known && self.format.has(Feature::ExactPurge);
-        if purged_to <= 1 && !is_exact {
+        let has_watermark = purged_to > 1;
+        let checks_entries = is_unexpired && self.format.has(Feature::ExactPurge);
+        if !has_watermark && !checks_entries {
             return Ok(false);
         }
-        let Some(event) = Deduplications::stored(&self.tables, scope, key)? else {
+        let Some(record) = Deduplications::stored(&self.tables, scope, key)? else {
             return Ok(false);
         };
-        for accepted in event.outcome.iter().flatten() {
-            let is_below = purged_to > 1 && accepted.sequence < purged_to;
-            if !(is_below || (is_exact && self.was_purged(id, accepted.sequence)?)) {
+        for accepted in record.outcome.iter().flatten() {
+            let is_purged = (has_watermark && accepted.sequence < purged_to)
+                || (checks_entries && self.was_purged(id, accepted.sequence)?);
+            if !is_purged {
                 return Ok(false);
             }
         }
         self.deduplications
-            .remove(&mut self.tables, &self.state, scope, &event)?;
+            .remove(&mut self.tables, &self.state, scope, &record)?;
         Ok(true)
     }
 
@@ -54,18 +59,19 @@ impl Machine<dyn Tables> {
         {
             return Ok(true);
         }
-        let key = Marker::Purged.key(sequence / BLOCK);
+        let key = Marker::Purged.key(sequence / BITMAP_BITS);
         let bitmap = Deduplications::stored(&self.tables, KeyScope::Queue(id), key)?;
         Ok(bitmap.is_some_and(|bitmap| bitmap.request & bit(sequence) != 0))
     }
 
-    /// Records the entries whose dead rows a tick has swept.
+    /// Marks entries in the bitmaps, after a tick has swept their dead rows. `swept` holds the
+    /// queue and the sequence of each.
     pub(crate) fn note_purged(&mut self, swept: &[(QueueId, u64)]) -> Result<(), Fault> {
         if !self.format.has(Feature::ExactPurge) {
             return Ok(());
         }
-        for swept in swept.chunk_by(|one, next| one.0 == next.0) {
-            let id = swept[0].0;
+        for queue_entries in swept.chunk_by(|(queue, _), (next_queue, _)| queue == next_queue) {
+            let (id, _) = queue_entries[0];
             let scope = KeyScope::Queue(id);
             // The rows of a queue that was deleted or has moved away are swept too.
             let is_local = self.queues.get(id).is_some() || self.moves.frozen(id).is_some();
@@ -73,8 +79,8 @@ impl Machine<dyn Tables> {
                 continue;
             }
             let mut blocks = BTreeMap::<u64, u64>::new();
-            for (_, sequence) in swept {
-                *blocks.entry(sequence / BLOCK).or_default() |= bit(*sequence);
+            for (_, sequence) in queue_entries {
+                *blocks.entry(sequence / BITMAP_BITS).or_default() |= bit(*sequence);
             }
             for (block, bits) in blocks {
                 self.add_to_bitmap(scope, block, bits)?;
@@ -94,7 +100,7 @@ impl Machine<dyn Tables> {
         };
         if let Some(before) = Deduplications::stored(&self.tables, scope, key)? {
             bitmap.request |= before.request;
-            // Of two versions of a row, the one that expires later is kept.
+            // `upsert` replaces a record only with one that expires later.
             bitmap.expires = bitmap.expires.max(before.expires.plus_ms(1));
         }
         self.deduplications
@@ -104,12 +110,13 @@ impl Machine<dyn Tables> {
     /// Returns the watermark that moves with a queue. Dead rows do not move, so it must cover those
     /// that are not swept yet.
     pub(crate) fn purged_to_on_leaving(&self, id: QueueId, purged_to: u64) -> u64 {
-        let dead = self.sweeps.dead(keys::ENTRY, id.0);
-        let dead = dead.filter(|_| self.format.has(Feature::ExactPurge));
-        dead.map_or(purged_to, |dead| purged_to.max(dead.end))
+        match self.sweeps.dead(keys::ENTRY, id.0) {
+            Some(dead) if self.format.has(Feature::ExactPurge) => purged_to.max(dead.end),
+            _ => purged_to,
+        }
     }
 }
 
 fn bit(sequence: u64) -> u64 {
-    1 << (sequence % BLOCK)
+    1 << (sequence % BITMAP_BITS)
 }

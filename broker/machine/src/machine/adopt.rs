@@ -13,8 +13,7 @@ impl Machine<dyn Tables> {
     /// group's revision. The outcome has the group's revision.
     pub(crate) fn adopt(&mut self, adopt: Adopt) -> Result<Outcome, Fault> {
         self.topics.write_pending(&mut self.tables);
-        let adopted = self.state.revision;
-        if adopt.revision > adopted && adopt.after == adopted {
+        if adopt.revision > self.state.revision && adopt.after == self.state.revision {
             for change in adopt.changes {
                 self.change(change)?;
             }
@@ -23,6 +22,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
+    /// Applies one change. Rows that it makes obsolete are *dead*, and left to a later sweep.
     pub(crate) fn change(&mut self, change: Change) -> Result<(), Fault> {
         match change {
             Change::Queue {
@@ -111,6 +111,7 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
+    /// Stores the settings of a queue, and creates the queue if it is new.
     pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) -> Result<(), Fault> {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
@@ -119,6 +120,7 @@ impl Machine<dyn Tables> {
             Some(queue) => {
                 let has_new_limit = queue.rules().key_leased_max != rules.key_leased_max;
                 queue.configure(rules);
+                // Each key must be checked against the new limit on its leased entries.
                 if has_new_limit {
                     queue.begin_review(&mut self.tables, self.state.at)?;
                 }
@@ -131,7 +133,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Drops the parked list of a deleted subscription, and marks the subscription as deleted.
-    /// Parks for it may still arrive from other groups, even from a deleted topic.
+    /// The mark is needed because other groups may still send events to park for it.
     pub(crate) fn drop_parked(&mut self, id: SubscriptionId) {
         if let Some(dead) = self.parked.delete(&mut self.tables, id) {
             self.sweeps.add_parked(&mut self.tables, id, dead);

@@ -16,8 +16,8 @@ use millrace_model::log::command::{Command, TopicStage};
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::observe::metric::{QueueFigures, TopicFigures};
 use millrace_model::{
-    Batch, Catalog, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision,
-    SubscriptionId, Tables, Timestamp, TopicId,
+    Batch, Catalog, Fault, FormatVersion, GroupId, Outcome, QueueId, Revision, SubscriptionId,
+    Tables, Timestamp, TopicId,
 };
 
 use crate::catalog::{CatalogState, format};
@@ -54,7 +54,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) format: FormatVersion,
     /// The restore and hold state that this data group has adopted.
     pub(crate) recovery: Recovery,
-    /// The queues in other groups whose vacancies came with the running command.
+    /// The name and the free capacity of queues in other groups, as the running command gave them.
     pub(crate) vacancies: BTreeMap<QueueId, (String, Vacancy)>,
     pub(crate) state: GroupState,
     pub(crate) catalog: CatalogState,
@@ -73,7 +73,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) timers: Timers,
     pub(crate) state_imports: StateImports,
     pub(crate) state_gaps: StateGaps,
-    /// Last, so that the rules see all tables as `dyn Tables`.
+    /// Must be the last field, so that a `Machine<T>` can coerce to a `Machine<dyn Tables>`.
     pub(crate) tables: T,
 }
 
@@ -89,7 +89,8 @@ pub struct Applied {
     pub topics: Vec<TopicId>,
     /// Whether the catalog, its layout or its alarm state changed. Only set in group 0.
     pub catalog_changed: bool,
-    /// The log space that the parts of each move took. `u64::MAX` if its copy is complete.
+    /// For each part of a move in the batch: the revision that identifies the move, and the part's
+    /// bytes in the log. `u64::MAX` instead of the bytes means that the move's copy is complete.
     pub copied: Vec<(Revision, u64)>,
 }
 
@@ -102,6 +103,7 @@ impl<T: Tables + 'static> Machine<T> {
     pub fn open(group: GroupId, tables: T) -> Result<Self, Fault> {
         let state = GroupState::open(&tables)?;
         let format = format::open(&tables)?;
+        let conditions = Conditions::open(&tables, format)?;
         let moves = Moves::open(&tables)?;
         let cursors = Cursors::open(&tables)?;
         Ok(Self {
@@ -110,11 +112,7 @@ impl<T: Tables + 'static> Machine<T> {
             recovery: crate::group::recovery::open(&tables)?,
             vacancies: BTreeMap::new(),
             catalog: CatalogState::open(&tables, state.revision)?,
-            queues: Queues::open(
-                &tables,
-                Conditions::open(&tables, format::open(&tables)?)?,
-                |id| moves.is_elsewhere(id),
-            )?,
+            queues: Queues::open(&tables, conditions, |id| moves.is_elsewhere(id))?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
             deduplications: Deduplications::open(&tables, &state)?,
@@ -169,44 +167,42 @@ impl Machine<dyn Tables> {
     /// # Errors
     /// A [`Fault`] when the body or a row is damaged. The tables must not be kept then.
     pub fn apply(&mut self, index: u64, body: &[u8]) -> Result<Applied, Fault> {
-        let (batch, start) = Batch::decode(body)?;
-        let (before, format) = (self.state.clone(), self.format);
-        let layout = self.catalog.layout_version();
+        let (batch, payloads_start) = Batch::decode(body)?;
+        let before = self.state.clone();
+        let (old_format, old_layout) = (self.format, self.catalog.layout_version());
         self.state.at = self.state.at.max(batch.at);
-        let payloads: Vec<_> = batch.payloads(index, start).collect();
-        let mut payloads = &payloads[..];
+        let batch_payloads: Vec<_> = batch.payloads(index, payloads_start).collect();
+        let mut remaining_payloads = &batch_payloads[..];
         let mut outcomes = Vec::with_capacity(batch.items.len());
-        let (mut copied, command_bytes) = (Vec::new(), start as usize / batch.items.len().max(1));
-        for Item {
-            command,
-            payload_lens,
-        } in batch.items
-        {
-            let (own_payloads, others) = payloads.split_at(payload_lens.len());
-            let bytes = || {
-                command_bytes as u64 + own_payloads.iter().map(|it| u64::from(it.len)).sum::<u64>()
-            };
-            match &command {
-                Command::TakeTopic(it) if it.next == TopicStage::Finish => {
-                    copied.push((it.revision, u64::MAX));
+        let mut copied = Vec::new();
+        let mean_command_bytes = (payloads_start as usize / batch.items.len().max(1)) as u64;
+        for item in batch.items {
+            let (payloads, later_payloads) = remaining_payloads.split_at(item.payload_lens.len());
+            let payload_bytes = payloads.iter().map(|it| u64::from(it.len));
+            let log_bytes = || mean_command_bytes + payload_bytes.sum::<u64>();
+            match &item.command {
+                Command::TakeTopic(part) if part.next == TopicStage::Finish => {
+                    copied.push((part.revision, u64::MAX));
                 }
-                Command::TakeTopic(it) => copied.push((it.revision, bytes())),
-                Command::TakeOver(it) => copied.push((it.revision, bytes())),
+                Command::TakeTopic(part) => copied.push((part.revision, log_bytes())),
+                Command::TakeOver(part) => copied.push((part.revision, log_bytes())),
                 _ => {}
             }
-            outcomes.push(self.run(command, own_payloads, body)?);
-            payloads = others;
+            outcomes.push(self.run(item.command, payloads, body)?);
+            remaining_payloads = later_payloads;
         }
         let (receivable, topics) = self.finish(&before)?;
+        let catalog_changed = self.group == GroupId::CATALOG
+            && (self.catalog.layout_version() != old_layout
+                || self.state.revision != before.revision
+                || self.state.alarms != before.alarms
+                || self.format != old_format);
         Ok(Applied {
             outcomes,
             receivable,
             topics,
+            catalog_changed,
             copied,
-            catalog_changed: self.group == GroupId::CATALOG
-                && (self.catalog.layout_version() != layout
-                    || (self.state.revision, self.state.alarms, self.format)
-                        != (before.revision, before.alarms, format)),
         })
     }
 
@@ -217,10 +213,13 @@ impl Machine<dyn Tables> {
         }
     }
 
+    /// Returns whether the cluster is on hold, a recovery mode in which nothing expires.
     pub(crate) fn is_held(&self) -> bool {
         self.conditions().recovery.is_held()
     }
 
+    /// Ends a batch: writes the state that has changed in memory to the rows. Returns the queues
+    /// and topics that may have changed.
     pub(crate) fn finish(
         &mut self,
         before: &GroupState,
@@ -230,7 +229,7 @@ impl Machine<dyn Tables> {
             "time and revision of group {} do not go back",
             self.group
         );
-        // On hold, a topic that exceeds its size drops nothing for its age.
+        // On hold, topics drop events only to keep their size limit. No event is too old at time 0.
         let expiry_at = if self.is_held() {
             Timestamp(0)
         } else {
@@ -295,9 +294,8 @@ impl Machine<dyn Tables> {
 
     /// Returns each queue's receivable count and statistics, in unspecified order.
     pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
-        self.queues
-            .iter()
-            .map(|(id, queue)| (id, queue.receivable(), queue.stats()))
+        let queues = self.queues.iter();
+        queues.map(|(id, queue)| (id, queue.receivable(), queue.stats()))
     }
 
     /// Returns a queue's statistics, or `None` if it is not here.
@@ -313,10 +311,8 @@ impl Machine<dyn Tables> {
 
     /// Returns the subscriptions that have parked events, with their counts.
     pub fn parked_events(&self) -> impl Iterator<Item = (SubscriptionId, u64)> {
-        let counts = self
-            .parked
-            .iter()
-            .map(|(id, _)| (id, self.parked.count(id)));
+        let lists = self.parked.iter();
+        let counts = lists.map(|(id, _)| (id, self.parked.count(id)));
         counts.filter(|(id, count)| *count > 0 && !self.topic_moves.is_arriving(*id))
     }
 

@@ -18,8 +18,8 @@ fn page_size(limit: u32) -> usize {
 }
 
 impl Machine<dyn Tables> {
-    /// Answers a query. The audit leaves `applied` at 0, because only the owner of the tables knows
-    /// the position.
+    /// Answers a query. An audit's `applied` is left at 0, because only the owner of the tables
+    /// knows the position in the log.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
@@ -52,9 +52,8 @@ impl Machine<dyn Tables> {
                 after,
                 limit,
             } => {
-                let page = self
-                    .parked
-                    .page(&self.tables, *subscription, *after, page_size(*limit));
+                let max = page_size(*limit);
+                let page = self.parked.page(&self.tables, *subscription, *after, max);
                 page.map(Answer::Parked)
             }
             Query::Remembered {
@@ -76,14 +75,13 @@ impl Machine<dyn Tables> {
                 wanted,
                 limit,
             } => {
-                let page = self
-                    .topics
-                    .page(&self.tables, *topic, *wanted, page_size(*limit));
+                let max = page_size(*limit);
+                let page = self.topics.page(&self.tables, *topic, *wanted, max);
                 page.map(Answer::Events)
             }
             Query::Decisions { topic, sequence } => {
-                let found = self.topics.decisions(&self.tables, *topic, *sequence)?;
-                Ok(Answer::Decisions(found))
+                let decisions = self.topics.decisions(&self.tables, *topic, *sequence)?;
+                Ok(Answer::Decisions(decisions))
             }
             Query::Redrives(queue) => self.with_queue(*queue, |_| {
                 let redrives = self.redrives.get(*queue);
@@ -116,7 +114,7 @@ impl Machine<dyn Tables> {
                 step,
                 of_next,
                 wanted,
-            } => self.state(*subscription, *step, *of_next, wanted),
+            } => self.plugin_state(*subscription, *step, *of_next, wanted),
             Query::Timers {
                 subscription,
                 step,
@@ -157,6 +155,7 @@ impl Machine<dyn Tables> {
         }))
     }
 
+    /// Returns a subscription's cursor, unless `step` is given and the cursor is at another step.
     fn cursor_at(&self, id: SubscriptionId, step: Option<u64>) -> Option<&Cursor> {
         let cursor = self.cursors.get(id);
         cursor.filter(|it| step.is_none_or(|step| step == it.step))
@@ -164,7 +163,7 @@ impl Machine<dyn Tables> {
 
     /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is
     /// building. Refused if `step` is given and the cursor is at another step.
-    fn state(
+    fn plugin_state(
         &self,
         subscription: SubscriptionId,
         step: Option<u64>,
@@ -174,14 +173,13 @@ impl Machine<dyn Tables> {
         let Some(cursor) = self.cursor_at(subscription, step) else {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let migration = cursor.migration.as_ref();
+        // A space holds the values of one state. Space 0 is always empty.
         let space = if of_next {
-            migration.map_or(0, |it| it.size.space)
+            cursor.migration.as_ref().map_or(0, |it| it.size.space)
         } else {
             cursor.state.space
         };
-        let found = values::find(&self.tables, &self.state_gaps, space, wanted)?;
-        Ok(Answer::State(found))
+        values::find(&self.tables, &self.state_gaps, space, wanted).map(Answer::State)
     }
 
     /// Returns the recorded outcome of a request. Refuses if the caller is wrong about whether the
@@ -192,16 +190,15 @@ impl Machine<dyn Tables> {
         key: &DeduplicationKey,
         has_left: bool,
     ) -> Result<Answer, Fault> {
-        if let KeyScope::Queue(queue) = scope
-            && has_left == self.queues.get(queue).is_some()
-        {
-            let refusal = if has_left {
+        if let KeyScope::Queue(queue) = scope {
+            let is_local = self.queues.get(queue).is_some();
+            if has_left && is_local {
                 // This group has not frozen the queue yet.
-                Refusal::QueueMoving(queue.into())
-            } else {
-                self.missing_queue(queue)
-            };
-            return Ok(Answer::Refused(refusal));
+                return Ok(Answer::Refused(Refusal::QueueMoving(queue.into())));
+            }
+            if !has_left && !is_local {
+                return Ok(Answer::Refused(self.missing_queue(queue)));
+            }
         }
         let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, key)?;
         Ok(match earlier {
@@ -211,6 +208,7 @@ impl Machine<dyn Tables> {
         })
     }
 
+    /// Answers a query about a queue, or refuses it if the queue is not in this group.
     fn with_queue(
         &self,
         id: QueueId,

@@ -1,5 +1,7 @@
-//! Removes dead rows in bounded steps: those of purged queues, and of deleted queues, subscriptions
-//! and topics.
+//! Removes dead rows in bounded steps.
+//!
+//! Purging a queue, or deleting a queue, subscription or topic, only declares a range of its rows
+//! *dead*. A *sweep* removes that range during later ticks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,7 +31,7 @@ struct Sweep {
 ///
 /// Invariants:
 /// - Between batches, the sweep rows match this map.
-/// - The dead rows of a queue or list are below its head, so a new sweep can extend a pending one.
+/// - The dead rows of a queue or list precede its live rows, so a new sweep extends a pending one.
 /// - A dead row holds its payload reference until it is removed.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
@@ -47,9 +49,9 @@ impl Sweeps {
     pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
         let mut sweeps = BTreeMap::new();
         each_tagged(tables, keys::SWEEP, |key, value| {
-            let kind = key.get(1).copied();
-            let id = key.get(1..).and_then(keys::number);
-            let (kind, id) = kind.zip(id).ok_or_else(|| damaged("a sweep"))?;
+            // After its own tag, the key of a sweep starts like the keys of the dead rows.
+            let kind = *key.get(1).ok_or_else(|| damaged("a sweep"))?;
+            let id = keys::number(&key[1..]).ok_or_else(|| damaged("a sweep"))?;
             sweeps.insert(SweepId { kind, id }, row::decode("a sweep", value)?);
             Ok(())
         })?;
@@ -69,6 +71,7 @@ impl Sweeps {
         self.add(tables, keys::ENTRY, queue.0, dead);
     }
 
+    /// Adds turns: the rows that set the order in which a queue serves its lanes (message keys).
     pub(crate) fn add_turns(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
         self.add(tables, keys::TURN, queue.0, dead);
     }
@@ -95,6 +98,7 @@ impl Sweeps {
         self.add(tables, keys::RETAINED, topic.0, dead);
     }
 
+    /// Adds all values of a plugin's state. They have no sequences, so the range is a placeholder.
     pub(crate) fn add_space(&mut self, tables: &mut dyn Tables, space: u32) {
         self.add(tables, keys::VALUE, space, 0..1);
     }
@@ -112,7 +116,8 @@ impl Sweeps {
         tables.put(&keys::sweep(kind, id), row::encode(sweep));
     }
 
-    /// Removes dead rows, at most `budget` of them. Adds the entries among them to `swept`.
+    /// Removes dead rows within `budget`, and returns the work done. Adds the queue and the
+    /// sequence of each removed entry to `swept`.
     pub(crate) fn run(
         &mut self,
         tables: &mut dyn Tables,
@@ -124,14 +129,13 @@ impl Sweeps {
         while work < budget
             && let Some((&id, sweep)) = self.sweeps.iter_mut().next()
         {
-            let removed = sweep.step(tables, gaps, id, budget - work, swept)?;
+            work += sweep.step(tables, gaps, id, budget - work, swept)?;
             if sweep.next == sweep.until {
                 self.sweeps.remove(&id);
                 tables.remove(&keys::sweep(id.kind, id.id));
             } else {
                 tables.put(&keys::sweep(id.kind, id.id), row::encode(sweep));
             }
-            work += removed;
         }
         assert!(work <= budget, "a sweep is bounded");
         Ok(work)
@@ -139,9 +143,8 @@ impl Sweeps {
 
     /// Returns the sequences that are still to be swept.
     pub(crate) fn dead(&self, kind: u8, id: u32) -> Option<Range<u64>> {
-        self.sweeps
-            .get(&SweepId { kind, id })
-            .map(|sweep| sweep.next..sweep.until)
+        let sweep = self.sweeps.get(&SweepId { kind, id })?;
+        Some(sweep.next..sweep.until)
     }
 
     /// Checks the sweeps against their rows.
@@ -155,7 +158,7 @@ impl Sweeps {
             violations.push(format!("sweeps are {self:?}, their rows {rows:?}"));
         }
         if self.sweeps.values().any(|sweep| sweep.next >= sweep.until) {
-            violations.push(format!("a sweep is at its end: {self:?}"));
+            violations.push(format!("a finished sweep was not removed: {self:?}"));
         }
         Ok(())
     }
@@ -167,10 +170,11 @@ impl Sweep {
         &mut self,
         tables: &mut dyn Tables,
         gaps: &StateGaps,
-        SweepId { kind, id }: SweepId,
+        sweep_id: SweepId,
         budget: usize,
         swept: &mut Vec<(QueueId, u64)>,
     ) -> Result<usize, Fault> {
+        let SweepId { kind, id } = sweep_id;
         if kind == keys::VALUE {
             let max = budget.div_ceil(VALUE_WORK);
             let removed = values::sweep(tables, gaps, id, max)?;
@@ -193,7 +197,9 @@ impl Sweep {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("a sweep"))?;
             remove_dependents(tables, kind, id, sequence, value)?;
             tables.remove(key);
-            swept.extend((kind == keys::ENTRY).then_some((QueueId(id), sequence)));
+            if kind == keys::ENTRY {
+                swept.push((QueueId(id), sequence));
+            }
             self.next = sequence + 1;
         }
         if rows.len() < max {
@@ -203,7 +209,7 @@ impl Sweep {
     }
 }
 
-/// Removes the row of a lane, unless the lane has another turn by now.
+/// Removes the row of the lane that a dead turn names, unless the lane has a newer turn.
 fn remove_lane(
     tables: &mut dyn Tables,
     queue: QueueId,
@@ -212,11 +218,9 @@ fn remove_lane(
 ) -> Result<(), Fault> {
     let lane = value.try_into().map_err(|_| damaged("a turn"))?;
     let key = keys::open_lane(queue, Lane(u64::from_be_bytes(lane)));
-    let open = tables
-        .get(&key)?
-        .map(|row| OpenLane::decode(&row))
-        .transpose()?;
-    if open.is_some_and(|open| open.turn == turn) {
+    if let Some(row) = tables.get(&key)?
+        && OpenLane::decode(&row)?.turn == turn
+    {
         tables.remove(&key);
     }
     Ok(())
@@ -230,23 +234,20 @@ fn remove_dependents(
     sequence: u64,
     value: &[u8],
 ) -> Result<(), Fault> {
-    if kind == keys::PARKED {
-        tables.release(ParkedRow::decode(value)?.payload, 1);
-        return Ok(());
+    match kind {
+        keys::PARKED => tables.release(ParkedRow::decode(value)?.payload, 1),
+        keys::ACKED => tables.release(AckedEntry::decode(value)?.payload, 1),
+        keys::RETAINED => {
+            let events = EventRow::decode(value)?;
+            events.payloads().for_each(|it| tables.release(it, 1));
+        }
+        keys::TURN => remove_lane(tables, QueueId(id), sequence, value)?,
+        _ => release_entry(tables, id, sequence, &Entry::decode(value)?),
     }
-    if kind == keys::ACKED {
-        tables.release(AckedEntry::decode(value)?.payload, 1);
-        return Ok(());
-    }
-    if kind == keys::RETAINED {
-        let events = EventRow::decode(value)?;
-        events.payloads().for_each(|it| tables.release(it, 1));
-        return Ok(());
-    }
-    if kind == keys::TURN {
-        return remove_lane(tables, QueueId(id), sequence, value);
-    }
-    let entry = Entry::decode(value)?;
+    Ok(())
+}
+
+fn release_entry(tables: &mut dyn Tables, id: u32, sequence: u64, entry: &Entry) {
     tables.release(entry.payload, 1);
     if let Some(at) = entry.expiry() {
         tables.remove(&keys::timed(keys::EXPIRES, QueueId(id), (at, sequence)));
@@ -259,8 +260,7 @@ fn remove_dependents(
         tables.remove(&keys::timed(keys::DELAY, QueueId(id), (due, sequence)));
     }
     if entry.is_late {
-        let end = (entry.enqueued_at, sequence);
-        tables.remove(&keys::timed(keys::LATE, QueueId(id), end));
+        let position = (entry.enqueued_at, sequence);
+        tables.remove(&keys::timed(keys::LATE, QueueId(id), position));
     }
-    Ok(())
 }

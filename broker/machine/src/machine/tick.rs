@@ -19,22 +19,23 @@ impl Machine<dyn Tables> {
     pub(crate) fn tick(&mut self) -> Result<Outcome, Fault> {
         self.queues.list_touched();
         self.topics.write_pending(&mut self.tables);
-        let mut left = limit::TICK_WORK_MAX;
-        left -= self.expire_queues(QUEUES_SHARE)?;
-        left -= self
-            .deduplications
-            .expire(&mut self.tables, &mut self.state, IDEMPOTENCY_SHARE)?;
-        left -= self.expire_topics(TOPICS_SHARE)?;
-        left -= self.expire_state_import();
-        left -= self.sweep(left)?;
-        left -= self.step_redrives(left)?;
-        left -= self.expire_queues(left)?;
-        left -= self.expire_topics(left)?;
+        let mut budget = limit::TICK_WORK_MAX;
+        budget -= self.expire_queues(QUEUES_SHARE)?;
+        budget -=
+            self.deduplications
+                .expire(&mut self.tables, &mut self.state, IDEMPOTENCY_SHARE)?;
+        budget -= self.expire_topics(TOPICS_SHARE)?;
+        budget -= self.expire_state_import();
+        budget -= self.sweep(budget)?;
+        budget -= self.step_redrives(budget)?;
+        budget -= self.expire_queues(budget)?;
+        budget -= self.expire_topics(budget)?;
         Ok(Outcome::Ticked {
-            work: (limit::TICK_WORK_MAX - left) as u64,
+            work: (limit::TICK_WORK_MAX - budget) as u64,
         })
     }
 
+    /// Removes the rows that purges and deletions have left behind. Returns the work done.
     pub(crate) fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
         let (gaps, mut swept) = (&self.state_gaps, Vec::new());
         let work = self
@@ -60,11 +61,11 @@ impl Machine<dyn Tables> {
             && let Some((due, id)) = self.queues.first_due()
             && due <= at
         {
-            let (done, dead) = self
-                .queues
-                .expire(&mut self.tables, at, id, budget - work)?;
-            self.move_dead_letters(dead)?;
-            work += done;
+            let remaining = budget - work;
+            let (queue_work, dead_letters) =
+                self.queues.expire(&mut self.tables, at, id, remaining)?;
+            self.move_dead_letters(dead_letters)?;
+            work += queue_work;
         }
         Ok(work)
     }
@@ -74,25 +75,18 @@ impl Machine<dyn Tables> {
     pub fn next_due(&self) -> Option<Timestamp> {
         let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
         let queues = self.queues.first_due().map(|(due, _)| due);
-        let topics = self.topics.first_due().filter(|_| !self.is_held());
-        let topics = topics.map(|(due, _)| due);
+        let topics = if self.is_held() {
+            None
+        } else {
+            self.topics.first_due().map(|(due, _)| due)
+        };
         let redrives = self.first_redrive().map(|(due, _)| due);
         let import = self.first_state_import().map(|(due, _)| due);
-        [
-            sweep,
-            queues,
-            topics,
-            redrives,
-            import,
-            self.deduplications.due(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let deduplications = self.deduplications.due();
+        let due_times = [sweep, queues, topics, redrives, import, deduplications];
+        due_times.into_iter().flatten().min()
     }
-}
 
-impl Machine<dyn Tables> {
     /// Drops the oldest retained events of the largest topic, in a bounded step.
     pub(crate) fn free_disk_space(&mut self, bytes: u64) -> Result<Outcome, Fault> {
         self.topics.write_pending(&mut self.tables);

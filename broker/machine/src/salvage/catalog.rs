@@ -1,4 +1,6 @@
 //! Ends the catalog's moves, and recovers changes that only newer data groups have.
+//!
+//! A data group is *ahead* if it has adopted a revision that the surviving catalog lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +43,7 @@ impl Salvage<'_> {
     /// Applies the missed changes that cannot be derived from the final catalog. The others are
     /// skipped, since the end of a move may delete the only surviving copy.
     pub(super) fn adopt_state_changes(&mut self) -> Result<(), Fault> {
-        let newest = self.groups.values().copied().max().unwrap_or_default();
+        let newest_revision = self.groups.values().copied().max().unwrap_or_default();
         for (group, mut revision) in self.groups.clone() {
             let mut moves = MissedMoves::default();
             while revision < self.machine(CATALOG_GROUP).revision() {
@@ -49,65 +51,62 @@ impl Salvage<'_> {
                 revision = updates.revision;
                 updates.changes.iter().for_each(|it| moves.note(group, it));
                 updates.changes.retain(changes_plugin_state);
+                let mut changes = updates.changes.into_iter();
                 self.step(group, |machine| {
-                    updates
-                        .changes
-                        .into_iter()
-                        .try_for_each(|change| machine.change(change))
+                    changes.try_for_each(|it| machine.change(it))
                 })?;
             }
-            // A lost group is reported as a whole.
-            if self.groups[&group] > Revision(0) && (moves.has_return || revision < newest) {
-                self.report(
-                    "moves_missed",
-                    1,
-                    format!(
-                        "Group {group} has missed changes that may have moved its queues and \
-                         topics. They then lack what they received in other groups."
-                    ),
+            // The loss of a whole group is reported elsewhere.
+            let has_survived = self.groups[&group] > Revision(0);
+            if has_survived && (moves.has_return || revision < newest_revision) {
+                let text = format!(
+                    "Group {group} has missed changes that may have moved its queues and \
+                     topics. They then lack what they received in other groups."
                 );
+                self.report("moves_missed", 1, text);
             }
         }
         Ok(())
     }
 
+    /// Brings the catalog up to the newest revision, time and format of any group, ends its moves,
+    /// and recovers the topics and queues that it lacks.
     pub(super) fn repair_catalog(&mut self) -> Result<(), Fault> {
-        let known = self.machine(CATALOG_GROUP).state.clone();
-        let mut ahead = self.ids();
-        ahead.retain(|it| self.groups[it] > known.revision);
+        let old_state = self.machine(CATALOG_GROUP).state.clone();
+        let mut ahead = self.data_groups();
+        ahead.retain(|it| self.groups[it] > old_state.revision);
         ahead.sort_by_key(|it| self.groups[it]);
-        let revision = ahead.last().map_or(known.revision, |it| self.groups[it]);
-        let (mut at, mut to) = (known.at, self.machine(CATALOG_GROUP).format);
-        for group in self.ids() {
-            let machine = self.machine(group);
-            (at, to) = (at.max(machine.at()), to.max(machine.format));
+        let revision = ahead
+            .last()
+            .map_or(old_state.revision, |it| self.groups[it]);
+        let (mut at, mut format) = (old_state.at, self.machine(CATALOG_GROUP).format);
+        for group in self.data_groups() {
+            at = at.max(self.machine(group).at());
+            format = format.max(self.machine(group).format);
         }
         self.step(CATALOG_GROUP, |machine| {
             (machine.state.revision, machine.state.at) = (revision, at);
             machine.state.write(&mut machine.tables);
             machine.reload()
         })?;
-        self.require(CatalogCommand::RaiseVersion { to })?;
+        self.require(CatalogCommand::RaiseVersion { to: format })?;
         self.end_moves()?;
-        self.recover_topics(&ahead, TopicId(known.topic))?;
-        let lost = revision.0 - known.revision.0;
-        if lost > 0 {
-            self.report(
-                "configuration_missing",
-                lost,
-                format!(
-                    "At least {lost} configuration changes are missing, which may include \
-                     deleted users and keys."
-                ),
+        self.recover_topics(&ahead, TopicId(old_state.topic))?;
+        let lost_count = revision.0 - old_state.revision.0;
+        if lost_count > 0 {
+            let text = format!(
+                "At least {lost_count} configuration changes are missing, which may include \
+                 deleted users and keys."
             );
-            self.recover_queues(&ahead, QueueId(known.queue))?;
+            self.report("configuration_missing", lost_count, text);
+            self.recover_queues(&ahead, QueueId(old_state.queue))?;
 
-            // Rows may still name ids that the lost changes assigned.
-            let lost = u32::try_from(lost).map_err(unexpected)?;
+            // Skip all ids that the lost changes may have assigned, since rows may still name them.
+            let lost_count = u32::try_from(lost_count).map_err(unexpected)?;
             self.step(CATALOG_GROUP, |machine| {
-                machine.state.queue += lost * limit::PARTITIONS_MAX;
-                machine.state.topic += lost;
-                machine.state.subscription += lost;
+                machine.state.queue += lost_count * limit::PARTITIONS_MAX;
+                machine.state.topic += lost_count;
+                machine.state.subscription += lost_count;
                 Ok(())
             })?;
         }
@@ -115,12 +114,14 @@ impl Salvage<'_> {
         self.require(CatalogCommand::Forget { upto })
     }
 
+    /// Runs a catalog command that may be refused.
     fn attempt(&mut self, command: CatalogCommand) -> Result<Outcome, Fault> {
         self.step(CATALOG_GROUP, |machine| {
             machine.run(Command::from(command), &[], &[])
         })
     }
 
+    /// Runs a catalog command, and fails if it is refused.
     fn require(&mut self, command: CatalogCommand) -> Result<(), Fault> {
         match self.attempt(command)? {
             Outcome::Refused(refusal) => Err(unexpected(refusal)),
@@ -130,14 +131,10 @@ impl Salvage<'_> {
 
     fn end_moves(&mut self) -> Result<(), Fault> {
         let catalog = self.machine(CATALOG_GROUP).catalog();
-        let queues = catalog
-            .queues
-            .values()
-            .flat_map(|it| it.partitions())
-            .filter_map(|it| Some(it.moving?.revision));
-        for revision in
-            BTreeSet::from_iter(queues.chain(catalog.placement.topic_moves().keys().copied()))
-        {
+        let partitions = catalog.queues.values().flat_map(|it| it.partitions());
+        let queue_moves = partitions.filter_map(|it| Some(it.moving?.revision));
+        let topic_moves = catalog.placement.topic_moves().keys().copied();
+        for revision in BTreeSet::from_iter(queue_moves.chain(topic_moves)) {
             self.require(CatalogCommand::Leave { revision })?;
             self.require(CatalogCommand::EndMove { revision })?;
         }
@@ -146,137 +143,123 @@ impl Salvage<'_> {
 
     /// Returns the newest settings of each queue and partition in these groups.
     fn newer_queues(&mut self, ahead: &[GroupId]) -> Result<BTreeMap<QueueId, Settings>, Fault> {
-        let mut found = BTreeMap::new();
+        let mut queues = BTreeMap::new();
         for group in ahead {
-            each_tagged(
-                &self.machine(*group).tables,
-                keys::QUEUE_CONFIG,
-                |key, value| {
-                    let settings = Settings::decode(value)?;
-                    let siblings = settings
-                        .partition
-                        .iter()
-                        .flat_map(|it| &it.all)
-                        .map(|it| it.0);
-                    let ids = siblings.chain(keys::number(key).map(QueueId));
-                    found.extend(ids.map(|id| (id, settings.clone())));
-                    Ok(())
-                },
-            )?;
-        }
-        Ok(found)
-    }
-
-    /// Creates the queues and partitions after `last` again, under their old ids.
-    fn recover_queues(&mut self, ahead: &[GroupId], last: QueueId) -> Result<(), Fault> {
-        let mut unfinished = BTreeMap::new();
-        let mut known = self.newer_queues(ahead)?;
-        for (id, settings) in known.split_off(&QueueId(last.0 + 1)) {
-            self.step(CATALOG_GROUP, |machine| {
-                machine.state.queue = id.0 - 1;
+            let tables = &self.machine(*group).tables;
+            each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
+                let settings = Settings::decode(value)?;
+                let partitions = settings.partition.iter().flat_map(|it| &it.all);
+                let partition_ids = partitions.map(|(id, _)| *id);
+                let ids = partition_ids.chain(keys::number(key).map(QueueId));
+                queues.extend(ids.map(|id| (id, settings.clone())));
                 Ok(())
             })?;
-            let catalog = self.machine(CATALOG_GROUP).catalog();
-            let whole = settings
-                .partition
-                .as_ref()
-                .and_then(|it| catalog.queue(it.all[0].0));
-            // The settings that depend on other queues or on the partitions come last.
-            let has_target = |it: &DeadLetter| catalog.queues.contains_key(&it.queue);
-            let plain = QueueConfig {
-                dead_letter: settings.config.dead_letter.clone().filter(has_target),
-                push: settings
-                    .config
-                    .push
-                    .clone()
-                    .filter(|_| whole.is_none_or(|it| it.name == settings.name)),
-                dead_letter_sources: None,
-                rewind_seconds: 0,
-                max_partitions: None,
-                partitions: whole.map(|it| it.partition_count() + 1),
-                ..settings.config.clone()
-            };
-            let (name, expect) = whole.map_or((&settings.name, Expect::Absent), |queue| {
-                (&queue.name, Expect::Present)
-            });
-            if let Outcome::Refused(_) = self.attempt(put_queue(name, plain.clone(), expect))? {
-                let account = name.account().filter(|it| catalog.account(*it).is_some());
-                let other = recovered_name(id.0).full(account.unwrap_or_default());
-                self.require(put_queue(
-                    &other,
-                    QueueConfig {
-                        partitions: None,
-                        push: None,
-                        dead_letter: None,
-                        ..plain
-                    },
-                    Expect::Absent,
-                ))?;
-                self.report(
-                    "queue_recovered",
-                    1,
-                    format!("Queue {name} is newer than the catalog, and was restored as {other}."),
-                );
-            } else if *name == settings.name {
-                unfinished.insert(name.clone(), settings.config);
+        }
+        Ok(queues)
+    }
+
+    /// Creates the queues and partitions with ids above `last` again, under their old ids.
+    fn recover_queues(&mut self, ahead: &[GroupId], last: QueueId) -> Result<(), Fault> {
+        let mut known_queues = self.newer_queues(ahead)?;
+        let unknown_queues = known_queues.split_off(&QueueId(last.0 + 1));
+        let mut full_configs = BTreeMap::new();
+        for (id, settings) in unknown_queues {
+            if self.recreate_queue(id, &settings)? {
+                full_configs.insert(settings.name, settings.config);
             }
         }
-        self.update_queues(known)?;
-        for (name, config) in unfinished {
-            let lacks = match self.attempt(put_queue(&name, config, Expect::Present))? {
+        self.update_queues(known_queues)?;
+        for (name, config) in full_configs {
+            let missing_parts = match self.attempt(put_queue(&name, config, Expect::Present))? {
                 Outcome::Refused(_) => "settings, policy and subscriptions",
                 _ => "policy and subscriptions",
             };
-            self.report(
-                "queue_recovered",
-                1,
-                format!(
-                    "Queue {name} is newer than the catalog, and was restored. Check its {lacks}."
-                ),
+            let text = format!(
+                "Queue {name} is newer than the catalog, and was restored. Check its \
+                 {missing_parts}."
             );
+            self.report("queue_recovered", 1, text);
         }
         Ok(())
     }
 
-    /// Keeps the newer settings of known queues: an older retention or limit would delete messages.
-    fn update_queues(&mut self, known: BTreeMap<QueueId, Settings>) -> Result<(), Fault> {
+    /// Creates a queue or adds a partition, without the settings that depend on other queues or on
+    /// the final partition count. Returns whether the queue could keep its name.
+    fn recreate_queue(&mut self, id: QueueId, settings: &Settings) -> Result<bool, Fault> {
+        // The next put then assigns `id`.
+        self.step(CATALOG_GROUP, |machine| {
+            machine.state.queue = id.0 - 1;
+            Ok(())
+        })?;
         let catalog = self.machine(CATALOG_GROUP).catalog();
-        for (id, Settings { name, config, .. }) in known {
-            if catalog
-                .queue(id)
-                .is_some_and(|it| it.settings.config != config)
+        // A partition is added to its parent, which is the queue with the id of partition 0.
+        let first_partition = settings.partition.as_ref().map(|it| it.all[0]);
+        let parent = first_partition.and_then(|(id, _)| catalog.queue(id));
+        let (name, expect) = match parent {
+            Some(parent) => (&parent.name, Expect::Present),
+            None => (&settings.name, Expect::Absent),
+        };
+        let keeps_name = *name == settings.name;
+        let has_target = |it: &DeadLetter| catalog.queues.contains_key(&it.queue);
+        let mut config = QueueConfig {
+            dead_letter: settings.config.dead_letter.clone().filter(has_target),
+            dead_letter_sources: None,
+            rewind_seconds: 0,
+            max_partitions: None,
+            partitions: parent.map(|it| it.partition_count() + 1),
+            ..settings.config.clone()
+        };
+        if !keeps_name {
+            config.push = None;
+        }
+        let Outcome::Refused(_) = self.attempt(put_queue(name, config.clone(), expect))? else {
+            return Ok(keeps_name);
+        };
+        // Fall back to a standalone queue with a generated name.
+        config.partitions = None;
+        config.push = None;
+        config.dead_letter = None;
+        let account = name.account().filter(|it| catalog.account(*it).is_some());
+        let new_name = recovered_name(id.0).full(account.unwrap_or_default());
+        self.require(put_queue(&new_name, config, Expect::Absent))?;
+        let text =
+            format!("Queue {name} is newer than the catalog, and was restored as {new_name}.");
+        self.report("queue_recovered", 1, text);
+        Ok(false)
+    }
+
+    /// Keeps the newer settings of known queues: an older retention or limit would delete messages.
+    fn update_queues(&mut self, queues: BTreeMap<QueueId, Settings>) -> Result<(), Fault> {
+        let catalog = self.machine(CATALOG_GROUP).catalog();
+        for (id, Settings { name, config, .. }) in queues {
+            if let Some(queue) = catalog.queue(id)
+                && queue.settings.config != config
                 && let Outcome::Refused(refusal) =
                     self.attempt(put_queue(&name, config, Expect::Present))?
             {
-                self.report(
-                    "configuration_missing",
-                    1,
-                    format!("Queue {name} has its earlier settings: {refusal}."),
-                );
+                let text = format!("Queue {name} has its earlier settings: {refusal}.");
+                self.report("configuration_missing", 1, text);
             }
         }
         Ok(())
     }
 
-    /// Keeps the newer retention of topics. Data groups do not know their names, so those after
-    /// `last` get new ones.
+    /// Keeps the newer retention of known topics, and creates those with ids above `last` again.
+    /// These get generated names, because data groups do not store the names of topics.
     fn recover_topics(&mut self, ahead: &[GroupId], last: TopicId) -> Result<(), Fault> {
-        let mut newer = BTreeMap::new();
+        let mut retentions = BTreeMap::new();
         // A group accepts events for a new topic before it has adopted that revision.
-        for group in self.ids() {
-            newer.extend(
-                self.machine(group)
-                    .topics
-                    .retentions()
-                    .filter(|it| it.0 > last),
-            );
+        for group in self.data_groups() {
+            let topics = &self.machine(group).topics;
+            retentions.extend(topics.retentions().filter(|(id, _)| *id > last));
         }
         for group in ahead {
-            newer.extend(self.machine(*group).topics.retentions());
+            retentions.extend(self.machine(*group).topics.retentions());
         }
         let catalog = self.machine(CATALOG_GROUP).catalog();
-        let known = BTreeMap::from_iter(catalog.topics.values().map(|it| (it.topic.id, &it.topic)));
-        for (id, retention) in newer {
+        let routes = catalog.topics.values();
+        let known_topics = BTreeMap::from_iter(routes.map(|it| (it.topic.id, &it.topic)));
+        for (id, retention) in retentions {
             let put = |name, config| CatalogCommand::PutTopic {
                 name,
                 config: TopicConfig {
@@ -292,8 +275,8 @@ impl Salvage<'_> {
                     Expect::Present
                 },
             };
-            if let Some(topic) = known.get(&id) {
-                // Refused only if it would retain nothing.
+            if let Some(topic) = known_topics.get(&id) {
+                // This is refused only if it turns off retention that a subscription needs.
                 self.attempt(put(topic.name.clone(), topic.settings.config.clone()))?;
             } else if id > last {
                 self.step(CATALOG_GROUP, |machine| {
@@ -301,11 +284,9 @@ impl Salvage<'_> {
                     Ok(())
                 })?;
                 let name = recovered_name(id.0);
-                self.report(
-                    "topic_recovered",
-                    1,
-                    format!("A topic that is newer than the catalog was restored as {name}."),
-                );
+                let text =
+                    format!("A topic that is newer than the catalog was restored as {name}.");
+                self.report("topic_recovered", 1, text);
                 self.require(put(name, TopicConfig::default()))?;
             }
         }

@@ -1,4 +1,7 @@
 //! Compares outboxes with inboxes, and delivers what is still in transit.
+//!
+//! A group numbers its deliveries to another group in an *outbox*. The receiver's *inbox* stores
+//! the last number that it has applied.
 
 use std::collections::BTreeMap;
 
@@ -12,34 +15,29 @@ use crate::messaging::inbox::Inbox;
 impl Salvage<'_> {
     /// Drops the deliveries that have arrived, and reports those that only one side knows.
     pub(super) fn trim_outboxes(&mut self) -> Result<(), Fault> {
-        let mut groups = self.ids();
-        // A lost group is reported as a whole.
+        let mut groups = self.data_groups();
+        // Skip lost groups, which have revision 0. Their loss is reported elsewhere.
         groups.retain(|it| self.groups[it] > Revision(0));
         for &from in &groups {
             for &to in &groups {
-                let (outbox, upto) = (
-                    self.machine(from).outbox(to),
-                    self.machine(to).last_applied(from),
-                );
-                if let count @ 1.. = outbox.first.saturating_sub(upto + 1) {
-                    self.report(
-                        "deliveries_missing",
-                        count,
-                        format!(
-                            "{count} deliveries from group {from} to group {to} are missing. Their \
-                     topics may still retain the events."
-                        ),
+                let outbox = self.machine(from).outbox(to);
+                let upto = self.machine(to).last_applied(from);
+                let next_expected = upto + 1;
+                if outbox.first > next_expected {
+                    let count = outbox.first - next_expected;
+                    let text = format!(
+                        "{count} deliveries from group {from} to group {to} are missing. Their \
+                         topics may still retain the events."
                     );
+                    self.report("deliveries_missing", count, text);
                 }
-                if let count @ 1.. = (upto + 1).saturating_sub(outbox.next) {
-                    self.report(
-                        "deliveries_ahead",
-                        count,
-                        format!(
-                            "Group {to} has {count} deliveries that group {from} has no record of. \
-                     A retry, cursor or redrive may deliver them again."
-                        ),
+                if next_expected > outbox.next {
+                    let count = next_expected - outbox.next;
+                    let text = format!(
+                        "Group {to} has {count} deliveries that group {from} has no record of. \
+                         A retry, cursor or redrive may deliver them again."
                     );
+                    self.report("deliveries_ahead", count, text);
                 }
                 if upto >= outbox.first {
                     self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
@@ -51,33 +49,26 @@ impl Salvage<'_> {
 
     /// Empties all outboxes, and restarts their numbering.
     pub(super) fn deliver(&mut self, catalog: &Catalog) -> Result<(), Fault> {
-        let lists = catalog
-            .topics
-            .values()
-            .flat_map(|route| {
-                route
-                    .subscriptions
-                    .values()
-                    .map(|it| (it.id, route.topic.group))
-            })
-            .collect();
+        let mut subscription_groups = BTreeMap::new();
+        for route in catalog.topics.values() {
+            for subscription in route.subscriptions.values() {
+                subscription_groups.insert(subscription.id, route.topic.group);
+            }
+        }
         let mut dropped = 0;
         while let Some((to, batch)) = self.next_batch()? {
             let (from, upto) = (batch.deliver.source, batch.last());
-            dropped += self.apply_batch(catalog, &lists, batch)?;
+            dropped += self.apply_batch(catalog, &subscription_groups, batch)?;
             self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
         }
         if dropped > 0 {
-            self.report(
-                "deliveries_missing",
-                dropped,
-                format!(
-                    "{dropped} deliveries were dropped, because the catalog does not have \
-                     their destinations."
-                ),
+            let text = format!(
+                "{dropped} deliveries were dropped, because the catalog does not have \
+                 their destinations."
             );
+            self.report("deliveries_missing", dropped, text);
         }
-        for group in self.ids() {
+        for group in self.data_groups() {
             self.step(group, |machine| {
                 for (to, _) in Vec::from_iter(machine.outboxes()) {
                     machine.outboxes.remove(&mut machine.tables, to);
@@ -91,35 +82,39 @@ impl Salvage<'_> {
         Ok(())
     }
 
-    /// Returns the oldest batch, so that no delivery overtakes those that a move has forwarded.
+    /// Returns the oldest batch of any outbox, with its target group. In this order, no delivery
+    /// overtakes those that a move has forwarded.
     fn next_batch(&mut self) -> Result<Option<(GroupId, OutboxBatch)>, Fault> {
         let mut heads = Vec::new();
-        for group in self.ids() {
+        for group in self.data_groups() {
             let machine = self.machine(group);
             for (to, _) in machine.outboxes() {
                 heads.extend(machine.next_outbox_batch(to, 0)?.map(|it| (to, it)));
             }
         }
-        Ok(heads
-            .into_iter()
-            .min_by_key(|(_, it)| it.deliver.items[0].accepted_at))
+        let accepted_at = |batch: &OutboxBatch| batch.deliver.items[0].accepted_at;
+        Ok(heads.into_iter().min_by_key(|(_, it)| accepted_at(it)))
     }
 
-    /// Applies each delivery in the current group of its destination. Returns how many had none.
+    /// Applies each delivery in the current group of its destination. Returns the number of
+    /// deliveries whose destination no longer exists.
     fn apply_batch(
         &mut self,
         catalog: &Catalog,
-        lists: &BTreeMap<SubscriptionId, GroupId>,
+        subscription_groups: &BTreeMap<SubscriptionId, GroupId>,
         batch: OutboxBatch,
     ) -> Result<u64, Fault> {
-        let (from, mut dropped, mut by_group) =
-            (batch.deliver.source, 0, BTreeMap::<_, Vec<_>>::new());
+        let from = batch.deliver.source;
+        let mut dropped = 0;
+        let mut by_group = BTreeMap::<_, Vec<_>>::new();
         for item in batch.deliver.items {
             let group = match &item.to {
                 CarriedTo::Queue { queue, .. }
                 | CarriedTo::DeadLetter { queue, .. }
                 | CarriedTo::Repaired { queue, .. } => catalog.queue(*queue).map(|it| it.group),
-                CarriedTo::Parked { subscription, .. } => lists.get(subscription).copied(),
+                CarriedTo::Parked { subscription, .. } => {
+                    subscription_groups.get(subscription).copied()
+                }
             };
             match group {
                 Some(group) => by_group.entry(group).or_default().push(item),
@@ -129,7 +124,7 @@ impl Salvage<'_> {
         for (to, items) in by_group {
             let payloads = self.survivors.copy(from, to, &batch.payloads)?;
             self.step(to, |machine| {
-                // An inbox marks a group whose entries may have times from another clock.
+                // Create the inbox. It shows that entries here may have times from another clock.
                 if from != to {
                     machine.inboxes.touch(from);
                 }

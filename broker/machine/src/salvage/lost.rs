@@ -12,7 +12,7 @@ use crate::storage::scan::each_row;
 
 impl Machine<dyn Tables> {
     /// Deletes the messages for which `is_lost` holds, and reports them. Retained, parked and acked
-    /// events stay, since others are numbered by them. No queue may be moving.
+    /// events are only counted, because their sequences must have no gaps. No queue may be moving.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
@@ -20,15 +20,19 @@ impl Machine<dyn Tables> {
         &mut self,
         is_lost: &dyn Fn(PayloadRef) -> bool,
     ) -> Result<Vec<Discrepancy>, Fault> {
-        let (mut messages, mut others) = (BTreeMap::<QueueId, Vec<u64>>::new(), 0);
+        let mut messages = BTreeMap::<QueueId, Vec<u64>>::new();
+        let mut event_count = 0;
         each_row(&self.tables, keys::FIRST, keys::END, |key, value| {
-            let entry = keys::number(key)
-                .zip(keys::sequence(key))
-                .filter(|_| key[0] == keys::ENTRY);
-            references(key, value, &mut |place| match entry {
-                _ if !is_lost(place) => {}
-                Some((id, sequence)) => messages.entry(QueueId(id)).or_default().push(sequence),
-                None => others += 1,
+            references(key, value, &mut |payload| {
+                if !is_lost(payload) {
+                    return;
+                }
+                match (key[0], keys::number(key), keys::sequence(key)) {
+                    (keys::ENTRY, Some(id), Some(sequence)) => {
+                        messages.entry(QueueId(id)).or_default().push(sequence);
+                    }
+                    _ => event_count += 1,
+                }
             })
         })?;
         let (before, mut findings) = (self.state.clone(), Vec::new());
@@ -38,25 +42,30 @@ impl Machine<dyn Tables> {
             };
             let mut count = 0;
             for sequence in sequences {
-                count += u64::from(queue.cancel(&mut self.tables, sequence, true)? == Ok(true));
+                let was_deleted = queue.cancel(&mut self.tables, sequence, true)? == Ok(true);
+                count += u64::from(was_deleted);
             }
             let name = &queue.rules().name;
-            findings.extend((count > 0).then(|| Discrepancy {
-                code: "messages_damaged",
-                count,
-                text: format!("Queue {name} has lost {count} damaged messages."),
-            }));
+            if count > 0 {
+                findings.push(Discrepancy {
+                    code: "messages_damaged",
+                    count,
+                    text: format!("Queue {name} has lost {count} damaged messages."),
+                });
+            }
         }
         self.finish(&before)?;
-        findings.extend((others > 0).then(|| Discrepancy {
-            code: "events_damaged",
-            count: others,
-            text: format!(
-                "{others} retained, parked or rewindable events in group {} are damaged. Events of \
-                 the type `lost` stand in for them.",
-                self.group
-            ),
-        }));
+        if event_count > 0 {
+            findings.push(Discrepancy {
+                code: "events_damaged",
+                count: event_count,
+                text: format!(
+                    "{event_count} retained, parked or rewindable events in group {} are damaged. \
+                     Events of the type `lost` stand in for them.",
+                    self.group
+                ),
+            });
+        }
         Ok(findings)
     }
 }

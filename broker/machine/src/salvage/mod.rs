@@ -1,6 +1,6 @@
 //! Reconciles groups whose logs end at different moments, for an offline backup.
 //!
-//! The catalog decides which resources exist, and where. Each queue and topic gets its max
+//! The catalog decides which resources exist, and where. Each queue and topic gets its most
 //! advanced copy from any group, and all moves and deliveries between groups are completed. No log
 //! command does this, so the result is only good for a new cluster. May use every folder.
 
@@ -53,13 +53,14 @@ pub struct Discrepancy {
     pub text: String,
 }
 
+/// The state of one call of [`reconcile`].
 struct Salvage<'a> {
     survivors: &'a mut dyn Survivors,
     /// The data groups, with the revision that each had adopted.
     groups: BTreeMap<GroupId, Revision>,
     /// The revision of the surviving catalog, before its repair.
-    known: Revision,
-    found: Vec<Discrepancy>,
+    catalog_revision: Revision,
+    discrepancies: Vec<Discrepancy>,
 }
 
 /// Reconciles the data groups `groups` with each other and with group 0. Those in which the catalog
@@ -76,17 +77,17 @@ pub fn reconcile(
         .map(|it| (*it, survivors.machine(*it).revision()))
         .collect();
     let mut salvage = Salvage {
-        known: survivors.machine(GroupId::CATALOG).revision(),
+        catalog_revision: survivors.machine(GroupId::CATALOG).revision(),
         survivors,
         groups,
-        found: Vec::new(),
+        discrepancies: Vec::new(),
     };
     salvage.adopt_state_changes()?;
     salvage.trim_outboxes()?;
     salvage.repair_catalog()?;
     let catalog_machine = salvage.machine(GroupId::CATALOG);
     let (catalog, at) = (catalog_machine.catalog(), catalog_machine.at());
-    for group in salvage.ids() {
+    for group in salvage.data_groups() {
         salvage.step(group, |machine| {
             (machine.state.revision, machine.state.at) = (catalog.revision, at);
             machine.change(Change::Format {
@@ -98,14 +99,14 @@ pub fn reconcile(
     salvage.place_topics(&catalog)?;
     salvage.deliver(&catalog)?;
     // The discarded copies would take space in the backup.
-    for group in salvage.ids() {
+    for group in salvage.data_groups() {
         salvage.sweep(group)?;
     }
-    Ok(salvage.found)
+    Ok(salvage.discrepancies)
 }
 
 impl Salvage<'_> {
-    fn ids(&self) -> Vec<GroupId> {
+    fn data_groups(&self) -> Vec<GroupId> {
         self.groups.keys().copied().collect()
     }
 
@@ -113,7 +114,7 @@ impl Salvage<'_> {
         self.survivors.machine(group)
     }
 
-    /// Runs `change` like the only command of a batch.
+    /// Runs `change` in a group as if it were the only command of a batch, and commits it.
     fn step<T>(
         &mut self,
         group: GroupId,
@@ -127,7 +128,7 @@ impl Salvage<'_> {
         Ok(result)
     }
 
-    /// Deletes all dead rows, so that their keys can be used again.
+    /// Deletes all rows that deletions have left behind, so that their keys can be used again.
     fn sweep(&mut self, group: GroupId) -> Result<(), Fault> {
         while !self.machine(group).sweeps.is_empty() {
             self.step(group, |machine| machine.sweep(limit::TICK_WORK_MAX))?;
@@ -136,7 +137,7 @@ impl Salvage<'_> {
     }
 
     fn report(&mut self, code: &'static str, count: u64, text: String) {
-        self.found.push(Discrepancy { code, count, text });
+        self.discrepancies.push(Discrepancy { code, count, text });
     }
 }
 

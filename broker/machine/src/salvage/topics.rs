@@ -1,4 +1,7 @@
 //! Leaves one copy of each topic, with the state of its subscriptions, in the catalog's group.
+//!
+//! A move *freezes* a topic in its source group, and copies it in stages to the target group. A
+//! topic's *home* is the group that the catalog names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +19,15 @@ use crate::storage::keys;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     is_complete: bool,
-    last: u64,
+    last_sequence: u64,
+    /// Whether it was not frozen.
     is_served: bool,
+    /// The catalog revision of its group.
     adopted: Revision,
     group: GroupId,
 }
 
-/// The moves that could not be completed.
+/// The moves that could not be completed, by topic and by the group that stores this side of it.
 type BrokenMoves = BTreeMap<(TopicId, GroupId), TopicMove>;
 
 impl Salvage<'_> {
@@ -33,11 +38,8 @@ impl Salvage<'_> {
             let (id, name, home) = (route.topic.id, &route.topic.name, route.topic.group);
             let best = self.best_copy(route, &broken)?;
             if best.is_none() && self.may_be_lost(route, &broken) {
-                self.report(
-                    "topic_empty",
-                    1,
-                    format!("Topic {name} has moved, and has no surviving copy."),
-                );
+                let text = format!("Topic {name} has moved, and has no surviving copy.");
+                self.report("topic_empty", 1, text);
             }
             if best != Some(home) {
                 self.sweep(home)?;
@@ -49,14 +51,11 @@ impl Salvage<'_> {
                     })?;
                 }
                 self.copy_topic(id, from, home, catalog.revision)?;
-                self.report(
-                    "relocated",
-                    1,
-                    format!(
-                        "The newest copy of topic {name} was in group {from}. If that group is \
-                         incomplete, the topic is too."
-                    ),
+                let text = format!(
+                    "The newest copy of topic {name} was in group {from}. If that group is \
+                     incomplete, the topic is too."
                 );
+                self.report("relocated", 1, text);
             }
             self.step(home, |machine| configure(machine, route))?;
         }
@@ -68,24 +67,22 @@ impl Salvage<'_> {
         let (id, home) = (route.topic.id, route.topic.group);
         let moves = Vec::from_iter(broken.iter().filter(|((topic, _), _)| *topic == id));
         let has_moved = !route.topic.left.is_empty() || !moves.is_empty();
-        let has_arrived = self.groups.get(&home) == Some(&self.known)
-            && moves
-                .iter()
-                .all(|((_, group), it)| *group != home && matches!(it.phase, Phase::Left(_)));
-        has_moved && !has_arrived
+        let is_home_current = self.groups.get(&home) == Some(&self.catalog_revision);
+        let have_all_sources_finished = moves
+            .iter()
+            .all(|((_, group), it)| *group != home && matches!(it.phase, Phase::Left(_)));
+        has_moved && !(is_home_current && have_all_sources_finished)
     }
 
     /// Completes each move whose source and target both survived, and abandons the rest.
     fn end_topic_moves(&mut self) -> Result<BrokenMoves, Fault> {
         let mut moves = BrokenMoves::new();
-        for group in self.ids() {
-            moves.extend(
-                self.machine(group)
-                    .topic_moves
-                    .iter()
-                    .map(|(id, it)| ((*id, group), it.clone())),
-            );
+        for group in self.data_groups() {
+            for (id, moving) in self.machine(group).topic_moves.iter() {
+                moves.insert((*id, group), moving.clone());
+            }
         }
+        // Freeze the sources whose replicas end before the move, but can still complete it.
         for ((id, to), target) in moves.clone() {
             if let Some(from) = self.unfrozen_source(id, to) {
                 let source = TopicMove {
@@ -101,9 +98,8 @@ impl Salvage<'_> {
         }
         for ((id, from), source) in moves.clone() {
             if let Phase::Leaving(to) = source.phase
-                && moves
-                    .get(&(id, to))
-                    .is_some_and(|it| it.revision == source.revision)
+                && let Some(target) = moves.get(&(id, to))
+                && target.revision == source.revision
             {
                 self.sweep(to)?;
                 self.copy_topic(id, from, to, source.revision)?;
@@ -125,32 +121,27 @@ impl Salvage<'_> {
 
     /// Finds a source replica from before the freeze that has all rows the target still needs.
     fn unfrozen_source(&mut self, id: TopicId, to: GroupId) -> Option<GroupId> {
-        let positions = |machine: &Machine<dyn Tables>| {
-            Vec::from_iter(
-                machine
-                    .cursors
-                    .iter()
-                    .filter(|it| it.1.topic == id)
-                    .map(|(id, it)| (id, it.step)),
-            )
+        let cursor_steps = |machine: &Machine<dyn Tables>| {
+            let cursors = machine.cursors.iter().filter(|(_, it)| it.topic == id);
+            Vec::from_iter(cursors.map(|(subscription, cursor)| (subscription, cursor.step)))
         };
         let target = self.machine(to);
-        let (stage, first, cursors) = (
-            target.topic_moves.arrival(id)?.stage.clone(),
-            target.topics.first(id),
-            positions(target),
-        );
-        self.ids().into_iter().find(|group| {
-            let (is_older, source) = (self.groups[group] < self.groups[&to], self.machine(*group));
-            let end = source.topics.last(id) + 1;
-            let has_the_rest = match stage {
+        let stage = target.topic_moves.arrival(id)?.stage.clone();
+        let (target_first, target_steps) = (target.topics.first(id), cursor_steps(target));
+        self.data_groups().into_iter().find(|group| {
+            let is_older = self.groups[group] < self.groups[&to];
+            let source = self.machine(*group);
+            let source_end = source.topics.last(id) + 1;
+            let has_missing_rows = match stage {
+                // Keys and plugin state fit only if the source stopped where the target began.
                 TopicStage::Keys(_) | TopicStage::Rows(_) => {
-                    end == first && positions(source) == cursors
+                    source_end == target_first && cursor_steps(source) == target_steps
                 }
-                TopicStage::Events(before) => end >= before,
+                TopicStage::Events(needed_end) => source_end >= needed_end,
                 _ => false,
             };
-            is_older && end > 1 && source.topic_moves.get(id).is_none() && has_the_rest
+            let has_events = source_end > 1;
+            is_older && has_events && source.topic_moves.get(id).is_none() && has_missing_rows
         })
     }
 
@@ -161,12 +152,8 @@ impl Salvage<'_> {
         to: GroupId,
         revision: Revision,
     ) -> Result<(), Fault> {
-        while let Some(stage) = self
-            .machine(to)
-            .topic_moves
-            .arrival(id)
-            .map(|it| it.stage.clone())
-        {
+        while let Some(arrival) = self.machine(to).topic_moves.arrival(id) {
+            let stage = arrival.stage.clone();
             let part = self.machine(from).topic_part(id, revision, stage.clone())?;
             let (part, payloads) = part.ok_or_else(|| unexpected(&stage))?;
             let payloads = self.survivors.copy(from, to, &payloads)?;
@@ -181,36 +168,30 @@ impl Salvage<'_> {
     /// Deletes the topics and subscriptions that the catalog does not have.
     fn drop_unknown(&mut self, catalog: &Catalog) -> Result<(), Fault> {
         let topics: BTreeSet<_> = catalog.topics.values().map(|it| it.topic.id).collect();
-        let known: BTreeSet<_> = catalog
-            .topics
-            .values()
-            .flat_map(|it| subscriptions(it))
-            .collect();
+        let routes = catalog.topics.values();
+        let known_ids: BTreeSet<_> = routes.flat_map(|it| subscriptions(it)).collect();
         let mut parked = 0;
-        for group in self.ids() {
+        for group in self.data_groups() {
             self.step(group, |machine| {
-                let mut held: BTreeSet<_> = machine.cursors.iter().map(|(id, _)| id).collect();
-                held.extend(machine.parked.iter().map(|(id, _)| id));
-                held.extend(machine.redos.iter().map(|(id, _)| id));
-                for id in &held - &known {
+                let mut local_ids: BTreeSet<_> = machine.cursors.iter().map(|(id, _)| id).collect();
+                local_ids.extend(machine.parked.iter().map(|(id, _)| id));
+                local_ids.extend(machine.redos.iter().map(|(id, _)| id));
+                for id in &local_ids - &known_ids {
                     parked += machine.parked.count(id);
                     machine.change(Change::SubscriptionDeleted { id })?;
                 }
-                let unknown: Vec<_> = machine.topics().filter(|id| !topics.contains(id)).collect();
-                unknown
-                    .into_iter()
-                    .try_for_each(|id| machine.change(Change::TopicDeleted { id }))
+                for id in Vec::from_iter(machine.topics().filter(|id| !topics.contains(id))) {
+                    machine.change(Change::TopicDeleted { id })?;
+                }
+                Ok(())
             })?;
         }
         if parked > 0 {
-            self.report(
-                "parked_missing",
-                parked,
-                format!(
-                    "{parked} parked events were dropped, because the catalog does not have \
-                     their subscriptions."
-                ),
+            let text = format!(
+                "{parked} parked events were dropped, because the catalog does not have \
+                 their subscriptions."
             );
+            self.report("parked_missing", parked, text);
         }
         Ok(())
     }
@@ -222,12 +203,11 @@ impl Salvage<'_> {
         route: &TopicRoute,
         broken: &BrokenMoves,
     ) -> Result<Option<GroupId>, Fault> {
-        let (id, name, mut copies) = (route.topic.id, &route.topic.name, Vec::new());
+        let (id, name) = (route.topic.id, &route.topic.name);
+        let mut copies = Vec::new();
         for (group, adopted) in self.groups.clone() {
-            let (machine, phase) = (
-                self.machine(group),
-                broken.get(&(id, group)).map(|it| &it.phase),
-            );
+            let machine = self.machine(group);
+            let phase = broken.get(&(id, group)).map(|it| &it.phase);
             let has_rows = |subscription| {
                 machine.cursors.get(subscription).is_some()
                     || machine.parked.get(subscription).is_some()
@@ -237,10 +217,9 @@ impl Salvage<'_> {
                 let is_complete =
                     !matches!(phase, Some(Phase::Arriving(it)) if it.stage != TopicStage::Finish);
                 let is_served = !matches!(phase, Some(Phase::Leaving(_)));
-                let last = machine.topics.last(id);
                 copies.push(Candidate {
                     is_complete,
-                    last,
+                    last_sequence: machine.topics.last(id),
                     is_served,
                     adopted,
                     group,
@@ -248,50 +227,32 @@ impl Salvage<'_> {
             }
         }
         copies.sort_unstable();
-        let Some(Candidate {
-            is_complete,
-            last,
-            group: best,
-            ..
-        }) = copies.pop()
-        else {
+        let Some(best) = copies.pop() else {
             return Ok(None);
         };
-        if !is_complete {
-            let first = self.machine(best).topics.first(id);
-            self.report(
-                "move_incomplete",
-                first - 1,
-                format!(
-                    "Topic {name} was moving. Its retained events before {first} are \
-                     missing, and parked events and plugin state may be."
-                ),
+        if !best.is_complete {
+            let first = self.machine(best.group).topics.first(id);
+            let text = format!(
+                "Topic {name} was moving. Its retained events before {first} are \
+                 missing, and parked events and plugin state may be."
             );
+            self.report("move_incomplete", first - 1, text);
         }
-        for Candidate {
-            last: newest,
-            adopted,
-            group,
-            ..
-        } in copies
-        {
-            if newest > last {
-                self.report(
-                    "move_incomplete",
-                    newest - last,
-                    format!(
-                        "Topic {name} was moving, and no longer retains or parks its events {} \
-                     to {newest}.",
-                        last + 1
-                    ),
+        for copy in copies {
+            if copy.last_sequence > best.last_sequence {
+                let (first, last) = (best.last_sequence + 1, copy.last_sequence);
+                let text = format!(
+                    "Topic {name} was moving, and no longer retains or parks its events {first} \
+                     to {last}."
                 );
+                self.report("move_incomplete", last - best.last_sequence, text);
             }
-            self.step(group, |machine| {
-                machine.change(leave_change(route, best, adopted))?;
+            self.step(copy.group, |machine| {
+                machine.change(leave_change(route, best.group, copy.adopted))?;
                 delete_frozen(machine, id)
             })?;
         }
-        Ok(Some(best))
+        Ok(Some(best.group))
     }
 }
 
@@ -299,6 +260,7 @@ fn subscriptions(route: &TopicRoute) -> impl Iterator<Item = SubscriptionId> {
     route.subscriptions.values().map(|it| it.id)
 }
 
+/// Builds the change that freezes a topic in its group, and makes the group `to` expect it.
 fn leave_change(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
     Change::TopicLeaves {
         id: route.topic.id,
@@ -325,9 +287,9 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
     }
     for subscription in route.subscriptions.values() {
         let (id, settings) = (subscription.id, &subscription.settings);
-        let deleted = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
-        if machine.tables.get(&deleted)?.is_some() {
-            machine.tables.remove(&deleted);
+        let deletion_mark = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
+        if machine.tables.get(&deletion_mark)?.is_some() {
+            machine.tables.remove(&deletion_mark);
         }
         if !subscription.is_follower() {
             machine.drop_cursor(id);
@@ -336,10 +298,8 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
         }
         if settings.config.migration().is_none() {
             machine.end_migration(id, false)?;
-        } else if machine
-            .cursors
-            .get(id)
-            .is_some_and(|it| it.migration.is_none())
+        } else if let Some(cursor) = machine.cursors.get(id)
+            && cursor.migration.is_none()
         {
             machine.begin_migration(id, settings.version)?;
         }
