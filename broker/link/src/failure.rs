@@ -13,21 +13,22 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(crate) struct Failure {
-    pub(crate) cause: Cause,
+    /// Boxed, to keep every `Result` with a failure small.
+    pub(crate) cause: Box<Cause>,
     pub(crate) retry_after: Duration,
 }
 
 impl Failure {
     pub(crate) fn new(code: &str, detail: impl AsRef<str>) -> Self {
         Self {
-            cause: Cause::new(code, detail.as_ref()),
+            cause: Box::new(Cause::new(code, detail.as_ref())),
             retry_after: Duration::ZERO,
         }
     }
 
     /// Adds text that can contain an event.
     pub(crate) fn quoting(mut self, quote: &str) -> Self {
-        self.cause = self.cause.quoting(quote);
+        *self.cause = self.cause.quoting(quote);
         self
     }
 }

@@ -241,7 +241,7 @@ async fn monitor(puller: &Puller) {
     let worker = &*puller.worker;
     loop {
         let backlog = puller.source.backlog(worker).await;
-        let cause = backlog.as_ref().err().map(|it| &it.cause);
+        let cause = backlog.as_ref().err().map(|it| &*it.cause);
         let unknown = cause.map(|it| {
             let detail = format!("cannot count the remote queue: {}: {}", it.code, it.detail);
             Cause::new("lag_unknown", &detail).quoting(&it.quote)

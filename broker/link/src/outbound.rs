@@ -376,7 +376,7 @@ impl Connection<'_, '_> {
                 return Err(failure.into());
             }
             // The next connection begins with this event, and tries it alone if it was not.
-            self.sender.rejected = (sent.events == 1).then_some((refusal.sequence, failure.cause));
+            self.sender.rejected = (sent.events == 1).then_some((refusal.sequence, *failure.cause));
             return Err(End::Resync);
         }
         if receipt.position < sent.last || receipt.cluster != self.target.cluster {

@@ -283,7 +283,7 @@ impl Puller {
                 let detail = format!("cannot delete stored messages: {}", failure.cause.detail);
                 self.note_message_error(&Cause {
                     detail,
-                    ..failure.cause.clone()
+                    ..Cause::clone(&failure.cause)
                 });
                 return Err(failure);
             }
