@@ -142,7 +142,6 @@ mod tests {
         parcels(messages, push, queue, &|_, _| false)
     }
 
-    /// A message with an event.
     pub(super) fn message(event: &Value) -> Message {
         let receipt = Receipt {
             queue: QueueId(1),

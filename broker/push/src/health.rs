@@ -155,7 +155,6 @@ impl Health {
         counts && state.failures == FAILURES_MAX
     }
 
-    /// Whether the endpoint is away.
     pub(crate) fn is_away(&self) -> bool {
         self.lock().failures >= FAILURES_MAX
     }

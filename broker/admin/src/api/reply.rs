@@ -26,7 +26,6 @@ pub(crate) fn accepted(job: &impl Serialize) -> Response {
     json::response(StatusCode::ACCEPTED, job)
 }
 
-/// 204.
 pub(crate) fn no_content() -> Response {
     json::empty(StatusCode::NO_CONTENT)
 }

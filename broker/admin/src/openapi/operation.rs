@@ -25,7 +25,6 @@ use crate::api::catalog::project;
 /// cannot be checked.
 const COMMON: [u16; 5] = [401, 403, 414, 431, 503];
 
-/// The operation of a route.
 pub(super) fn of(route: &Route) -> Operation {
     let tag = match route.path.strip_prefix("/v1") {
         Some(rest) => rest.split('/').nth(1).unwrap_or(""),

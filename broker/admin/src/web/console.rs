@@ -8,7 +8,6 @@ use millrace_gateway::http::files::{self, File};
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::Response;
 
-/// Where the console is.
 pub(crate) const PATH: &str = "/console/";
 
 /// The media type of the page.
@@ -34,7 +33,6 @@ pub(crate) fn redirect() -> Response {
     files::redirect(PATH)
 }
 
-/// Shows the page.
 pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     serve(&call, INDEX).await
 }

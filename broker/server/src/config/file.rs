@@ -20,7 +20,6 @@ const UNITS: [(&str, usize); 8] = [
     ("gib", 1 << 30),
 ];
 
-/// The settings of a file.
 pub(super) struct SettingsFile {
     path: PathBuf,
     settings: Dict,

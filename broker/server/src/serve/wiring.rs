@@ -286,7 +286,6 @@ fn call_default_account(config: &Config, service: &Service) -> Result<(), Usage>
     called.map_err(|denied| Usage::new(format!("aws_account: {denied}")))
 }
 
-/// A file of the documentation.
 fn docs(name: &str) -> Option<DocsFile> {
     let file = millrace_site::file(name)?;
     Some(DocsFile {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::Revision;
 use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
-use millrace_model::{Catalog, Name, Refusal};
+use millrace_model::{Catalog, GroupId, Name, Refusal};
 
 use crate::ServiceError;
 
@@ -55,7 +55,6 @@ impl Span<'_> {
     }
 }
 
-/// The topic of this name.
 pub(crate) fn topic<'a>(
     catalog: &'a Catalog,
     name: &str,
@@ -64,7 +63,6 @@ pub(crate) fn topic<'a>(
     found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 
-/// The queue of this name.
 pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, ServiceError> {
     let found = catalog.queues.get(name);
     found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
@@ -93,6 +91,12 @@ pub(crate) struct ResolvedSubscription<'a> {
     pub(crate) catalog: &'a Arc<Catalog>,
     pub(crate) route: &'a Arc<TopicRoute>,
     pub(crate) subscription: &'a Arc<Subscription>,
+}
+
+impl ResolvedSubscription<'_> {
+    pub(crate) fn group(self) -> GroupId {
+        self.route.topic.group
+    }
 }
 
 /// A subscription at the version on which a decision is based.

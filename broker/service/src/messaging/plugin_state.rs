@@ -86,28 +86,23 @@ impl Messaging<'_> {
         resolved: ResolvedSubscription<'_>,
         cursor: Option<&Cursor>,
     ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
-        let ResolvedSubscription {
-            catalog,
-            route,
-            subscription,
-        } = resolved;
-        let config = &subscription.settings.config;
+        let config = &resolved.subscription.settings.config;
         let trial = config.canary.as_ref().filter(|canary| !canary.migrates);
-        let present = is_stateful(catalog, config.stages());
-        let new = trial.is_some_and(|canary| is_stateful(catalog, canary.stages()));
+        let present = is_stateful(resolved.catalog, config.stages());
+        let new = trial.is_some_and(|canary| is_stateful(resolved.catalog, canary.stages()));
         if !present && !new {
             return Ok(None);
         }
-        let group = route.topic.group;
+        let (group, subscription) = (resolved.group(), resolved.subscription.id);
         let place = |cursor: &Cursor| (cursor.step, cursor.state);
         let (step, size) = match cursor {
             Some(cursor) => place(cursor),
-            None => place(&self.cursor_of(group, subscription.id).await??.cursor),
+            None => place(&self.cursor_of(group, subscription).await??.cursor),
         };
         let memory = StepMemory::of(CommittedState {
             context: self.context.clone(),
             group,
-            subscription: subscription.id,
+            subscription,
             step,
             size,
             of_next: false,

@@ -13,6 +13,7 @@ use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
 
+use crate::base::lookup::ResolvedSubscription;
 use crate::messaging::publish::late_delivery_error;
 use crate::{Messaging, ServiceError};
 
@@ -48,17 +49,16 @@ impl Messaging<'_> {
     /// Planning failed for the first events.
     pub(crate) async fn replan_first(
         self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
-        scope: Scope,
+        resolved: ResolvedSubscription<'_>,
         events: Vec<Event>,
         accepted_at: Timestamp,
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let until = Instant::now() + REQUEST_TIME_MAX;
+        let (route, subscription) = (resolved.route, resolved.subscription);
         let is_timer = |event: &Event| {
-            matches!(&scope, Scope::Redrive(it)
-                if it.is_follower() && timer::is_event_of(event, &route.topic.name, &it.name))
+            subscription.is_follower()
+                && timer::is_event_of(event, &route.topic.name, &subscription.name)
         };
         let runs = events.chunk_by(|one, next| is_timer(one) == is_timer(next));
         let slices: Vec<_> = runs.flat_map(|run| run.chunks(SLICE_EVENTS)).collect();
@@ -69,10 +69,9 @@ impl Messaging<'_> {
                 accepted_at,
                 are_timers: is_timer(&events[0]),
             };
-            let plans = match self
-                .replan(catalog, route, scope.clone(), slice, memory.clone())
-                .await
-            {
+            let scope = Scope::Redrive(Arc::clone(subscription));
+            let plans = self.replan(resolved.catalog, route, scope, slice, memory.clone());
+            let plans = match plans.await {
                 Err(_) if !all.is_empty() => break,
                 plans => plans?,
             };

@@ -101,7 +101,6 @@ impl Messaging<'_> {
         self.read_retained(topic, wanted, limit).await
     }
 
-    /// Returns the sequences that a topic retains.
     pub(crate) async fn retained_range(self, topic: &Topic) -> Result<SequenceRange, ServiceError> {
         let none = EventsWanted::From(u64::MAX);
         let (group, old) = self.page_from_side(topic, none, 1, Side::Old).await?;
@@ -322,7 +321,6 @@ impl Messaging<'_> {
     }
 }
 
-/// Returns whether a stored event has this id.
 fn has_id(stored: &[u8], id: &str) -> bool {
     #[derive(Deserialize)]
     struct Identified {

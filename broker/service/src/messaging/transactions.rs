@@ -238,7 +238,6 @@ impl Messaging<'_> {
         Ok(all)
     }
 
-    /// Plans an event of a transaction.
     async fn plan_event(
         self,
         catalog: &Arc<Catalog>,

@@ -14,7 +14,6 @@ use utoipa::ToSchema;
 use crate::api::param;
 use crate::api::reply::{Reply, ok};
 
-/// The parameters of the trail.
 pub(crate) const LIST: &[Param] = &[LIMIT, param::OLDER];
 
 /// A configuration change and who requested it.

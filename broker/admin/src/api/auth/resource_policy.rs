@@ -25,7 +25,6 @@ fn owner(call: &Call) -> Result<PolicyOwner, Failure> {
     }
 }
 
-/// Shows the policy.
 pub(crate) async fn show(call: Call) -> Reply {
     let owner = owner(&call)?;
     let auth = call.service().auth();

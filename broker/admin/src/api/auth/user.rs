@@ -210,7 +210,6 @@ pub(crate) async fn add_key(mut call: Call) -> Reply {
     Ok(json::response(StatusCode::CREATED, &view))
 }
 
-/// Deletes a key.
 pub(crate) async fn delete_key(call: Call) -> Reply {
     let key = call.param("key").parse().map(KeyId);
     let key = key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"));

@@ -208,7 +208,6 @@ fn component<'a>(digest: &'a str, bytes: u64, described: &'a Description) -> Com
     }
 }
 
-/// Lists plugins.
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let catalog = call.service().catalog();

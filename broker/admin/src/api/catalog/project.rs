@@ -3,7 +3,6 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::problem::Failure;
 
-/// The name of the header.
 pub(crate) const HEADER: &str = "Millrace-Project";
 
 /// Makes the request's write record its project, if it names one.

@@ -39,9 +39,7 @@ pub(crate) trait Endpoint:
     const BODY_REQUIRED: bool = false;
     /// The query parameters of the list, if it has more than the usual ones.
     const LIST_PARAMS: Option<&'static [Param]> = None;
-    /// The query parameters of a `GET`.
     const GET_PARAMS: &'static [Param] = &[];
-    /// The query parameters of a `DELETE`.
     const DELETE_PARAMS: &'static [Param] = &[];
 
     /// Reads the configuration in the body of a `PUT`.

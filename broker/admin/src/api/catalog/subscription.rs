@@ -74,7 +74,6 @@ pub(crate) async fn list(call: Call) -> Reply {
     Ok(ok(&page))
 }
 
-/// Shows a subscription.
 pub(crate) async fn show(call: Call) -> Reply {
     let SubscriptionName { topic, name } = call.subscription();
     let catalog = call.service().catalog();

@@ -65,7 +65,6 @@ pub(crate) struct View<'a, T: Clone> {
 }
 
 impl<'a, T: Kind> View<'a, T> {
-    /// The thing called `name`.
     pub(crate) fn new(name: &'a Name, thing: &'a Versioned<T>) -> Self {
         let time = |at: Timestamp| (at != Timestamp::default()).then(|| rfc3339::text(at));
         Self {
@@ -127,7 +126,6 @@ impl View<'_, ScheduleConfig> {
 }
 
 impl<'a> View<'a, TopicConfig> {
-    /// A topic.
     pub(crate) fn of_topic(topic: &'a Topic, call: &Call) -> Self {
         let mut view = Self::new(&topic.name, &topic.settings);
         view.has_policy = topic.policy.is_some();
@@ -163,14 +161,12 @@ pub(crate) trait Kind: ToSchema + Clone {
     const OWN_FIELDS: &'static [&'static str] = &[];
     /// Whether it can have a policy of its own.
     const GUARDED: bool = false;
-    /// Whether it belongs to a topic.
     const HAS_TOPIC: bool = false;
     /// Whether it has a time at which it is due next.
     const TIMED: bool = false;
     /// Whether there are built-in objects of this kind, which have no timestamps.
     const BUILT_IN: bool = false;
 
-    /// Its counters.
     fn counters() -> Option<Shape> {
         None
     }

@@ -145,7 +145,6 @@ pub(crate) async fn add(mut call: Call) -> Reply {
     Ok(json::empty(StatusCode::ACCEPTED))
 }
 
-/// Removes a node.
 pub(crate) async fn remove(call: Call) -> Reply {
     let node = node_param(&call)?;
     change(&call, MemberChange::Remove { node }).await?;

@@ -101,7 +101,6 @@ pub(crate) async fn list(call: Call) -> Reply {
     Ok(ok(&page))
 }
 
-/// Shows a redrive.
 pub(crate) async fn show(call: Call) -> Reply {
     let (id, queue) = (call.sequence()?, call.param("queue"));
     let jobs = call.service().jobs();

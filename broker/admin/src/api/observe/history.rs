@@ -107,7 +107,6 @@ pub(crate) struct Diagnosis {
     findings: Vec<Finding>,
 }
 
-/// Lists all series.
 pub(crate) async fn series(_: Call) -> Reply {
     let of = |object| with_figures!(object, F => of::<F>().collect::<Vec<_>>());
     let items = Object::ALL.into_iter().flat_map(of).collect();

@@ -52,7 +52,6 @@ pub(crate) fn has_open_step(cron: &str) -> bool {
     steps.any(|(start, _)| !start.contains(['*', '?', '-']))
 }
 
-/// The times of a schedule.
 pub(crate) enum Times {
     Cron(Box<Cron>, TimeZone),
     /// Each multiple of this many milliseconds since the Unix epoch.

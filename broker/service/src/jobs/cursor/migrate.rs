@@ -42,22 +42,9 @@ impl Jobs<'_> {
         state: &mut Option<Cursor>,
         pace: &mut Pace,
     ) -> Result<Option<Duration>, ServiceError> {
-        let ResolvedSubscription {
-            route,
-            subscription,
-            ..
-        } = resolved;
-        let group = route.topic.group;
-        let cursor = match state.take() {
-            Some(cursor) => cursor,
-            None => {
-                self.messaging()
-                    .cursor_of(group, subscription.id)
-                    .await??
-                    .cursor
-            }
-        };
-        let began = subscription.deployments.last();
+        let group = resolved.group();
+        let cursor = self.cursor_or_read(resolved, state.take()).await?;
+        let began = resolved.subscription.deployments.last();
         let own = |it: &&Migration| began.is_some_and(|began| began.revision == it.revision);
         let (Some(migration), Some(began)) = (cursor.migration.as_ref().filter(own), began) else {
             // The group does not know of the migration yet, or this node does not know it ended.
@@ -88,7 +75,7 @@ impl Jobs<'_> {
                 PartOutcome::Failed(why) => GuardDecision::RollBack(why),
             }
         };
-        let open = Deployable::new(&route.topic, Some(subscription));
+        let open = Deployable::new(&resolved.route.topic, Some(resolved.subscription));
         self.rollout().end_deployment(&open, decision, None).await?;
         Ok(None)
     }
@@ -101,14 +88,9 @@ impl Jobs<'_> {
         migration: &Migration,
         pace: &mut Pace,
     ) -> Result<PartOutcome, ServiceError> {
-        let ResolvedSubscription {
-            route,
-            subscription,
-            ..
-        } = resolved;
-        let group = route.topic.group;
+        let (group, subscription) = (resolved.group(), resolved.subscription.id);
         let query = Query::State {
-            subscription: subscription.id,
+            subscription,
             step: Some(cursor.step),
             of_next: false,
             wanted: StateSelection::Prefix {
@@ -123,14 +105,14 @@ impl Jobs<'_> {
         };
         let last = old.last().map(|(key, _)| key.clone());
         let part = Migrate {
-            subscription: subscription.id,
+            subscription,
             step: cursor.step,
             upto: last,
             writes: Vec::new(),
         };
-        let new_state =
-            self.messaging()
-                .next_memory(group, subscription.id, cursor.step, migration);
+        let new_state = self
+            .messaging()
+            .next_memory(group, subscription, cursor.step, migration);
         let (keys, began) = (old.len(), Instant::now());
         let part = self
             .hand_over(resolved, migration.at, old, new_state, part)
@@ -148,17 +130,12 @@ impl Jobs<'_> {
         new_state: Arc<StepMemory>,
         mut part: Migrate,
     ) -> Result<PartOutcome, ServiceError> {
-        let ResolvedSubscription {
-            catalog,
-            route,
-            subscription,
-        } = resolved;
         old.retain(|(_, value)| value.is_there(at));
         let mut keys: Vec<_> = old.iter().map(|(key, _)| key.clone()).collect();
         let request = MigrateRequest {
-            catalog: Arc::clone(catalog),
-            route: Arc::clone(route),
-            subscription: Arc::clone(subscription),
+            catalog: Arc::clone(resolved.catalog),
+            route: Arc::clone(resolved.route),
+            subscription: Arc::clone(resolved.subscription),
             old,
             at,
             memory: new_state.lend(),

@@ -82,6 +82,7 @@ impl Jobs<'_> {
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         check_run(subscription)?;
+        let group = route.topic.group;
         self.catalog()
             .authorize_start(principal, route, request.from)
             .await?;
@@ -92,56 +93,42 @@ impl Jobs<'_> {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
         if subscription.owner.is_some() {
-            let CursorStatus { cursor, .. } = self
-                .messaging()
-                .cursor_of(route.topic.group, subscription.id)
-                .await??;
+            let CursorStatus { cursor, .. } =
+                self.messaging().cursor_of(group, subscription.id).await??;
             if cursor.is_skipped_by(from, request.to) {
                 self.auth()
                     .authorize(principal, Action::Redrive, resource)
                     .await?;
             }
         }
-        if timers::fires(&catalog, &subscription.settings.config) {
-            self.check_timer_replay(route.topic.group, subscription.id, from, &request)
-                .await?;
-        }
-        self.check_replayed(route.topic.group, subscription.id, from, &request)
-            .await?;
-        if from <= last {
-            self.messaging().check_storage()?;
-        }
-        self.auth()
-            .audit(principal, Action::Redrive, resource)
-            .await?;
         let replay = Replay {
             subscription: subscription.id,
             from,
             to: request.to,
             has_new_ids: request.has_new_ids,
         };
+        if timers::fires(&catalog, &subscription.settings.config) {
+            self.check_timer_replay(group, &replay).await?;
+        }
+        self.check_replayed(group, &replay).await?;
+        if from <= last {
+            self.messaging().check_storage()?;
+        }
+        self.auth()
+            .audit(principal, Action::Redrive, resource)
+            .await?;
         let target = self.context.topic_target(&route.topic, key);
         let CursorStatus { mut cursor, last } = match self.change(target, replay).await? {
             Execution::First(cursor) => CursorStatus { cursor, last },
-            Execution::Repeat(_) => {
-                let read = self
-                    .messaging()
-                    .cursor_of(route.topic.group, subscription.id);
-                read.await??
-            }
+            Execution::Repeat(_) => self.messaging().cursor_of(group, subscription.id).await??,
         };
         self.auth().conceal(principal, names, &mut cursor.obstacle);
         Ok(CursorStatus { cursor, last })
     }
 
     /// Refuses a replay whose old event times would mix with a plugin's current timers and state.
-    async fn check_timer_replay(
-        self,
-        group: GroupId,
-        id: SubscriptionId,
-        from: u64,
-        request: &ReplayRequest,
-    ) -> Result<(), ServiceError> {
+    async fn check_timer_replay(self, group: GroupId, replay: &Replay) -> Result<(), ServiceError> {
+        let id = replay.subscription;
         let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
         let pending = self
             .messaging()
@@ -149,10 +136,10 @@ impl Jobs<'_> {
             .await?
             .size
             .keys;
-        let (pointer, detail) = if request.to.is_some() {
+        let (pointer, detail) = if replay.to.is_some() {
             let detail = "the plugin has timers, which later events may cancel: omit `to`";
             ("/to", detail)
-        } else if from < cursor.next && cursor.state.keys + pending > 0 {
+        } else if replay.from < cursor.next && cursor.state.keys + pending > 0 {
             let detail = "the plugin has timers, so old events must not meet its present state: \
                           pause the subscription, reset its state, replay from before its \
                           pending timers were set, and resume";
@@ -168,20 +155,15 @@ impl Jobs<'_> {
     }
 
     /// Refuses the options of a replay if `from` only skips events.
-    async fn check_replayed(
-        self,
-        group: GroupId,
-        id: SubscriptionId,
-        from: u64,
-        request: &ReplayRequest,
-    ) -> Result<(), ServiceError> {
-        let pointer = match request.to {
+    async fn check_replayed(self, group: GroupId, replay: &Replay) -> Result<(), ServiceError> {
+        let pointer = match replay.to {
             Some(_) => "/to",
-            None if request.has_new_ids => "/ids",
+            None if replay.has_new_ids => "/ids",
             None => return Ok(()),
         };
+        let (id, from) = (replay.subscription, replay.from);
         let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
-        let next = cursor.replay.map_or(cursor.next, |replay| replay.then);
+        let next = cursor.replay.map_or(cursor.next, |running| running.then);
         if from <= next {
             return Ok(());
         }

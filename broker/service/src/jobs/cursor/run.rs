@@ -83,6 +83,19 @@ impl Jobs<'_> {
         supervisor.spawn_each("cursors", Stop::Cancel, wanted, run);
     }
 
+    /// Returns the cached cursor, or else reads it from the group.
+    pub(super) async fn cursor_or_read(
+        self,
+        resolved: ResolvedSubscription<'_>,
+        cached: Option<Cursor>,
+    ) -> Result<Cursor, ServiceError> {
+        if let Some(cursor) = cached {
+            return Ok(cursor);
+        }
+        let (group, id) = (resolved.group(), resolved.subscription.id);
+        Ok(self.messaging().cursor_of(group, id).await??.cursor)
+    }
+
     /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
     /// the longest pause before the next attempt.
     async fn advance_cursor(
@@ -111,16 +124,7 @@ impl Jobs<'_> {
         if let Some(obstacle) = state.unreported.take() {
             return self.report(resolved, &obstacle, state).await;
         }
-        let group = route.topic.group;
-        let cursor = match state.cursor.take() {
-            Some(cursor) => cursor,
-            None => {
-                self.messaging()
-                    .cursor_of(group, subscription.id)
-                    .await??
-                    .cursor
-            }
-        };
+        let cursor = self.cursor_or_read(resolved, state.cursor.take()).await?;
         if state.relayed != Some(cursor.step) {
             self.context
                 .await_earlier_steps(&route.topic, subscription)
@@ -186,7 +190,7 @@ impl Jobs<'_> {
     ) -> Result<Option<Duration>, ServiceError> {
         let found = self
             .messaging()
-            .cursor_of(resolved.route.topic.group, resolved.subscription.id);
+            .cursor_of(resolved.group(), resolved.subscription.id);
         let CursorStatus { cursor, last } = found.await??;
         let inputs = StepInputs {
             blocked: Some(obstacle),

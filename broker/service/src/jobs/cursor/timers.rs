@@ -18,7 +18,6 @@ use crate::{Jobs, ServiceError};
 /// An idle subscription fires a timer this late, so that close timers share a commit.
 pub(super) const SLACK: Duration = Duration::from_millis(10);
 
-/// The timers of one step.
 pub(super) struct StepTimers<'s> {
     jobs: Jobs<'s>,
     inputs: StepInputs<'s>,

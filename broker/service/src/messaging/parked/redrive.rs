@@ -1,10 +1,6 @@
 //! Plans parked events again, and delivers those that now succeed.
 
-use std::sync::Arc;
-
-use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::log::command::RedriveParked;
-use millrace_model::router::Scope;
 use millrace_model::{Event, Proposal, Refusal, limit};
 
 use super::{ParkedList, ParkedSelection, decode_next, encode_next};
@@ -79,12 +75,16 @@ impl Messaging<'_> {
             if let Some(record) = self.context.find_earlier_record(target).await? {
                 return ParkedRedrive::from_record(&record);
             }
-            let planned = self.plan_parked(&catalog, route, subscription, selection, max);
+            let resolved = ResolvedSubscription {
+                catalog: &catalog,
+                route,
+                subscription,
+            };
             let PlannedRedrive {
                 proposal,
                 passed_over,
                 next,
-            } = planned.await?;
+            } = self.plan_parked(resolved, selection, max).await?;
             let Some(proposal) = proposal else {
                 return Ok(ParkedRedrive {
                     redriven: 0,
@@ -117,21 +117,15 @@ impl Messaging<'_> {
     /// Makes new plans for parked events, and builds the command that applies them.
     async fn plan_parked(
         self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
-        subscription: &Arc<Subscription>,
+        resolved: ResolvedSubscription<'_>,
         selection: &ParkedSelection,
         max: u32,
     ) -> Result<PlannedRedrive, ServiceError> {
-        let group = route.topic.group;
+        let (catalog, subscription) = (resolved.catalog, resolved.subscription);
+        let group = resolved.group();
         let found = self
             .read_parked(group, subscription.id, selection, max)
             .await?;
-        let resolved = ResolvedSubscription {
-            catalog,
-            route,
-            subscription,
-        };
         let memory = self.memory(resolved, None).await?;
         if memory.is_some() {
             check_not_migrating(&subscription.settings.config)?;
@@ -145,10 +139,8 @@ impl Messaging<'_> {
         } = parse_events(texts, subscription.id);
         let now = self.context.clock().now();
         let due: Vec<_> = events.iter().map(Event::deliver_at).collect();
-        let scope = Scope::Redrive(Arc::clone(subscription));
         let lent = memory.as_ref().map(StepMemory::lend);
-        let plans = self.replan_first(catalog, route, scope, events, now, lent);
-        let plans = plans.await?;
+        let plans = self.replan_first(resolved, events, now, lent).await?;
         let since = plans.iter().map(|plan| plan.since).max();
         let (mut payloads, mut full_at) = (Vec::new(), sequences.get(plans.len()).copied());
         let (next, mut is_last) = (found.next, false);

@@ -10,7 +10,6 @@ use millrace_model::{Answer, Feature, GroupId, Query, SubscriptionId, Timestamp}
 use super::{COPY_BYTES_MAX, StepMemory};
 use crate::{Messaging, ServiceError};
 
-/// Selects the timer that fires next.
 pub(crate) const NEXT_TIMER: TimerSelection = TimerSelection::Due {
     until: Timestamp::MAX,
     limit: 1,

@@ -44,6 +44,13 @@ const EVENTS_MAX: u32 = 256;
 /// An event that the subscription's filter matched, with its recorded outputs and its text.
 type MatchedEvent = ((KeptEvent, EventOutputs), Bytes);
 
+#[derive(Clone, Copy)]
+struct RedoId {
+    group: GroupId,
+    subscription: SubscriptionId,
+    number: u64,
+}
+
 /// A redo at its next event, with the inputs of its next step.
 #[derive(Clone, Copy)]
 struct StepInputs<'h> {
@@ -79,8 +86,7 @@ impl Rollout<'_> {
     /// Advances a redo by one step. Returns whether it made progress.
     async fn step_redo(
         self,
-        group: GroupId,
-        id: SubscriptionId,
+        id: RedoId,
         task: &RedoTask,
         retractions: &mut Retractions,
         size: &mut StepSize,
@@ -93,7 +99,7 @@ impl Rollout<'_> {
         let route = routes.find(|route| route.topic.id == task.topic);
         let found = route.and_then(|route| {
             let mut all = route.subscriptions.values();
-            Some((route, all.find(|one| one.id == id)?))
+            Some((route, all.find(|one| one.id == id.subscription)?))
         });
         let Some((route, current)) = found else {
             // The subscription was deleted, and its group will end the redo.
@@ -105,7 +111,7 @@ impl Rollout<'_> {
         let subscription = match failure.map_or_else(redo_subscription, Err) {
             Ok(subscription) => subscription,
             Err(failure) => {
-                self.fail_redo(group, id, task, failure).await?;
+                self.fail_redo(id, failure).await?;
                 return Ok(false);
             }
         };
@@ -134,7 +140,7 @@ impl Rollout<'_> {
         let has_located = step.wrong.all.iter().any(|it| it.waits_at.is_some());
         let (settled, away) = (step.settled.clone(), retractions.with(away));
         let redo = step.finish(inputs, away.clone());
-        let committed = self.context.commit(group, redo).await;
+        let committed = self.context.commit(id.group, redo).await;
         if !task.mode.is_dry() {
             let is_refused = matches!(committed, Ok(Err(_)));
             retractions.note(settled, away, is_refused);
@@ -171,20 +177,14 @@ impl Rollout<'_> {
             .await
     }
 
-    /// Ends a redo with a failure.
-    async fn fail_redo(
-        self,
-        group: GroupId,
-        subscription: SubscriptionId,
-        task: &RedoTask,
-        failure: Obstacle,
-    ) -> Result<(), ServiceError> {
+    async fn fail_redo(self, id: RedoId, failure: Obstacle) -> Result<(), ServiceError> {
         let stop = StopRedo {
-            subscription,
-            id: Some(task.id),
+            subscription: id.subscription,
+            id: Some(id.number),
             failure: Some(failure),
         };
-        self.context.commit(group, Proposal::bare(stop)).await??;
+        let proposal = Proposal::bare(stop);
+        self.context.commit(id.group, proposal).await??;
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use millrace_model::rollout::redo::RedoTask;
 use millrace_model::{Answer, GroupId, Query, Refusal, SubscriptionId};
 use tokio::task::JoinSet;
 
-use super::obstacle;
+use super::{RedoId, obstacle};
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
 use crate::rollout::redo::remote::Retractions;
@@ -19,13 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The memory budget for the events that a redo reads.
 const READ_BYTES: usize = 16 << 20;
-
-#[derive(Clone, Copy)]
-struct RedoId {
-    group: GroupId,
-    subscription: SubscriptionId,
-    number: u64,
-}
 
 impl Rollout<'_> {
     /// Runs the redos of the topics whose group this node leads.
@@ -65,26 +58,17 @@ impl Rollout<'_> {
         size: &mut StepSize,
         task: &Task,
     ) -> Option<bool> {
-        let RedoId {
-            group,
-            subscription,
-            number,
-        } = id;
+        let (group, subscription) = (id.group, id.subscription);
         if !self.context.leadership().groups.contains(&group) {
             return None;
         }
         let running = self.running_redos(group, Some(subscription)).await;
-        let (_, redo) = running.iter().find(|(_, redo)| redo.id == number)?;
-        let stepped = match task
-            .catch_panic(self.step_redo(group, subscription, redo, retractions, size))
-            .await
-        {
+        let (_, redo) = running.iter().find(|(_, redo)| redo.id == id.number)?;
+        let step = self.step_redo(id, redo, retractions, size);
+        let stepped = match task.catch_panic(step).await {
             // These would recur at each attempt.
             Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
-                let failed = self
-                    .fail_redo(group, subscription, redo, obstacle(&end))
-                    .await;
-                failed.map(|()| false)
+                self.fail_redo(id, obstacle(&end)).await.map(|()| false)
             }
             stepped => stepped,
         };
