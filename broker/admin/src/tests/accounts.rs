@@ -144,10 +144,8 @@ async fn each_account_sees_its_own_things_under_their_short_names() {
         .await
         .expect(200);
     let me = shop.get("/v1/me").await.with(200).json();
-    assert_eq!(
-        (&me["account"], &me["user"]["name"]),
-        (&SHOP.into(), &"root".into())
-    );
+    assert_eq!(me["account"], SHOP);
+    assert_eq!(me["user"]["name"], "root");
     let changes = broker.get("/v1/audit").await.with(200).json().to_string();
     assert!(changes.contains("queue/123456789012:dead"), "{changes}");
 }

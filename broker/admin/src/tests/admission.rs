@@ -136,5 +136,5 @@ async fn a_plugin_that_admits_events_is_in_use_and_compared_with_its_next_versio
     let plugin = json!({"name": "gate", "version": "1", "config": {}});
     assert_eq!(shown["admission"], json!({ "plugin": plugin }));
     node.update(TOPIC, &json!({})).await;
-    node.delete(GATE).await.expect(204);
+    node.remove(GATE).await;
 }

@@ -165,11 +165,8 @@ async fn bad_input_gets_its_status_and_code_and_the_next_request_is_served() {
     for (method, path, headers, body, status, code) in [EVENTS, CONFIGURATIONS, VERBS].concat() {
         let answer = node.call(method, path, headers, body).await;
         let text = String::from_utf8_lossy(body);
-        assert_eq!(
-            (answer.status, answer.code().as_str()),
-            (status, code),
-            "{method} {path} {text}: {answer:?}"
-        );
+        assert_eq!(answer.status, status, "{method} {path} {text}: {answer:?}");
+        assert_eq!(answer.code(), code, "{method} {path} {text}: {answer:?}");
         if status == 405 {
             assert!(
                 !answer.header_text("allow").is_empty(),
@@ -219,22 +216,17 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
             .collect();
         headers.push((name, value));
         let answer = node.call("POST", TOPIC, &headers, "x").await.with(400);
-        assert_eq!(
-            (answer.code().as_str(), &answer.json()["pointer"]),
-            (code, &json!(name)),
-            "{name}: {value}"
-        );
+        assert_eq!(answer.code(), code, "{name}: {value}");
+        assert_eq!(answer.json()["pointer"], json!(name), "{name}: {value}");
     }
     for (name, _) in good {
         let headers: Vec<_> = good
             .into_iter()
             .filter(|(other, _)| *other != name)
             .collect();
-        let answer = node.call("POST", TOPIC, &headers, "x").await.with(400);
-        assert_eq!(
-            (answer.code().as_str(), &answer.json()["pointer"]),
-            ("missing_attribute", &json!(name))
-        );
+        let answer = node.call("POST", TOPIC, &headers, "x").await;
+        let answer = answer.fails(400, "missing_attribute");
+        assert_eq!(answer.json()["pointer"], json!(name));
     }
     let mut twice = good.to_vec();
     twice.push(("ce-id", "2"));
@@ -262,11 +254,9 @@ async fn unknown_fields_are_pointed_at() {
         assert_eq!(problem["pointer"], pointer, "{problem}");
     }
     let body = json!({"to": {"queue": "work"}, "filter": {"tags": ["a"], "x/y~z": 1}});
-    let answer = node.put(SUBSCRIPTION, &body).await.with(400);
-    assert_eq!(
-        (answer.code().as_str(), &answer.json()["pointer"]),
-        ("unknown_field", &json!("/filter/x~1y~0z"))
-    );
+    let answer = node.put(SUBSCRIPTION, &body).await;
+    let answer = answer.fails(400, "unknown_field");
+    assert_eq!(answer.json()["pointer"], "/filter/x~1y~0z");
     let body = json!({"to": {"destinations": {"eu": {"queue": "work"}, "us": {"quoue": "work"}}}});
     let answer = node.put(SUBSCRIPTION, &body).await.with(400);
     assert_eq!(answer.code(), "unsupported_value");

@@ -71,9 +71,7 @@ async fn a_queue_that_was_made_again_elsewhere_is_there() {
                 put("work", QueueConfig::default()),
             ];
             node.create("/v1/queues/other", &json!({})).await;
-            node.delete("/v1/topics/orders?cascade=true")
-                .await
-                .expect(204);
+            node.remove("/v1/topics/orders?cascade=true").await;
             node.ledger.change_elsewhere(again);
             node.call(method, path, JSON, body.to_string())
                 .await
@@ -86,9 +84,7 @@ async fn a_queue_that_was_made_again_elsewhere_is_there() {
 async fn a_queue_that_was_deleted_elsewhere_is_missed_by_its_name() {
     for (method, path, body) in calls() {
         let node = Node::new().with_orders().await;
-        node.delete("/v1/topics/orders?cascade=true")
-            .await
-            .expect(204);
+        node.remove("/v1/topics/orders?cascade=true").await;
         node.ledger.change_elsewhere(vec![delete("work")]);
         let answer = node.call(method, path, JSON, body.to_string()).await;
         let problem = answer.with(404).json();

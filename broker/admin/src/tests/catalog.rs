@@ -44,10 +44,8 @@ async fn what_a_get_gave_can_be_put() {
         let mut other = shown.json();
         other["name"] = json!("other");
         let refused = node.put(path, &other).await.with(400).json();
-        assert_eq!(
-            (&refused["code"], &refused["pointer"]),
-            (&json!("invalid_value"), &json!("/name"))
-        );
+        assert_eq!(refused["code"], "invalid_value");
+        assert_eq!(refused["pointer"], "/name");
         let mut unknown = shown.json();
         unknown["colour"] = json!("red");
         node.put(path, &unknown).await.fails(400, "unknown_field");
@@ -121,10 +119,8 @@ async fn things_in_use_stay() {
     let node = Node::new().with_orders().await;
     node.delete("/v1/topics/orders").await.fails(409, "in_use");
     node.delete("/v1/queues/work").await.fails(409, "in_use");
-    node.delete("/v1/topics/orders?cascade=true")
-        .await
-        .expect(204);
-    node.delete("/v1/queues/work").await.expect(204);
+    node.remove("/v1/topics/orders?cascade=true").await;
+    node.remove("/v1/queues/work").await;
     let refused = node.get("/v1/queues/work").await;
     refused.fails(404, "queue_not_found");
     let refused = node.delete("/v1/queues/work").await;
@@ -143,7 +139,7 @@ async fn a_queue_can_be_deleted_only_if_it_is_empty() {
     let only_empty = format!("{queue}?if_empty=true");
     node.delete(&only_empty).await.fails(409, "queue_not_empty");
     node.invoke(&format!("{queue}/purge"), &json!({})).await;
-    node.delete(&only_empty).await.expect(204);
+    node.remove(&only_empty).await;
 }
 
 #[tokio::test]
@@ -196,9 +192,7 @@ async fn topics_may_chain_but_not_in_a_circle() {
     back.fails(422, "topic_cycle");
     let list = node.read("/v1/topics/orders/subscriptions?prefix=o").await;
     assert_eq!(list["items"][0]["to"], json!({"topic": "audit"}));
-    node.delete("/v1/topics/orders/subscriptions/on")
-        .await
-        .expect(204);
+    node.remove("/v1/topics/orders/subscriptions/on").await;
     let gone = node.get("/v1/topics/orders/subscriptions/on").await;
     gone.fails(404, "subscription_not_found");
 }

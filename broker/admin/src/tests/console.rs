@@ -81,10 +81,8 @@ async fn lists_have_counters_when_they_are_asked_for() {
         items.map(|item| item["counters"].clone()).collect()
     };
     let queues = counters(&items("/v1/queues?usage=true").await);
-    assert_eq!(
-        (&queues[0]["ready"], &queues[1]["ready"]),
-        (&json!(1), &json!(0))
-    );
+    assert_eq!(queues[0]["ready"], 1);
+    assert_eq!(queues[1]["ready"], 0);
     let topics = counters(&items("/v1/topics?usage=true").await);
     assert_eq!(topics, [json!({"published": 1, "kept": 1})]);
     let one = node.get("/v1/topics/orders?usage=true").await.with(200);

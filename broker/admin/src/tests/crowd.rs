@@ -18,7 +18,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::rig::{JSON, Node, Setting};
-use super::sockets::{LIVE, PATIENCE, Server, answer, server};
+use super::sockets::{LIVE, PATIENCE, Server, answer, answer_in_time, assert_response, server};
 
 const MIB: usize = 1024 * 1024;
 
@@ -75,10 +75,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
         match timeout(PATIENCE, answer(stream)).await.expect("answered") {
             text if text.starts_with("HTTP/1.1 200 ") => served += 1,
             text => {
-                assert!(
-                    text.starts_with("HTTP/1.1 429 ") && text.contains("retry-after: 1"),
-                    "{text}"
-                );
+                assert_response(&text, 429, "retry-after: 1");
                 refused += 1;
             }
         }
@@ -186,8 +183,7 @@ async fn the_listen_backlog_is_as_long_as_the_kernel_allows() {
 async fn a_storm_of_connections_waits_for_nobody() {
     let size = storm_size();
     let server = server(GatewayConfig::default()).await;
-    let mut first = server.connect().await;
-    first.write_all(LIVE).await.expect("sent");
+    let mut first = server.send(LIVE).await;
     answer(&mut first).await;
     // This blocks the only thread that serves requests. Each accepted connection becomes a task.
     let runtime = tokio::runtime::Handle::current().metrics();
@@ -202,8 +198,8 @@ async fn a_storm_of_connections_waits_for_nobody() {
     last.set_nonblocking(true).expect("a flag");
     let mut last = TcpStream::from_std(last).expect("a socket");
     last.write_all(LIVE).await.expect("sent");
-    let text = timeout(PATIENCE, answer(&mut last)).await;
-    assert!(text.expect("answered").starts_with("HTTP/1.1 200 "));
+    let text = answer_in_time(&mut last).await;
+    assert!(text.starts_with("HTTP/1.1 200 "));
 }
 
 #[tokio::test]

@@ -120,10 +120,8 @@ async fn a_small_body_that_becomes_a_large_one_is_too_large() {
         ..Limits::default()
     });
     let node = node.with_orders().await;
-    let answer = publish(&node, "gzip", gzip(&much[..2 * 1024 * 1024]))
-        .await
-        .with(429);
-    assert_eq!(answer.code(), "overloaded");
+    let answer = publish(&node, "gzip", gzip(&much[..2 * 1024 * 1024])).await;
+    let answer = answer.fails(429, "overloaded");
     assert_eq!(answer.header_text("retry-after"), "1");
 }
 

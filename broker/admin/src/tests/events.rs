@@ -152,10 +152,8 @@ async fn the_requests_trace_is_handed_on_unless_the_event_has_one() {
         (plain, trace, json!("a=\"1\\,b=2")),
     ] {
         let event = published(&headers, text).await;
-        assert_eq!(
-            (&event["traceparent"], &event["tracestate"]),
-            (&json!(parent), &state)
-        );
+        assert_eq!(event["traceparent"], json!(parent));
+        assert_eq!(event["tracestate"], state);
     }
     assert!(
         published(&[("traceparent", "00-zz")], b"x")
@@ -174,10 +172,8 @@ async fn a_batch_has_one_result_an_event_in_order() {
     let answer = node.submit(TOPIC, BATCH, batch).await.json();
     let results = answer["messages"].as_array().expect("results");
     assert_eq!(results.len(), 5);
-    assert_eq!(
-        (&results[0]["id"], &results[2]["id"]),
-        (&json!("a"), &json!("b"))
-    );
+    assert_eq!(results[0]["id"], "a");
+    assert_eq!(results[2]["id"], "b");
     assert_eq!(results[1]["error"]["code"], "missing_attribute");
     assert_eq!(results[3]["error"]["code"], "invalid_event");
     assert_eq!(results[4]["error"]["code"], "unsupported_specversion");
@@ -260,15 +256,12 @@ async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
     let schema = json!({"type": "object", "properties": {"n": number}, "required": ["n"]});
     let topic = json!({"schema": schema});
     node.update("/v1/topics/orders", &topic).await;
-    let refused = node
-        .call("POST", TOPIC, &BINARY, "{\"n\":\"x\"}")
-        .await
-        .with(422);
-    assert_eq!(refused.code(), "schema_violation");
+    let refused = node.call("POST", TOPIC, &BINARY, "{\"n\":\"x\"}").await;
+    let refused = refused.fails(422, "schema_violation");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/data/n");
     let plain = node.post(TOPIC, &json!({"n": -1})).await;
     plain.fails(422, "schema_violation");
-    let not_json = node.call("POST", TOPIC, &[], "text").await.with(422);
+    let not_json = node.publish("text").await.with(422);
     assert_eq!(not_json.json()["pointer"], "/data");
     node.submit(TOPIC, &BINARY, "{\"n\":1}").await;
     let lax = json!({"schema": topic["schema"], "schema_mode": "warn"});
@@ -348,12 +341,6 @@ async fn a_stale_plan_is_made_again_and_at_last_given_up() {
     node.ledger.make_stale(3);
     node.submit(TOPIC, &[], "x").await;
     node.ledger.make_stale(100);
-    let given_up = node.call("POST", TOPIC, &[], "x").await.with(503);
-    assert_eq!(
-        (
-            given_up.code().as_str(),
-            given_up.header_text("retry-after")
-        ),
-        ("not_ready", "1")
-    );
+    let given_up = node.publish("x").await.fails(503, "not_ready");
+    assert_eq!(given_up.header_text("retry-after"), "1");
 }

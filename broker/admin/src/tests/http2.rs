@@ -72,10 +72,8 @@ async fn next(connection: &mut TcpStream, wanted: u8) -> (u32, Vec<u8>) {
 }
 
 async fn connect(server: &Server) -> TcpStream {
-    let mut connection = server.connect().await;
     let begin = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
-    connection.write_all(&begin).await.expect("sent");
-    connection
+    server.send(begin).await
 }
 
 #[tokio::test]
@@ -98,8 +96,7 @@ async fn the_first_bytes_tell_the_protocol_however_they_come() {
     let (_, body) = next(&mut connection, DATA).await;
     assert!(body.starts_with(b"{"), "{body:?}");
     // What begins in the same way may still be HTTP/1.
-    let mut other = server.connect().await;
-    other.write_all(b"P").await.expect("sent");
+    let mut other = server.send(b"P").await;
     tokio::time::sleep(Duration::from_millis(20)).await;
     let rest = b"OST /livez HTTP/1.1\r\nhost: x\r\n\r\n";
     other.write_all(rest).await.expect("sent");
@@ -152,8 +149,7 @@ async fn whoever_takes_back_all_requests_loses_the_connection() {
     connection.write_all(&flood).await.expect("sent");
     let (_, reason) = next(&mut connection, GOAWAY).await;
     assert_eq!(reason[4..8], [0, 0, 0, 11], "enhance your calm");
-    let mut next = server.connect().await;
-    next.write_all(LIVE).await.expect("sent");
+    let mut next = server.send(LIVE).await;
     assert!(answer(&mut next).await.starts_with("HTTP/1.1 200 "));
 }
 

@@ -212,9 +212,7 @@ async fn an_event_that_was_accepted_is_not_refused_when_the_schema_changes() {
     strict.set(&node).await;
     let again = attempt(&node, TOPIC, Some(3)).await.with(200).json();
     assert_eq!(first, again);
-    node.delete("/v1/topics/orders/subscriptions/picky")
-        .await
-        .expect(204);
+    node.remove("/v1/topics/orders/subscriptions/picky").await;
     assert_eq!(node.receive().await.len(), 1);
 }
 

@@ -6,6 +6,7 @@ use millrace_service::Supervisor;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
+use super::messages::receipts;
 use super::moving::{move_to, with_groups};
 use super::rig::{JSON, Node};
 
@@ -28,11 +29,6 @@ async fn received(node: &Node, body: Value) -> Vec<Value> {
     let answer = node.post("/v1/queues/work/receive", &body).await.with(200);
     let answer = answer.json();
     answer["messages"].as_array().expect("messages").clone()
-}
-
-fn receipts(messages: &[Value]) -> Vec<Value> {
-    let receipts = messages.iter().map(|one| one["receipt"].clone());
-    receipts.collect()
 }
 
 #[tokio::test]
@@ -83,9 +79,7 @@ async fn a_receive_whose_answer_was_lost_can_be_asked_again() {
 async fn an_attempt_that_is_made_twice_at_once_gets_the_same() {
     let node = Node::new().with_orders().await;
     let wait = json!({"max": 1, "wait_seconds": 5, "attempt": "both"});
-    node.post("/v1/queues/work/purge", &json!({}))
-        .await
-        .expect(200);
+    node.invoke("/v1/queues/work/purge", &json!({})).await;
     let (one, other, ()) = tokio::join!(
         received(&node, wait.clone()),
         received(&node, wait.clone()),
@@ -101,19 +95,16 @@ async fn an_attempt_that_is_made_twice_at_once_gets_the_same() {
 async fn no_more_events_pass_in_a_second_than_allowed() {
     let node = Node::new().with_orders().await;
     let queue = json!({"max_sent_per_second": 10, "max_received_per_second": 5});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let topic = json!({"max_published_per_second": 10});
-    node.put("/v1/topics/orders", &topic).await.expect(200);
+    node.update("/v1/topics/orders", &topic).await;
     for path in ["/v1/queues/work/messages", "/v1/topics/orders/messages"] {
         let send = || node.call("POST", path, JSON, "{}");
         for _ in 0..10 {
             send().await.expect(200);
         }
-        let refused = send().await.with(429);
-        assert_eq!(
-            (refused.code(), refused.header_text("retry-after")),
-            ("rate_limited".to_owned(), "1")
-        );
+        let refused = send().await.fails(429, "rate_limited");
+        assert_eq!(refused.header_text("retry-after"), "1");
         tokio::time::advance(Duration::from_secs(1)).await;
         send().await.expect(200);
     }
@@ -132,7 +123,7 @@ async fn no_more_events_pass_in_a_second_than_allowed() {
 async fn a_topic_can_ask_for_a_key() {
     let node = Node::new().with_orders().await;
     let topic = json!({"key_required": true});
-    node.put("/v1/topics/orders", &topic).await.expect(200);
+    node.update("/v1/topics/orders", &topic).await;
     let path = "/v1/topics/orders/messages";
     let refused = node.call("POST", path, JSON, "{}").await.with(422);
     assert_eq!(refused.code(), "missing_partition_key");
@@ -154,7 +145,7 @@ async fn a_topic_can_ask_for_a_key() {
 async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
     let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let _supervisor = delete_idle_queues(&node);
     pass(&node, 50).await;
     // Whoever asks uses the queue, also if there is nothing in it.
@@ -171,9 +162,9 @@ async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
 async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
     let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let other = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
-    node.put("/v1/queues/other", &other).await.expect(201);
+    node.create("/v1/queues/other", &other).await;
     let _supervisor = delete_idle_queues(&node);
     pass(&node, 70).await;
     node.get("/v1/queues/work").await.expect(200);
@@ -186,9 +177,9 @@ async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
 async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
     let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let notifier = json!({"queue": "work"});
-    node.put("/v1/notifiers/log", &notifier).await.expect(201);
+    node.create("/v1/notifiers/log", &notifier).await;
     let _supervisor = delete_idle_queues(&node);
     pass(&node, 70).await;
     node.get("/v1/queues/work").await.expect(200);
@@ -200,7 +191,7 @@ async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
 async fn a_queue_that_was_used_before_its_move_is_not_idle() {
     let node = with_groups().await;
     let queue = json!({"idle_seconds": 60});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let _supervisor = delete_idle_queues(&node);
     pass(&node, 50).await;
     received(&node, json!({})).await;
@@ -218,7 +209,7 @@ async fn a_queue_with_an_endpoint_is_never_idle() {
         // No pusher runs here, so nothing is received, as with an endpoint that asks for a pause.
         let push = json!({"url": "https://example.com/hook", "paused": paused});
         let queue = json!({"idle_seconds": 60, "push": push});
-        node.put("/v1/queues/work", &queue).await.expect(200);
+        node.update("/v1/queues/work", &queue).await;
         let _supervisor = delete_idle_queues(&node);
         pass(&node, 70).await;
         node.get("/v1/queues/work").await.expect(200);
@@ -229,17 +220,17 @@ async fn a_queue_with_an_endpoint_is_never_idle() {
 async fn a_queue_is_not_idle_while_it_is_paused_or_a_consumer_is_busy() {
     let node = Node::new().with_orders().await;
     let mut queue = json!({"idle_seconds": 60, "paused": true});
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     let _supervisor = delete_idle_queues(&node);
     sent(&node, 1).await;
     pass(&node, 70).await;
     queue["paused"] = json!(false);
-    node.put("/v1/queues/work", &queue).await.expect(200);
+    node.update("/v1/queues/work", &queue).await;
     pass(&node, 30).await;
     let held = received(&node, json!({"visibility_seconds": 600})).await;
     pass(&node, 130).await;
     let ack = json!({"receipts": receipts(&held)});
-    node.post("/v1/queues/work/ack", &ack).await.expect(200);
+    node.invoke("/v1/queues/work/ack", &ack).await;
     pass(&node, 70).await;
     node.get("/v1/queues/work").await.expect(404);
 }

@@ -12,15 +12,13 @@ use super::rig::Node;
 
 async fn sent(node: &Node, messages: usize) {
     for at in 0..messages {
-        let answer = node
-            .call("POST", "/v1/queues/work/messages", &[], format!("{at}"))
-            .await;
+        let answer = node.enqueue(format!("{at}")).await;
         let message = &answer.with(200).json()["messages"][0];
         assert!(message["sequence"].is_u64() && message.get("deliveries").is_none());
     }
 }
 
-fn receipts(messages: &[Value]) -> Vec<Value> {
+pub(super) fn receipts(messages: &[Value]) -> Vec<Value> {
     messages
         .iter()
         .map(|message| message["receipt"].clone())
@@ -95,10 +93,8 @@ async fn what_is_acked_never_comes_back() {
     node.pass(31_000);
     let again = node.receive().await;
     assert_eq!(again.len(), 1);
-    assert_eq!(
-        (&again[0]["receive_count"], &again[0]["sequence"]),
-        (&json!(2), &messages[2]["sequence"])
-    );
+    assert_eq!(again[0]["receive_count"], 2);
+    assert_eq!(again[0]["sequence"], messages[2]["sequence"]);
 }
 
 #[tokio::test]
@@ -117,10 +113,8 @@ async fn receipts_that_are_not_good_are_told_one_by_one() {
         .map(|one| one["code"].as_str().expect("a code"))
         .collect();
     assert_eq!(codes.len(), 4);
-    assert_eq!(
-        (failed[0]["receipt"].as_str(), codes[0]),
-        (Some("nonsense"), "receipt_invalid")
-    );
+    assert_eq!(failed[0]["receipt"].as_str(), Some("nonsense"));
+    assert_eq!(codes[0], "receipt_invalid");
     assert_eq!(codes[3], "receipt_invalid");
     node.pass(31_000);
     let late = node
@@ -165,7 +159,7 @@ async fn a_long_poll_answers_at_the_first_message() {
     assert_eq!(empty.json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 25);
     let config = json!({"wait_seconds": 3});
-    node.put("/v1/queues/patient", &config).await.expect(201);
+    node.create("/v1/queues/patient", &config).await;
     node.invoke("/v1/queues/patient/receive", &json!({})).await;
     assert_eq!(began.elapsed().as_secs(), 28, "the queue's own wait");
 }

@@ -81,11 +81,8 @@ async fn data_is_nested_up_to_one_depth_in_all_modes() {
             let answer = publish(&node, mode, &nested(levels)).await.with(status);
             if status == 400 {
                 let problem = answer.json();
-                assert_eq!(
-                    (&problem["code"], &problem["pointer"]),
-                    (&json!("invalid_data"), &json!("/data")),
-                    "{mode}"
-                );
+                assert_eq!(problem["code"], "invalid_data", "{mode}");
+                assert_eq!(problem["pointer"], "/data", "{mode}");
             }
         }
     }

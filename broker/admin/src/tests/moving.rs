@@ -99,10 +99,8 @@ async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
         0
     );
     let shown = node.read("/v1/queues/source").await;
-    assert_eq!(
-        (&shown["group"], &shown["visibility_seconds"]),
-        (&json!(2), &json!(7))
-    );
+    assert_eq!(shown["group"], 2);
+    assert_eq!(shown["visibility_seconds"], 7);
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,10 +115,7 @@ async fn requests_wait_for_a_queue_that_moves_and_give_up_after_a_while() {
     let receipts = json!({"receipts": [leased[0]["receipt"]]});
     for path in paths {
         let refused = match path {
-            "send" => {
-                node.call("POST", "/v1/queues/work/messages", &[], "two")
-                    .await
-            }
+            "send" => node.enqueue("two").await,
             "peek" => node.get("/v1/queues/work/messages").await,
             "ack" => node.post("/v1/queues/work/ack", &receipts).await,
             path => {
@@ -261,17 +256,13 @@ async fn a_queue_is_served_where_it_is_until_it_leaves_and_may_stay() {
     let listed = node.read("/v1/queues").await;
     assert_eq!(listed["items"][0]["moving"], json!({"from": 1, "to": 2}));
     let stays = move_to(&node, "work", 1).await.with(200).json();
-    assert_eq!(
-        (&stays["group"], &stays["is_moving"]),
-        (&json!(1), &json!(false))
-    );
+    assert_eq!(stays["group"], 1);
+    assert_eq!(stays["is_moving"], false);
     node.ledger.hold_moves(false);
     assert_eq!(node.receive().await.len(), 1);
     let shown = node.read("/v1/queues/work").await;
-    assert_eq!(
-        (&shown["group"], &shown["moving"]),
-        (&json!(1), &Value::Null)
-    );
+    assert_eq!(shown["group"], 1);
+    assert_eq!(shown["moving"], Value::Null);
 }
 
 #[tokio::test]
@@ -281,7 +272,7 @@ async fn a_queue_that_moves_can_be_deleted() {
     node.ledger.hold_moves(true);
     move_to(&node, "work", 2).await.expect(202);
     node.ledger.begin_moves();
-    node.delete("/v1/queues/work").await.expect(204);
+    node.remove("/v1/queues/work").await;
     node.ledger.hold_moves(false);
     let gone = node.post("/v1/queues/work/receive", &json!({})).await;
     gone.fails(404, "queue_not_found");
@@ -296,8 +287,8 @@ async fn what_cannot_move_says_why() {
     let node = Node::on(GatewayConfig::default(), 2);
     node.create("/v1/queues/work", &json!({})).await;
     for group in [0, 3, u32::MAX] {
-        let unknown = move_to(&node, "work", group).await.with(422);
-        assert_eq!(unknown.code(), "unknown_group");
+        let unknown = move_to(&node, "work", group).await;
+        let unknown = unknown.fails(422, "unknown_group");
         assert_eq!(unknown.json()["pointer"], "/group");
     }
     let body = json!({"queue": "work", "group": 2, "now": true});

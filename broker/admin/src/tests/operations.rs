@@ -32,10 +32,8 @@ async fn outages_have_their_status_code_and_retry_after() {
             ("DELETE", "/v1/queues/work"),
         ] {
             let answer = node.call(method, path, &[], "").await.with(status);
-            assert_eq!(
-                (answer.code().as_str(), answer.header_text("retry-after")),
-                (code, retry_after)
-            );
+            assert_eq!(answer.code(), code);
+            assert_eq!(answer.header_text("retry-after"), retry_after);
         }
         let ready = node.get("/readyz").await.with(503);
         assert_eq!(ready.json()["errors"][0]["code"], "not_ready");
@@ -49,13 +47,8 @@ async fn outages_have_their_status_code_and_retry_after() {
 async fn the_cluster_is_shown() {
     let node = Node::new();
     let cluster = node.read("/v1/cluster").await;
-    assert_eq!(
-        (
-            &cluster["node"],
-            &cluster["groups"][0]["members"][0]["state"]
-        ),
-        (&json!(1), &json!("leader"))
-    );
+    assert_eq!(cluster["node"], 1);
+    assert_eq!(cluster["groups"][0]["members"][0]["state"], "leader");
 }
 
 #[tokio::test]
@@ -91,11 +84,9 @@ async fn members_are_changed_and_each_refusal_has_its_status() {
     node.post(transfer, &json!({"node": 1, "group": 0}))
         .await
         .expect(204);
-    let refused = node.post(transfer, &json!({"node": 2})).await.with(503);
-    assert_eq!(
-        (refused.code().as_str(), refused.header_text("retry-after")),
-        ("no_quorum", "1")
-    );
+    let refused = node.post(transfer, &json!({"node": 2})).await;
+    let refused = refused.fails(503, "no_quorum");
+    assert_eq!(refused.header_text("retry-after"), "1");
 }
 
 #[tokio::test]
@@ -236,11 +227,9 @@ async fn a_full_door_turns_data_away_but_not_acks() {
         requests: 0,
         ..Limits::default()
     });
-    let put = node.put("/v1/queues/work", &json!({})).await.with(429);
-    assert_eq!(
-        (put.code().as_str(), put.header_text("retry-after")),
-        ("overloaded", "1")
-    );
+    let put = node.put("/v1/queues/work", &json!({})).await;
+    let put = put.fails(429, "overloaded");
+    assert_eq!(put.header_text("retry-after"), "1");
     node.get("/v1/queues").await.expect(200);
     let ack = node
         .post("/v1/queues/work/ack", &json!({"receipts": []}))

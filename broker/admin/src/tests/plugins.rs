@@ -54,10 +54,8 @@ async fn versions_are_immutable_and_can_be_read_back() {
         .await;
     other.fails(409, "already_exists");
     let shown = node.read(VERSION).await;
-    assert_eq!(
-        (&shown["world"], &shown["bytes"]),
-        (&json!("router"), &json!(COMPONENT.len()))
-    );
+    assert_eq!(shown["world"], "router");
+    assert_eq!(shown["bytes"], json!(COMPONENT.len()));
     let bytes = node.get(&format!("{VERSION}?format=wasm")).await.with(200);
     assert_eq!(bytes.body, COMPONENT);
     assert_eq!(bytes.header_text("content-type"), "application/wasm");
@@ -77,10 +75,8 @@ async fn versions_in_use_cannot_be_deleted() {
     let node = uploaded().await;
     bound(&node, json!({})).await.expect(200);
     node.delete(VERSION).await.fails(409, "in_use");
-    node.delete("/v1/topics/orders/subscriptions/all")
-        .await
-        .expect(204);
-    node.delete(VERSION).await.expect(204);
+    node.remove("/v1/topics/orders/subscriptions/all").await;
+    node.remove(VERSION).await;
     node.get(VERSION).await.fails(404, "plugin_not_found");
     let refused = node.get("/v1/plugins/router").await;
     refused.fails(404, "plugin_not_found");
@@ -89,11 +85,11 @@ async fn versions_in_use_cannot_be_deleted() {
 #[tokio::test]
 async fn configurations_are_checked_by_schema_and_by_the_plugin() {
     let node = uploaded().await;
-    let wrong = bound(&node, json!({"do": "dance"})).await.with(422);
-    assert_eq!(wrong.code(), "schema_violation");
+    let wrong = bound(&node, json!({"do": "dance"})).await;
+    let wrong = wrong.fails(422, "schema_violation");
     assert_eq!(wrong.json()["errors"][0]["pointer"], "/plugin/config/do");
-    let refused = bound(&node, json!({"do": "refuse"})).await.with(422);
-    assert_eq!(refused.code(), "plugin_refused_config");
+    let refused = bound(&node, json!({"do": "refuse"})).await;
+    let refused = refused.fails(422, "plugin_refused_config");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/plugin/config/do");
     let plugin = json!({"name": "router", "version": "7"});
     let body = json!({"plugin": plugin, "to": {"queue": "work"}});
@@ -111,10 +107,8 @@ async fn a_new_version_tells_what_it_may_do_and_the_one_that_runs_may_not() {
     };
     let first = put("1.0.0").await;
     let may = &first["permissions"];
-    assert_eq!(
-        (&may["limits"]["memory_bytes"], &may["added"]),
-        (&json!(64 << 20), &json!([]))
-    );
+    assert_eq!(may["limits"]["memory_bytes"], json!(64 << 20));
+    assert_eq!(may["added"], json!([]));
     let unknown = ["attributes", "data"].map(|name| may.get(name));
     assert_eq!((unknown, first.get("present")), ([None, None], None));
 
@@ -124,10 +118,9 @@ async fn a_new_version_tells_what_it_may_do_and_the_one_that_runs_may_not() {
     node.update(path, &body).await;
     let next = put("1.1.0").await;
     let may = &next["permissions"];
-    assert_eq!(
-        (&may["attributes"], &may["data"], &may["added"]),
-        (&json!(["type"]), &json!(true), &json!(["data"]))
-    );
+    assert_eq!(may["attributes"], json!(["type"]));
+    assert_eq!(may["data"], true);
+    assert_eq!(may["added"], json!(["data"]));
     let present = json!({"topic": "orders", "subscription": "all", "version": "1.0.0"});
     assert_eq!(next["present"], present);
 }
@@ -138,8 +131,7 @@ async fn a_plugin_that_remembers_is_refused_when_it_is_put_and_not_on_its_way_ba
     let remembers = json!({"do": "remember"});
     // There is no event to try it on.
     bound(&node, remembers.clone()).await.expect(200);
-    let publish = node.call("POST", "/v1/topics/orders/messages", &[], "x");
-    publish.await.expect(200);
+    node.publish("x").await.expect(200);
     // It runs already.
     bound(&node, remembers.clone()).await.expect(200);
     bound(&node, json!({})).await.expect(200);
@@ -153,9 +145,7 @@ async fn a_plugin_that_remembers_is_refused_when_it_is_put_and_not_on_its_way_ba
 async fn a_rejected_event_is_refused_alone() {
     let node = uploaded().await;
     bound(&node, json!({"do": "reject"})).await.expect(200);
-    let refused = node
-        .call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await;
+    let refused = node.publish("x").await;
     refused.fails(422, "rejected_by_plugin");
     assert!(node.receive().await.is_empty());
 }
@@ -164,11 +154,7 @@ async fn a_rejected_event_is_refused_alone() {
 async fn an_event_that_may_succeed_later_is_refused_with_when_to_come_back() {
     let node = uploaded().await;
     bound(&node, json!({"do": "defer"})).await.expect(200);
-    let deferred = node
-        .call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await
-        .with(503);
-    assert_eq!(deferred.code(), "deferred_by_plugin");
+    let deferred = node.publish("x").await.fails(503, "deferred_by_plugin");
     assert_eq!(deferred.headers["retry-after"], "1");
     assert!(node.receive().await.is_empty());
 }
@@ -178,19 +164,15 @@ async fn parked_events_can_be_listed_and_redriven() {
     let node = uploaded().await;
     bound(&node, json!({"do": "park"})).await.expect(200);
     for at in 0..3 {
-        let answer = node
-            .call("POST", "/v1/topics/orders/messages", &[], format!("{at}"))
-            .await;
+        let answer = node.publish(format!("{at}")).await;
         assert_eq!(answer.with(200).json()["messages"][0]["deliveries"], 0);
     }
     let path = "/v1/topics/orders/subscriptions/all/parked";
     let page = node.read(&format!("{path}?limit=2")).await;
     assert_eq!(page["items"].as_array().map(Vec::len), Some(2));
     let first = &page["items"][0];
-    assert_eq!(
-        (&first["code"], &first["plugin"]),
-        (&json!("plugin_trap"), &json!("router@1.2.0"))
-    );
+    assert_eq!(first["code"], "plugin_trap");
+    assert_eq!(first["plugin"], "router@1.2.0");
     let next = page["next"].as_str().expect("more");
     let rest = node.read(&format!("{path}?after={next}")).await;
     assert_eq!(rest["items"].as_array().map(Vec::len), Some(1));
@@ -262,9 +244,7 @@ async fn parked_events_can_be_dropped_one_by_one_and_all_at_once() {
 async fn a_panic_costs_one_request() {
     let node = uploaded().await;
     bound(&node, json!({"do": "panic"})).await.expect(200);
-    let broken = node
-        .call("POST", "/v1/topics/orders/messages", &[], "x")
-        .await;
+    let broken = node.publish("x").await;
     broken.fails(500, "internal");
     bound(&node, json!({})).await.expect(200);
     node.submit("/v1/topics/orders/messages", &[], "x").await;

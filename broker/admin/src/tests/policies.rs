@@ -29,7 +29,7 @@ async fn a_queue_lets_in_whom_its_policy_names() {
     assert_eq!(node.read(may).await["allowed"], true);
     let shown = node.read("/v1/queues/work").await;
     assert_eq!(shown["has_policy"], true);
-    node.delete("/v1/queues/work/policy").await.expect(204);
+    node.remove("/v1/queues/work/policy").await;
     receive().await.expect(403);
     let missing = node.get("/v1/queues/work/policy").await;
     missing.fails(404, "policy_not_found");

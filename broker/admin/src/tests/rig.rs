@@ -170,6 +170,23 @@ impl Node {
         self.put(path, config).await.with(200)
     }
 
+    /// A `DELETE` that must succeed.
+    pub(super) async fn remove(&self, path: &str) {
+        self.delete(path).await.expect(204);
+    }
+
+    /// Publishes a body without headers to the topic `orders`.
+    pub(super) async fn publish(&self, body: impl Into<Bytes>) -> Answer {
+        let path = "/v1/topics/orders/messages";
+        self.call("POST", path, &[], body).await
+    }
+
+    /// Sends a body without headers to the queue `work`.
+    pub(super) async fn enqueue(&self, body: impl Into<Bytes>) -> Answer {
+        let path = "/v1/queues/work/messages";
+        self.call("POST", path, &[], body).await
+    }
+
     /// A `POST` of JSON that must succeed.
     pub(super) async fn invoke(&self, path: &str, body: &Value) -> Answer {
         self.post(path, body).await.with(200)
@@ -236,12 +253,11 @@ impl Node {
 
     /// A topic `orders` with a subscription to the queue `work`.
     pub(super) async fn with_orders(self) -> Self {
-        self.put("/v1/queues/work", &json!({})).await.expect(201);
-        self.put("/v1/topics/orders", &json!({})).await.expect(201);
+        self.create("/v1/queues/work", &json!({})).await;
+        self.create("/v1/topics/orders", &json!({})).await;
         let to = json!({"to": {"queue": "work"}});
-        self.put("/v1/topics/orders/subscriptions/all", &to)
-            .await
-            .expect(201);
+        self.create("/v1/topics/orders/subscriptions/all", &to)
+            .await;
         self
     }
 

@@ -36,8 +36,8 @@ async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
     // Each request has what it took back: they add up only while they are in flight.
     node.submit(TOPIC, TEXT, "x").await;
     let node = fan_out(20, 640).await;
-    let refused = node.call("POST", TOPIC, TEXT, "x").await.with(429);
-    assert_eq!(refused.code(), "overloaded");
+    let refused = node.call("POST", TOPIC, TEXT, "x").await;
+    let refused = refused.fails(429, "overloaded");
     assert_eq!(refused.header_text("retry-after"), "1");
     assert!(node.receive_of("q7").await.is_empty());
 }

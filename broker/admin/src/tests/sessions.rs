@@ -20,7 +20,6 @@ struct Browser {
 }
 
 impl Browser {
-    /// Signs in with a token.
     async fn sign_in(node: &Node, token: &str) -> Self {
         let begun = begin(node, token).await.with(201);
         let set = begun.header_text("set-cookie");

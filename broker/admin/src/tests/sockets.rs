@@ -62,6 +62,13 @@ impl Server {
     pub(super) async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("connected")
     }
+
+    /// Opens a connection and writes `bytes` to it.
+    pub(super) async fn send(&self, bytes: impl AsRef<[u8]>) -> TcpStream {
+        let mut stream = self.connect().await;
+        stream.write_all(bytes.as_ref()).await.expect("sent");
+        stream
+    }
 }
 
 /// Reads one answer: its head as text, and its body by its length.
@@ -80,16 +87,22 @@ pub(super) async fn answer(stream: &mut TcpStream) -> String {
     text
 }
 
+pub(super) async fn answer_in_time(stream: &mut TcpStream) -> String {
+    timeout(PATIENCE, answer(stream)).await.expect("answered")
+}
+
+#[track_caller]
+pub(super) fn assert_response(text: &str, status: u16, part: &str) {
+    assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");
+    assert!(text.contains(part), "{part}: {text}");
+}
+
 pub(super) const LIVE: &[u8] = b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n";
 
 #[tokio::test]
 async fn requests_may_be_pipelined() {
     let server = server(GatewayConfig::default()).await;
-    let mut stream = server.connect().await;
-    stream
-        .write_all(&[LIVE, LIVE, LIVE].concat())
-        .await
-        .expect("sent");
+    let mut stream = server.send([LIVE, LIVE, LIVE].concat()).await;
     for _ in 0..3 {
         assert!(answer(&mut stream).await.starts_with("HTTP/1.1 200 "));
     }
@@ -141,18 +154,13 @@ async fn heads_that_cannot_be_read_get_a_problem_and_the_next_client_is_served()
         is_refused(&server, malformed.as_bytes(), 400, "malformed_request").await;
     }
     // Behind answers of ours on the same connection.
-    let mut stream = server.connect().await;
-    stream
-        .write_all(&[LIVE, LIVE, b"GET\r\n\r\n"].concat())
-        .await
-        .expect("sent");
+    let mut stream = server.send([LIVE, LIVE, b"GET\r\n\r\n"].concat()).await;
     for status in ["200", "200", "400"] {
         let text = answer(&mut stream).await;
         assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");
         assert!(text.contains("x-request-id: "), "{text}");
     }
-    let mut next = server.connect().await;
-    next.write_all(LIVE).await.expect("sent");
+    let mut next = server.send(LIVE).await;
     assert!(answer(&mut next).await.starts_with("HTTP/1.1 200 "));
 }
 
@@ -171,8 +179,7 @@ async fn a_hundred_headers_are_a_request() {
 #[tokio::test]
 async fn a_client_that_sends_a_bad_head_for_ever_is_cut() {
     let server = server(GatewayConfig::default()).await;
-    let mut stream = server.connect().await;
-    stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("sent");
+    let mut stream = server.send(b"GET / HTTP/1.1\r\n").await;
     let lines = b"x: y\r\n".repeat(1_000);
     let endless = async { while stream.write_all(&lines).await.is_ok() {} };
     let cut = timeout(PATIENCE, endless).await;
@@ -182,20 +189,16 @@ async fn a_client_that_sends_a_bad_head_for_ever_is_cut() {
 #[tokio::test]
 async fn an_oversize_chunked_body_is_413_on_a_sane_connection() {
     let server = server(GatewayConfig::default()).await;
-    let mut stream = server.connect().await;
     let head =
         "POST /v1/topics/orders/messages HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n";
-    stream.write_all(head.as_bytes()).await.expect("sent");
+    let mut stream = server.send(head).await;
     let chunk = [b"10000\r\n".as_slice(), &[b'x'; 65_536], b"\r\n"].concat();
     for _ in 0..100 {
         stream.write_all(&chunk).await.expect("the node reads on");
     }
     stream.write_all(b"0\r\n\r\n").await.expect("sent");
     let text = answer(&mut stream).await;
-    assert!(
-        text.starts_with("HTTP/1.1 413 ") && text.contains("message_too_large"),
-        "{text}"
-    );
+    assert_response(&text, 413, "message_too_large");
     stream.write_all(LIVE).await.expect("sent");
     assert!(answer(&mut stream).await.starts_with("HTTP/1.1 200 "));
 }
@@ -203,14 +206,10 @@ async fn an_oversize_chunked_body_is_413_on_a_sane_connection() {
 #[tokio::test]
 async fn a_client_that_asks_first_is_refused_before_it_sends() {
     let server = server(GatewayConfig::default()).await;
-    let mut stream = server.connect().await;
     let head = "PUT /v1/plugins/p/versions/1 HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 100000000\r\n\r\n";
-    stream.write_all(head.as_bytes()).await.expect("sent");
+    let mut stream = server.send(head).await;
     let text = answer(&mut stream).await;
-    assert!(
-        text.starts_with("HTTP/1.1 413 ") && text.contains("component_too_large"),
-        "{text}"
-    );
+    assert_response(&text, 413, "component_too_large");
 }
 
 #[tokio::test]
@@ -221,26 +220,17 @@ async fn slow_heads_and_slow_bodies_are_cut() {
         ..GatewayConfig::default()
     };
     let server = server(config).await;
-    let mut head = server.connect().await;
-    head.write_all(b"GET /livez HTTP/1.1\r\nhos")
-        .await
-        .expect("sent");
+    let mut head = server.send(b"GET /livez HTTP/1.1\r\nhos").await;
     let mut rest = Vec::new();
     timeout(PATIENCE, head.read_to_end(&mut rest))
         .await
         .expect("cut")
         .expect("closed");
-    let mut body = server.connect().await;
     let head =
         "POST /v1/topics/orders/messages HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\nabc";
-    body.write_all(head.as_bytes()).await.expect("sent");
-    let text = timeout(PATIENCE, answer(&mut body))
-        .await
-        .expect("answered");
-    assert!(
-        text.starts_with("HTTP/1.1 408 ") && text.contains("request_timeout"),
-        "{text}"
-    );
+    let mut body = server.send(head).await;
+    let text = answer_in_time(&mut body).await;
+    assert_response(&text, 408, "request_timeout");
 }
 
 /// A receive that waits for so many seconds.
@@ -269,8 +259,8 @@ async fn the_time_of_a_head_begins_with_the_answer_before() {
                 .write_all(long_poll(1).as_bytes())
                 .await
                 .expect("sent");
-            let text = timeout(PATIENCE, answer(&mut stream)).await;
-            assert!(text.expect("in time").ends_with(r#"{"messages":[]}"#));
+            let text = answer_in_time(&mut stream).await;
+            assert!(text.ends_with(r#"{"messages":[]}"#));
             tokio::time::sleep(Duration::from_millis(400)).await;
             if sent.elapsed() > Duration::from_millis(1_800) {
                 // After a stall of the machine, the connection may rightly be closed.
@@ -296,8 +286,7 @@ async fn the_time_of_a_head_begins_with_the_answer_before() {
     }
 
     // A client that sends nothing at all loses its connection as well.
-    let mut idle = server.connect().await;
-    idle.write_all(LIVE).await.expect("sent");
+    let mut idle = server.send(LIVE).await;
     answer(&mut idle).await;
     let closed = timeout(PATIENCE, idle.read_to_end(&mut dripped)).await;
     closed.expect("cut").expect("closed");
@@ -310,11 +299,7 @@ async fn stopping_answers_long_polls_and_ends() {
         ..GatewayConfig::default()
     };
     let mut server = server(config).await;
-    let mut stream = server.connect().await;
-    stream
-        .write_all(long_poll(30).as_bytes())
-        .await
-        .expect("sent");
+    let mut stream = server.send(long_poll(30)).await;
     let _silent = server.connect().await;
     server.await_receives(1).await;
     server
@@ -323,9 +308,7 @@ async fn stopping_answers_long_polls_and_ends() {
         .expect("once")
         .send(())
         .expect("the server runs");
-    let text = timeout(PATIENCE, answer(&mut stream))
-        .await
-        .expect("answered");
+    let text = answer_in_time(&mut stream).await;
     assert!(text.ends_with(r#"{"messages":[]}"#), "{text}");
     timeout(PATIENCE, server.task)
         .await
@@ -345,17 +328,13 @@ async fn connections_past_the_bound_wait_for_room() {
         ..GatewayConfig::default()
     };
     let server = server(config).await;
-    let mut first = server.connect().await;
-    first.write_all(LIVE).await.expect("sent");
+    let mut first = server.send(LIVE).await;
     answer(&mut first).await;
-    let mut second = server.connect().await;
-    second.write_all(LIVE).await.expect("sent");
+    let mut second = server.send(LIVE).await;
     let early = timeout(Duration::from_millis(200), answer(&mut second)).await;
     assert!(early.is_err(), "the first still holds the place");
     drop(first);
-    let text = timeout(PATIENCE, answer(&mut second))
-        .await
-        .expect("answered");
+    let text = answer_in_time(&mut second).await;
     assert!(text.starts_with("HTTP/1.1 200 "));
 }
 
@@ -367,13 +346,11 @@ async fn a_client_that_does_not_read_loses_its_connection() {
         ..GatewayConfig::default()
     };
     let server = server(config).await;
-    let mut deaf = server.connect().await;
     // Far more answers than the buffers of both ends hold.
     let openapi = b"GET /openapi.json HTTP/1.1\r\nhost: x\r\n\r\n".repeat(500);
-    deaf.write_all(&openapi).await.expect("sent");
-    let mut next = server.connect().await;
-    next.write_all(LIVE).await.expect("sent");
-    let text = timeout(PATIENCE, answer(&mut next)).await;
-    assert!(text.expect("served in time").starts_with("HTTP/1.1 200 "));
+    let deaf = server.send(openapi).await;
+    let mut next = server.send(LIVE).await;
+    let text = answer_in_time(&mut next).await;
+    assert!(text.starts_with("HTTP/1.1 200 "));
     drop(deaf);
 }

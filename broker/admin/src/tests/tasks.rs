@@ -22,7 +22,6 @@ async fn node() -> Node {
     node
 }
 
-/// The plugin with this order.
 fn plugin(order: &str) -> Value {
     json!({"name": "router", "version": "1.2.0", "config": {"do": order}})
 }
@@ -158,9 +157,6 @@ async fn a_plugin_that_the_subscription_cannot_have_is_not_compared() {
     let asked = json!({ "plugin": plugin("park") });
     let refused = node.post(&format!("{path}/backtests"), &asked).await;
     let refused = refused.with(422).json();
-    assert_eq!(
-        (&refused["code"], &refused["pointer"]),
-        (&json!("conflicting_settings"), &json!("/plugin")),
-        "{refused}"
-    );
+    assert_eq!(refused["code"], "conflicting_settings", "{refused}");
+    assert_eq!(refused["pointer"], "/plugin", "{refused}");
 }

@@ -5,9 +5,8 @@ use millrace_gateway::GatewayConfig;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use super::sockets::{LIVE, PATIENCE, Server, answer, long_poll, server};
+use super::sockets::{LIVE, Server, answer, answer_in_time, assert_response, long_poll, server};
 use millrace_service::Limits;
 
 /// More than the buffers of both ends of a connection hold.
@@ -20,12 +19,11 @@ fn head(lines: &str, bytes: usize) -> String {
 
 /// Writes all of the request, as Python's http.client does, before it reads.
 async fn write_all_then_read(server: &Server, head: &str, bytes: usize) -> (TcpStream, String) {
-    let mut stream = server.connect().await;
-    stream.write_all(head.as_bytes()).await.expect("sent");
+    let mut stream = server.send(head).await;
     let body = vec![b'x'; bytes];
     stream.write_all(&body).await.expect("the node reads on");
-    let text = timeout(PATIENCE, answer(&mut stream)).await;
-    (stream, text.expect("answered"))
+    let text = answer_in_time(&mut stream).await;
+    (stream, text)
 }
 
 #[tokio::test]
@@ -117,10 +115,7 @@ async fn an_overloaded_node_says_so_to_a_client_that_writes_first() {
     let bytes = 4 * 1024 * 1024;
     let request = head("POST /v1/topics/orders/messages HTTP/1.1", bytes);
     let (_, text) = write_all_then_read(&server, &request, bytes).await;
-    assert!(
-        text.starts_with("HTTP/1.1 429 ") && text.contains("\r\nretry-after: 1\r\n"),
-        "{text}"
-    );
+    assert_response(&text, 429, "\r\nretry-after: 1\r\n");
 }
 
 #[tokio::test]
@@ -128,10 +123,7 @@ async fn a_refusal_of_more_than_is_read_away_is_read_too() {
     let server = server(GatewayConfig::default()).await;
     let endless = head("POST /v1/topics/none/messages HTTP/1.1", 1 << 40);
     let (mut stream, text) = write_all_then_read(&server, &endless, BODY_BYTES).await;
-    assert!(
-        text.starts_with("HTTP/1.1 404 ") && text.contains("\r\nconnection: close\r\n"),
-        "{text}"
-    );
+    assert_response(&text, 404, "\r\nconnection: close\r\n");
     let mut rest = Vec::new();
     stream
         .read_to_end(&mut rest)
@@ -143,55 +135,41 @@ async fn a_refusal_of_more_than_is_read_away_is_read_too() {
 async fn a_publish_of_a_client_that_closes_its_half_behind_it_is_answered() {
     let server = server(GatewayConfig::default()).await;
     for _ in 0..20 {
-        let mut stream = server.connect().await;
         let request = head("POST /v1/topics/orders/messages HTTP/1.1", 5) + "hello";
-        stream.write_all(request.as_bytes()).await.expect("sent");
+        let mut stream = server.send(request).await;
         stream.shutdown().await.expect("half closed");
-        let text = timeout(PATIENCE, answer(&mut stream)).await;
-        assert!(text.expect("answered").starts_with("HTTP/1.1 200 "));
+        let text = answer_in_time(&mut stream).await;
+        assert!(text.starts_with("HTTP/1.1 200 "));
         assert_eq!(stream.read(&mut [0]).await.expect("closed, not reset"), 0);
     }
-    let mut stream = server.connect().await;
-    stream
-        .write_all(long_poll(30).as_bytes())
-        .await
-        .expect("sent");
+    let mut stream = server.send(long_poll(30)).await;
     stream.shutdown().await.expect("half closed");
-    let text = timeout(PATIENCE, answer(&mut stream)).await;
-    let text = text.expect("answered");
+    let text = answer_in_time(&mut stream).await;
     assert!(text.contains("\"receive_count\":1"), "{text}");
 }
 
 #[tokio::test]
 async fn half_a_body_is_no_body_though_the_client_still_reads() {
     let server = server(GatewayConfig::default()).await;
-    let mut stream = server.connect().await;
     let request = head("POST /v1/topics/orders/messages HTTP/1.1", 5) + "hel";
-    stream.write_all(request.as_bytes()).await.expect("sent");
+    let mut stream = server.send(request).await;
     stream.shutdown().await.expect("half closed");
-    let text = timeout(PATIENCE, answer(&mut stream)).await;
-    let text = text.expect("answered");
-    assert!(
-        text.starts_with("HTTP/1.1 400 ") && text.contains("incomplete_body"),
-        "{text}"
-    );
+    let text = answer_in_time(&mut stream).await;
+    assert_response(&text, 400, "incomplete_body");
 }
 
 #[tokio::test]
 async fn a_long_poll_ends_when_its_client_leaves_and_takes_nothing_along() {
     let server = server(GatewayConfig::default()).await;
     for leaves_whole in [true, false] {
-        let mut gone = server.connect().await;
-        gone.write_all(long_poll(30).as_bytes())
-            .await
-            .expect("sent");
+        let mut gone = server.send(long_poll(30)).await;
         server.await_receives(1).await;
         if leaves_whole {
             drop(gone);
         } else {
             gone.shutdown().await.expect("half closed");
-            let text = timeout(PATIENCE, answer(&mut gone)).await;
-            assert!(text.expect("answered").ends_with(r#"{"messages":[]}"#));
+            let text = answer_in_time(&mut gone).await;
+            assert!(text.ends_with(r#"{"messages":[]}"#));
         }
         server.await_receives(0).await;
         let path = "/v1/queues/work/messages";
@@ -215,9 +193,8 @@ async fn a_host_is_named_once_and_well() {
         ("GET /livez HTTP/1.1\r\nhost:", 200),
         ("GET /livez HTTP/1.1\r\nhost: [::1]:7440", 200),
     ] {
-        let mut stream = server.connect().await;
         let request = format!("{lines}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("sent");
+        let mut stream = server.send(request).await;
         let text = answer(&mut stream).await;
         let (_, rest) = text.split_once(' ').expect("a status line");
         assert!(rest.starts_with(&status.to_string()), "{lines}: {text}");

@@ -353,7 +353,7 @@ async fn a_token_is_good_until_its_key_ends_or_is_deleted_or_the_user_is_disable
     let text = keys.to_string();
     assert!(!text.contains(first.rsplit_once('_').expect("a token").1));
     let path = format!("/v1/users/ann/keys/{}", keys["items"][0]["id"]);
-    node.delete(&path).await.expect(204);
+    node.remove(&path).await;
     assert_eq!(status(&first).await, 401);
     node.delete(&path).await.expect(404);
 }

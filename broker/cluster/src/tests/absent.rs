@@ -6,13 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use millrace_model::ports::{ChangeError, MemberChange};
-use millrace_model::{
-    ClusterAdmin as _, FormatVersion, QueueConfig, ReplicatedLog as _, Unavailable,
-};
+use millrace_model::{ClusterAdmin as _, FormatVersion, ReplicatedLog as _, Unavailable};
 use openraft::EntryPayload;
 
 use super::client::{change_members, send_text};
-use super::life::queue;
 use super::nodes::try_send;
 use super::rig::{PATIENCE, Rig, pause, undisturbed};
 use crate::group::Group;
@@ -23,12 +20,7 @@ use crate::{Cluster, group::members};
 async fn what_was_under_way_when_its_leader_was_cut_off_is_answered_soon() {
     let (rig, gates, orders, answered, refused) = undisturbed(async || {
         let (rig, gates) = Rig::gated(3).await;
-        let orders = queue(
-            rig.follower().await.as_ref(),
-            "orders",
-            QueueConfig::default(),
-        )
-        .await;
+        let orders = rig.create_orders().await;
         let number = rig.leader().await;
         let leader = rig.running[&number].clone();
         gates.values().for_each(|gate| gate.set_open(false));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::log::command::{
-    CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
+    CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Routed,
 };
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::rollout::deployment::Cause;
@@ -19,7 +19,7 @@ use millrace_model::{
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::client::{assert_refused, change_members, retry};
-use super::life::configure;
+use super::life::{configure, receive_command};
 use super::rig::{PATIENCE, Rig, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
@@ -125,13 +125,7 @@ async fn publish_at_last(node: &Cluster, world: &World, text: &str) {
 async fn drain(node: &Cluster, group: u32, queue: QueueId) -> BTreeMap<String, usize> {
     let mut found = BTreeMap::new();
     loop {
-        let receive = Receive {
-            queue,
-            max: 1_000,
-            visibility_ms: Some(600_000),
-            nonce: 7,
-            max_per_key: None,
-        };
+        let receive = receive_command(queue, 1_000, Some(600_000));
         let got = retry(|| node.receive(GroupId(group), receive, Duration::from_millis(200)));
         let got = got.await.unwrap();
         if got.is_empty() {

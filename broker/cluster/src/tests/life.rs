@@ -46,6 +46,14 @@ pub(super) async fn queue(cluster: &Cluster, name: &str, config: QueueConfig) ->
     }
 }
 
+/// Configures a queue whose leases outlast the test.
+pub(super) fn long_leases() -> QueueConfig {
+    QueueConfig {
+        visibility_seconds: 3_600,
+        ..QueueConfig::default()
+    }
+}
+
 pub(super) async fn topic(cluster: &Cluster, name: &str) -> TopicId {
     let name = Name::new(name).unwrap();
     let command = CatalogCommand::PutTopic {
@@ -61,7 +69,8 @@ pub(super) async fn topic(cluster: &Cluster, name: &str) -> TopicId {
     }
 }
 
-pub(super) async fn send(cluster: &Cluster, queue: QueueId, payloads: Vec<Bytes>) -> Outcome {
+/// Builds a send without an idempotency key.
+pub(super) fn send_proposal(queue: QueueId, payloads: Vec<Bytes>) -> Proposal {
     let command = Command::Send(Send {
         queue,
         deduplication: None,
@@ -69,10 +78,22 @@ pub(super) async fn send(cluster: &Cluster, queue: QueueId, payloads: Vec<Bytes>
         marks: vec![],
         partitions: None,
     });
-    cluster
-        .commit(GroupId::DATA, Proposal { command, payloads })
-        .await
-        .unwrap()
+    Proposal { command, payloads }
+}
+
+pub(super) fn receive_command(queue: QueueId, max: u32, visibility_ms: Option<u64>) -> Receive {
+    Receive {
+        queue,
+        max,
+        visibility_ms,
+        nonce: 7,
+        max_per_key: None,
+    }
+}
+
+pub(super) async fn send(cluster: &Cluster, queue: QueueId, payloads: Vec<Bytes>) -> Outcome {
+    let proposal = send_proposal(queue, payloads);
+    cluster.commit(GroupId::DATA, proposal).await.unwrap()
 }
 
 pub(super) async fn receive(
@@ -81,13 +102,7 @@ pub(super) async fn receive(
     max: u32,
     wait: Duration,
 ) -> Vec<Message> {
-    let receive = Receive {
-        queue,
-        max,
-        visibility_ms: None,
-        nonce: 7,
-        max_per_key: None,
-    };
+    let receive = receive_command(queue, max, None);
     let messages = retry(|| cluster.receive(GroupId::DATA, receive, wait)).await;
     let mut messages = messages.unwrap();
     cluster.fill(GroupId::DATA, &mut messages).await.unwrap();
@@ -182,11 +197,7 @@ async fn a_node_that_stops_answers_its_long_polls_with_nothing() {
 async fn a_lease_ends_by_itself() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
-    let config = QueueConfig {
-        visibility_seconds: 3_600,
-        ..QueueConfig::default()
-    };
-    let orders = queue(&cluster, "orders", config).await;
+    let orders = queue(&cluster, "orders", long_leases()).await;
     send(&cluster, orders, vec!["again".into()]).await;
     let first = receive(&cluster, orders, 1, Duration::ZERO).await;
     assert_eq!(receive(&cluster, orders, 1, Duration::ZERO).await, []);

@@ -7,15 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::ports::MemberChange;
 use millrace_model::{
-    ClusterAdmin as _, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId,
-    ReplicatedLog as _, Unavailable,
+    ClusterAdmin as _, GroupId, Outcome, QueueId, ReplicatedLog as _, Unavailable,
 };
 
 use super::client::{depth, receive_some, send_text};
-use super::life::{ack, queue};
+use super::life::{ack, send_proposal};
 use super::rig::Rig;
 use crate::Cluster;
 
@@ -34,16 +32,9 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
             break;
         }
         let text = format!("{name} {number}");
-        let command = Command::Send(Send {
-            queue,
-            deduplication: None,
-            events: vec![EventOptions::default()],
-            marks: vec![],
-            partitions: None,
-        });
         let payloads = vec![Bytes::from(text.clone())];
         history.sent.insert(text.clone());
-        let sent = node.commit(GroupId::DATA, Proposal { command, payloads });
+        let sent = node.commit(GroupId::DATA, send_proposal(queue, payloads));
         match sent.await {
             Ok(Outcome::Accepted(_)) => {
                 history.acknowledged.insert(text);
@@ -63,12 +54,7 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
     let mut rig = Rig::formed(3).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     let end = Arc::new(AtomicBool::new(false));
     // The node that is killed serves no client of its own.
     let victim = rig.leader().await;
@@ -131,12 +117,7 @@ async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_survive_the_loss_of_two() {
     let mut rig = Rig::formed(5).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     for text in ["one", "two", "three"] {
         send_text(rig.follower().await.as_ref(), orders, text).await;
         if text != "three" {

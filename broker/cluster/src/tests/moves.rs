@@ -6,16 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::log::command::{
-    CatalogCommand, EventOptions, Receive, Send, Settle, SettleVerb,
-};
+use millrace_model::log::command::{CatalogCommand, Settle, SettleVerb};
 use millrace_model::ports::Message;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueId, Refusal, ReplicatedLog as _,
 };
 
 use super::groups::{audit, queue_in, settled};
-use super::life::configure;
+use super::life::{configure, receive_command, send_proposal};
 use super::rig::{PATIENCE, Rig};
 use crate::Cluster;
 
@@ -37,15 +35,7 @@ async fn send_all(node: &Cluster, queue: QueueId, texts: Vec<String>) {
     let payloads: Vec<_> = texts.into_iter().map(Bytes::from).collect();
     let start = Instant::now();
     loop {
-        let command = Command::Send(Send {
-            queue,
-            deduplication: None,
-            events: vec![EventOptions::default(); payloads.len()],
-            marks: vec![],
-            partitions: None,
-        });
-        let payloads = payloads.clone();
-        let sent = node.commit(group_of(node), Proposal { command, payloads });
+        let sent = node.commit(group_of(node), send_proposal(queue, payloads.clone()));
         match sent.await {
             Ok(Outcome::Accepted(_)) => return,
             Ok(Outcome::Refused(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_))) | Err(_) => {}
@@ -61,13 +51,7 @@ const SHORT_LEASE: u64 = 4_000;
 
 /// Receives with a long poll, and acks: what was acked.
 async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) -> Vec<String> {
-    let receive = Receive {
-        queue,
-        max: 100,
-        visibility_ms: Some(lease_ms),
-        nonce: 7,
-        max_per_key: None,
-    };
+    let receive = receive_command(queue, 100, Some(lease_ms));
     let got = node.receive(group_of(node), receive, wait).await;
     let messages: Vec<Message> = got.ok().and_then(Result::ok).unwrap_or_default();
     let start = Instant::now();
@@ -140,13 +124,7 @@ async fn a_long_poll_is_told_when_its_queue_leaves() {
     let queue = queue_in(&node, "work", 1).await;
     let polling = Arc::clone(&node);
     let poll = tokio::spawn(async move {
-        let receive = Receive {
-            queue,
-            max: 1,
-            visibility_ms: None,
-            nonce: 7,
-            max_per_key: None,
-        };
+        let receive = receive_command(queue, 1, None);
         polling.receive(GroupId(1), receive, PATIENCE).await
     });
     tokio::time::sleep(Duration::from_millis(200)).await;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{
     ClusterAdmin as _, Command, GroupId, Outcome, Proposal, Query, QueueConfig, QueueId,
@@ -14,21 +13,14 @@ use millrace_model::{
 use super::client::{
     assert_refused, change_members, depth, receive_some, retry, send_once, send_text,
 };
-use super::life::{ack, events, queue, receive};
+use super::life::{ack, events, queue, receive, send_proposal};
 use super::rig::{NEVER, Rig, finished, free_address, pause, undisturbed};
 use crate::Cluster;
 
 /// Sends without a retry.
 pub(super) async fn try_send(node: &Cluster, queue: QueueId) -> Result<Outcome, Unavailable> {
-    let command = Command::Send(Send {
-        queue,
-        deduplication: None,
-        events: vec![EventOptions::default()],
-        marks: vec![],
-        partitions: None,
-    });
     let payloads = vec![Bytes::from_static(b"cut off")];
-    finished(node.commit(GroupId::DATA, Proposal { command, payloads })).await
+    finished(node.commit(GroupId::DATA, send_proposal(queue, payloads))).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -85,12 +77,7 @@ async fn send_early(node: &Cluster) -> Unavailable {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_survives_the_leader_and_a_restart_of_all() {
     let mut rig = Rig::formed(3).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     for number in 0..50 {
         send_text(
             rig.follower().await.as_ref(),
@@ -136,12 +123,7 @@ async fn what_was_acknowledged_survives_the_leader_and_a_restart_of_all() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_away_for_too_long_gets_a_snapshot_with_its_payloads() {
     let mut rig = Rig::formed(3).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     let leader = rig.leader().await;
     let away = (1..=3).find(|node| *node != leader).unwrap();
     rig.kill(away).await;
@@ -186,12 +168,7 @@ async fn a_minority_refuses_fast_and_reads_nothing() {
         let mut rig = Rig::new(3);
         rig.commit_timeout = Some(NEVER);
         rig.start_all().await;
-        let orders = queue(
-            rig.follower().await.as_ref(),
-            "orders",
-            QueueConfig::default(),
-        )
-        .await;
+        let orders = rig.create_orders().await;
         send_text(rig.follower().await.as_ref(), orders, "one").await;
         let leader = rig.leader().await;
         for node in (1..=3).filter(|node| *node != leader) {
@@ -305,12 +282,7 @@ async fn a_follower_that_hears_nothing_shows_no_old_catalog_and_disturbs_nobody(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_hears_the_others_and_nothing_is_acknowledged_until_they_do() {
     let (rig, gates) = Rig::gated(3).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     send_text(rig.follower().await.as_ref(), orders, "before").await;
     gates.values().for_each(|gate| gate.set_open(false));
     rig.wait("all nodes to miss both leaders", || {
@@ -334,12 +306,7 @@ async fn nobody_hears_the_others_and_nothing_is_acknowledged_until_they_do() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_added_catches_up_votes_and_is_removed() {
     let mut rig = Rig::formed(3).await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     for number in 0..20 {
         send_text(rig.follower().await.as_ref(), orders, &number.to_string()).await;
     }

@@ -7,7 +7,7 @@ use millrace_model::log::command::{Receive, Settle, SettleVerb};
 use millrace_model::{Answer, GroupId, Query, QueueConfig, ReplicatedLog as _};
 
 use super::client::send_text;
-use super::life::{events, queue, receive};
+use super::life::{events, queue, receive, receive_command};
 use super::rig::{Rig, pause, undisturbed};
 use crate::Cluster;
 
@@ -111,13 +111,7 @@ async fn assert_poll_outlasts(
         let rig = Rig::formed(3).await;
         let node = choose(&rig).await;
         let queue = queue(&node, "orders", QueueConfig::default()).await;
-        let receive = Receive {
-            queue,
-            max: 1,
-            visibility_ms: None,
-            nonce: 7,
-            max_per_key: None,
-        };
+        let receive = receive_command(queue, 1, None);
         let polling = Arc::clone(&node);
         let poll =
             tokio::spawn(async move { polling.receive(GroupId::DATA, receive, POLL_WAIT).await });

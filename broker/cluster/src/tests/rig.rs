@@ -7,13 +7,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use millrace_model::ports::MemberChange;
-use millrace_model::{Answer, FormatVersion, GroupId, Query, ReplicatedLog as _};
+use millrace_model::{
+    Answer, FormatVersion, GroupId, Query, QueueConfig, QueueId, ReplicatedLog as _,
+};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tempfile::TempDir;
 
 use super::client::change_members;
 use super::gate::Gate;
+use super::life::queue;
 use crate::{Cluster, ClusterOptions};
 
 /// Longest that anything here may take: machines that build beside are slow.
@@ -238,6 +241,12 @@ impl Rig {
         let leader = self.leader().await;
         let other = self.running.iter().find(|(node, _)| **node != leader);
         Arc::clone(other.unwrap().1)
+    }
+
+    /// Creates the queue `orders` through a follower.
+    pub(super) async fn create_orders(&self) -> QueueId {
+        let follower = self.follower().await;
+        queue(&follower, "orders", QueueConfig::default()).await
     }
 
     /// Makes `node` the leader of all groups, by a request to node 1.

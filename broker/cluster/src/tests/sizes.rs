@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::log::command::{EventOptions, Receive, Send, Settle, SettleVerb};
+use millrace_model::log::command::{Receive, Settle, SettleVerb};
 
 use millrace_model::{
     Batch, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId, ReplicatedLog as _,
@@ -15,20 +15,15 @@ use millrace_model::{
 use millrace_store::log::LogOptions;
 
 use super::client::send_text;
-use super::life::{events, options, queue, receive, send};
+use super::life::{
+    events, long_leases, options, queue, receive, receive_command, send, send_proposal,
+};
 use super::rig::{PATIENCE, Rig, undisturbed};
 use crate::{Cluster, waiting::piggyback};
 
 fn to(queue: QueueId, bytes: usize) -> Proposal {
-    let command = Command::Send(Send {
-        queue,
-        deduplication: None,
-        events: vec![EventOptions::default()],
-        marks: vec![],
-        partitions: None,
-    });
     let payloads = vec![vec![b'x'; bytes].into()];
-    Proposal { command, payloads }
+    send_proposal(queue, payloads)
 }
 
 #[test]
@@ -92,11 +87,7 @@ async fn a_member_whose_log_has_no_room_for_an_entry_falls_behind_and_does_not_f
 async fn a_poll_that_could_get_nothing_proposes_nothing() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Arc::new(Cluster::start(options(&dir)).await.unwrap());
-    let config = QueueConfig {
-        visibility_seconds: 3_600,
-        ..QueueConfig::default()
-    };
-    let full = queue(&cluster, "full", config).await;
+    let full = queue(&cluster, "full", long_leases()).await;
     let some = vec![Bytes::from_static(b"x"); 1_000];
     for _ in 0..limit::QUEUE_LEASED_MAX / 1_000 {
         send(&cluster, full, some.clone()).await;
@@ -124,13 +115,7 @@ async fn a_poll_that_could_get_nothing_proposes_nothing() {
 
 /// Starts a receive and drops it. False if this thread was so slow that the response came first.
 async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
-    let receive = Receive {
-        queue,
-        max: 10,
-        visibility_ms: Some(3_600_000),
-        nonce: 7,
-        max_per_key: None,
-    };
+    let receive = receive_command(queue, 10, Some(3_600_000));
     let mut receive = cluster.receive(GroupId::DATA, receive, PATIENCE);
     futures::poll!(&mut receive).is_pending()
 }
@@ -139,11 +124,7 @@ async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
 async fn leases_that_nobody_took_are_given_back() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Arc::new(Cluster::start(options(&dir)).await.unwrap());
-    let config = QueueConfig {
-        visibility_seconds: 3_600,
-        ..QueueConfig::default()
-    };
-    let orders = queue(&cluster, "orders", config).await;
+    let orders = queue(&cluster, "orders", long_leases()).await;
     send(&cluster, orders, vec!["one".into()]).await;
     // The client gives up after the receive is proposed and before its leases are seen.
     while !given_up(&cluster, orders).await {

@@ -11,7 +11,7 @@ use millrace_store::log::Log;
 use millrace_store::tables::TableStore;
 use tempfile::TempDir;
 
-use super::life::{ack, options, queue, receive, send};
+use super::life::{ack, long_leases, options, queue, receive, send};
 use super::rig::{eventually, scrape};
 use crate::raft::apply::{ApplyLane, View};
 use crate::raft::snapshot::{Builder, CHUNK_MAX, Incoming, Snapshot};
@@ -108,11 +108,7 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
     );
     let cluster = Cluster::start(options(&from)).await.unwrap();
     // A lease that expired would change the digest.
-    let config = QueueConfig {
-        visibility_seconds: 3_600,
-        ..QueueConfig::default()
-    };
-    let orders = queue(&cluster, "orders", config).await;
+    let orders = queue(&cluster, "orders", long_leases()).await;
     fill(&cluster, orders, 50).await;
     let leased = receive(&cluster, orders, 500, Duration::ZERO).await;
     ack(&cluster, orders, &leased[..300]).await;

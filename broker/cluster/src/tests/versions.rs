@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use millrace_model::ports::{ChangeError, MemberChange};
-use millrace_model::{ClusterAdmin as _, Feature, FormatVersion, QueueConfig, ReplicatedLog as _};
+use millrace_model::{ClusterAdmin as _, Feature, FormatVersion, ReplicatedLog as _};
 
 use super::client::{assert_refused, change_members, receive_some, send_text};
-use super::life::{ack, events, queue};
+use super::life::{ack, events};
 use super::rig::{Rig, free_address, pause};
 use crate::{Cluster, ClusterOptions};
 
@@ -51,12 +51,7 @@ async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_wa
     let mut rig = Rig::new(3);
     rig.run_as(1..=3, FIRST);
     rig.start_all().await;
-    let orders = queue(
-        rig.follower().await.as_ref(),
-        "orders",
-        QueueConfig::default(),
-    )
-    .await;
+    let orders = rig.create_orders().await;
     for (done, node) in (1..=3).enumerate() {
         let text = format!("with {done} new nodes");
         send_text(rig.follower().await.as_ref(), orders, &text).await;
