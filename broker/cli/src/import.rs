@@ -116,8 +116,8 @@ impl ImportArgs {
             let profiles = Profiles::read()?;
             saved = (profiles.0.get(name).cloned()).ok_or_else(|| profiles.unknown(name))?;
             if saved.server.trim_end_matches('/') != self.from.trim_end_matches('/') {
-                let own = &saved.server;
-                let why = format!("profile {name} is for {own}: pass this URL to --from");
+                let server = &saved.server;
+                let why = format!("profile {name} is for {server}: pass this URL to --from");
                 return Err(Usage::new(why).into());
             }
         }
@@ -129,6 +129,7 @@ impl ImportArgs {
             server: self.from.clone(),
             ca: self.from_ca.clone().or(saved.ca),
             cert: self.from_cert.clone().or(saved.cert),
+            // A certificate on the command line replaces the profile's token.
             token: token.or(saved.token.filter(|_| self.from_cert.is_none())),
             account: self.from_account.clone().or(saved.account),
         })
@@ -166,7 +167,8 @@ impl Account {
         })
     }
 
-    /// Returns whether an earlier import has copied something from this source.
+    /// Returns whether an earlier import has copied something from this source. An empty append
+    /// only reads the target's position in a list.
     async fn has_earlier_import(&mut self) -> bool {
         for list in &self.inventory.lists {
             let position = self.target.append(list, 0, &[]).await;
@@ -181,25 +183,25 @@ impl Account {
         for key @ PluginId { name, version } in &self.plan.plugins {
             let resource = format!("plugin {}{name}@{version}", self.prefix);
             output::eprint_line(&format!("copying {resource}"));
-            let copied = async {
+            let upload = async {
                 let component = self.source.component(name, version).await?;
                 self.target.put_plugin(name, version, component).await
             };
-            let Err(error) = copied.await else {
+            let Err(error) = upload.await else {
                 report.created.push(resource);
                 continue;
             };
             // A target that ships the same component needs no upload, and so no signature.
-            let shipped = self.target.plugin_digest(name, version).await;
-            if shipped.as_ref() == self.inventory.plugins.get(key) {
+            let target_digest = self.target.plugin_digest(name, version).await;
+            if target_digest.as_ref() == self.inventory.plugins.get(key) {
                 continue;
             }
             report.fail(resource, error)?;
-            // Skip its users. They would get a shipped plugin of the same name, which would then
-            // block the upload.
+            // Skip the resources that use the plugin. They would get a shipped plugin of the same
+            // name, which would then block the upload.
             let plugin = format!("{name}@{version}");
-            for user in self.plan.changes.extract_if(.., |it| it.uses(&plugin)) {
-                let resource = item::resource(&user.kind, &self.prefix, &user.name);
+            for change in self.plan.changes.extract_if(.., |it| it.uses(&plugin)) {
+                let resource = item::resource(&change.kind, &self.prefix, &change.name);
                 report.add_failure(resource, format!("its plugin {plugin} was not copied"));
             }
         }
@@ -211,15 +213,12 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     if let Some(options) = args.cloud()? {
         return cloud::run(&options).await;
     }
-    let (from, to) = (
-        args.source()?,
-        args.client.merge_with(args.client.saved()?)?,
-    );
+    let from = args.source()?;
+    let to = args.client.merge_with(args.client.saved()?)?;
     let mut report = Report::default();
     let mut accounts = survey(&from, &to, &mut report).await?;
     check_conflicts(&mut accounts, args.keep_existing, &mut report).await?;
-    let copied = copy(&mut accounts, &mut report).await;
-    if let Err(error) = copied {
+    if let Err(error) = copy(&mut accounts, &mut report).await {
         output::eprint_line("the import is incomplete; run the same command to resume");
         return Err(error);
     }
@@ -237,11 +236,14 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
 /// Reads the accounts to copy: all that the source lists, unless the command names one on either
 /// side.
 async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec<Account>> {
-    let mut first = Account::survey(from, to, String::new()).await?;
-    let mut others = first.inventory.names("accounts");
+    let mut first_account = Account::survey(from, to, String::new()).await?;
+    let mut other_numbers = first_account.inventory.names("accounts");
     if from.account.is_some() || to.account.is_some() {
-        first.plan.changes.retain(|it| it.kind != "accounts");
-        for number in others.drain(..) {
+        first_account
+            .plan
+            .changes
+            .retain(|it| it.kind != "accounts");
+        for number in other_numbers.drain(..) {
             let why = if from.account.as_ref() == Some(&number) {
                 "its own settings, such as limits; only its resources are copied"
             } else {
@@ -250,8 +252,8 @@ async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec
             report.omit(format!("account {number}"), why);
         }
     }
-    let mut accounts = vec![first];
-    for number in others {
+    let mut accounts = vec![first_account];
+    for number in other_numbers {
         let in_account = |profile: &Profile| Profile {
             account: Some(number.clone()),
             ..profile.clone()
@@ -266,13 +268,19 @@ async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec
 
 /// Refuses a first import that meets resources with other settings. A repeated one keeps them:
 /// they may have been changed since they were copied.
-async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Report) -> Result<()> {
+async fn check_conflicts(
+    accounts: &mut [Account],
+    keeps_existing: bool,
+    report: &mut Report,
+) -> Result<()> {
     let mut conflicts = Vec::new();
     for account in &*accounts {
-        let own = account.plan.conflicts.iter();
-        conflicts.extend(own.map(|it| (it.resource(&account.prefix), it.difference.clone())));
+        let account_conflicts = account.plan.conflicts.iter();
+        conflicts.extend(
+            account_conflicts.map(|it| (it.resource(&account.prefix), it.difference.clone())),
+        );
     }
-    let mut may_continue = keep || conflicts.is_empty();
+    let mut may_continue = keeps_existing || conflicts.is_empty();
     for account in accounts {
         may_continue = may_continue || account.has_earlier_import().await;
     }
@@ -295,20 +303,18 @@ async fn check_conflicts(accounts: &mut [Account], keep: bool, report: &mut Repo
 async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
     // Refused changes get a second attempt after all accounts have had their first, because the
     // first account's subscriptions may lead to queues in the accounts that it creates.
-    for is_last in [false, true] {
+    for is_retry in [false, true] {
         for account in &mut *accounts {
-            if !is_last {
+            if !is_retry {
                 account.copy_plugins(report).await?;
             }
             let mut refused = account.target.create(&account.plan.changes).await?;
-            for (index, change) in std::mem::take(&mut account.plan.changes)
-                .into_iter()
-                .enumerate()
-            {
+            let changes = std::mem::take(&mut account.plan.changes);
+            for (index, change) in changes.into_iter().enumerate() {
                 let resource = item::resource(&change.kind, &account.prefix, &change.name);
                 match refused.remove(&index) {
                     None => report.created.push(resource),
-                    Some(error) if is_last => report.fail(resource, error)?,
+                    Some(error) if is_retry => report.fail(resource, error)?,
                     Some(_) => account.plan.changes.push(change),
                 }
             }

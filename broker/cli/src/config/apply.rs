@@ -33,8 +33,8 @@ pub(crate) async fn attempt(
 
 async fn send(client: &mut Client, change: &Change) -> Result<()> {
     change.send(client, &Condition::Any).await?;
-    if let Some(on) = change.subscription_with_cursor() {
-        let warn = async |client: &mut Client| timers::warn(client, &on).await;
+    if let Some(subscription) = change.subscription_with_cursor() {
+        let warn = async |client: &mut Client| timers::warn(client, &subscription).await;
         in_account(client, change.account.as_ref(), warn).await;
     }
     Ok(())

@@ -29,7 +29,7 @@ pub(crate) struct Change {
     /// The account, unless it is the client's own.
     pub(super) account: Option<String>,
     pub(super) verb: Verb,
-    /// The header `Millrace-Project`, for a resource of a project.
+    /// The header `Millrace-Project`, in which a project records what it has applied.
     record: Option<String>,
     /// `None` for a change that only stores that record, and is not shown to the user.
     pub(super) details: Option<ChangeDetails>,
@@ -95,8 +95,8 @@ impl Change {
     fn request(&self) -> Request<'_> {
         let key = self.key();
         let (method, endpoint, body) = match (&self.verb, key.deployable(), self.config()) {
-            (Verb::Deploy(body), Some(on), _) => {
-                (Method::POST, on.endpoint("deployments"), Some(body))
+            (Verb::Deploy(body), Some(target), _) => {
+                (Method::POST, target.endpoint("deployments"), Some(body))
             }
             (Verb::DeleteIfEmpty, ..) => {
                 let endpoint = key.endpoint().query("if_empty", Some(true));
@@ -120,38 +120,38 @@ impl Change {
         if matches!(self.verb, Verb::Refused(_)) {
             bail!("a refused change cannot be sent");
         }
-        let Request {
-            method,
-            endpoint,
-            body,
-        } = self.request();
-        let mut headers = Vec::from_iter(body.map(|_| ("content-type", "application/json")));
+        let request = self.request();
+        let mut headers = Vec::new();
+        if request.body.is_some() {
+            headers.push(("content-type", "application/json"));
+        }
         headers.extend(self.record.as_deref().map(|it| ("millrace-project", it)));
         headers.extend(match condition {
             Condition::Any => None,
             Condition::Absent => Some(("if-none-match", "*")),
             Condition::Version(tag) => Some(("if-match", tag.as_str())),
         });
-        let body = body.map_or_else(Payload::empty, Payload::json);
-        let send = async |client: &mut Client| client.send(method, endpoint, &headers, body).await;
+        let body = request.body.map_or_else(Payload::empty, Payload::json);
+        let send = async |client: &mut Client| {
+            client
+                .send(request.method, request.endpoint, &headers, body)
+                .await
+        };
         in_account(client, self.account.as_ref(), send).await
     }
 
     /// Converts the request to an item of a dry run.
     pub(super) fn to_dry_run_item(&self) -> Value {
-        let Request {
-            method,
-            endpoint,
-            body,
-        } = self.request();
-        let mut request = json!({ "method": method.as_str(), "path": endpoint.as_str() });
-        if let Some(body) = body {
-            request["body"] = body.clone();
+        let request = self.request();
+        let mut item =
+            json!({"method": request.method.as_str(), "path": request.endpoint.as_str()});
+        if let Some(body) = request.body {
+            item["body"] = body.clone();
         }
         if let Some(account) = &self.account {
-            request["account"] = json!(account);
+            item["account"] = json!(account);
         }
-        request
+        item
     }
 
     /// Returns whether the resource would use this plugin version, written `NAME@VERSION`.
@@ -175,10 +175,10 @@ impl Change {
     /// Returns the existing subscription that this change updates, if that can have timers.
     pub(super) fn subscription_with_cursor(&self) -> Option<Subscription> {
         let has_cursor = self.kind == SUBSCRIPTIONS && self.config()?["run"] == "from_events";
-        self.name
-            .parse()
-            .ok()
-            .filter(|_| has_cursor && !self.creates())
+        if !has_cursor || self.creates() {
+            return None;
+        }
+        self.name.parse().ok()
     }
 
     /// Adds this change to `error` as its context.
@@ -186,7 +186,8 @@ impl Change {
         error.context(self.to_string())
     }
 
-    /// Returns the position of the change among those of all accounts, as [`changes`] orders them.
+    /// Returns the sort key of the change: writes in the order of [`kinds`], and after all of them
+    /// the deletions in reverse order.
     fn rank(&self) -> usize {
         let (kinds, rank) = (kinds(), self.key().rank());
         match self.verb {
@@ -218,40 +219,38 @@ impl fmt::Display for Change {
     }
 }
 
-/// Compares the broker with a file, and also returns the settings of its resources. Accounts for
-/// which the file has no section are left alone.
+/// Returns the changes that make the broker match a file, and the broker's current settings.
+/// Accounts for which the file has no section are left alone.
 pub(super) async fn plan(
     client: &mut Client,
     file: &Document,
     read_only: &ReadOnly,
     prune: bool,
 ) -> Result<(Vec<Change>, BTreeMap<Key, Value>)> {
-    let mut sections = vec![(None, listing::shown_in_own(client).await?, &file.own)];
+    let mut sections = vec![(None, listing::read_own_account(client).await?, &file.own)];
     for (account, wanted) in &file.accounts {
-        let current = match listing::shown_in(client, account).await {
+        let current = match listing::read_account(client, account).await {
             Err(error) if failure::has_code(&error, "account_not_found") => Resources::new(),
-            shown => shown.with_context(|| format!("account {account}"))?,
+            result => result.with_context(|| format!("account {account}"))?,
         };
         sections.push((Some(account.as_str()), current, wanted));
     }
-    let (mut planned, mut all) = (Vec::new(), BTreeMap::new());
+    let (mut planned_changes, mut current_settings) = (Vec::new(), BTreeMap::new());
     for (account, current, wanted) in sections {
         let current = listing::settings(current, read_only);
         for mut change in changes(&current, wanted, prune) {
             change.account = account.map(str::to_owned);
-            planned.push(change);
+            planned_changes.push(change);
         }
         for (kind, configs) in current {
-            all.extend(
-                configs
-                    .into_iter()
-                    .map(|(name, it)| (Key::new(account, &kind, &name), it)),
-            );
+            for (name, config) in configs {
+                current_settings.insert(Key::new(account, &kind, &name), config);
+            }
         }
     }
     // A subscription may depend on a queue and its policy in another account.
-    planned.sort_by_cached_key(Change::rank);
-    Ok((planned, all))
+    planned_changes.sort_by_cached_key(Change::rank);
+    Ok((planned_changes, current_settings))
 }
 
 /// Returns the changes from `current` to `wanted` in the order of [`kinds`], followed by the
@@ -261,14 +260,14 @@ pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> V
     let empty = BTreeMap::new();
     for kind in kinds() {
         let existing = current.get(kind).unwrap_or(&empty);
-        let given = wanted.get(kind).unwrap_or(&empty);
+        let declared = wanted.get(kind).unwrap_or(&empty);
         let change = |name: &String, verb| Change::new(&Key::new(None, kind, name), verb);
-        for (name, config) in given {
+        for (name, config) in declared {
             let config = &with_pause(kind, config, existing.get(name));
-            let normalized = [SUBSCRIPTIONS, "topics"]
-                .contains(&kind)
-                .then(|| stages::normalized(config));
-            let normalized = normalized.as_ref().unwrap_or(config);
+            let normalized = match kind {
+                SUBSCRIPTIONS | "topics" => &stages::normalized(config),
+                _ => config,
+            };
             match existing.get(name) {
                 None => changes.push(change(name, Verb::Create(config.clone()))),
                 Some(current) if !has(current, normalized) => {
@@ -284,10 +283,10 @@ pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> V
                 Some(_) => changes.push(change(name, Verb::Confirm(config.clone()))),
             }
         }
-        let removed = existing
-            .keys()
-            .filter(|name| prune && !given.contains_key(*name));
-        deletions.extend(removed.map(|name| change(name, Verb::Delete)));
+        if prune {
+            let removed = existing.keys().filter(|it| !declared.contains_key(*it));
+            deletions.extend(removed.map(|name| change(name, Verb::Delete)));
+        }
     }
     changes.extend(deletions.into_iter().rev());
     changes
@@ -317,15 +316,13 @@ fn with_pause(kind: &str, wanted: &Value, current: Option<&Value>) -> Value {
 /// Returns whether the file names every setting that writing it would reset, at any depth.
 fn names_all(wanted: &Value, current: &Value) -> bool {
     if let (Value::Array(wanted), Value::Array(current)) = (wanted, current) {
-        return wanted
-            .iter()
-            .zip(current)
-            .all(|(it, existing)| names_all(it, existing));
+        let mut pairs = wanted.iter().zip(current);
+        return pairs.all(|(wanted, current)| names_all(wanted, current));
     }
     let mut fields = current.as_object().into_iter().flatten();
     fields.all(|(name, value)| match wanted.get(name) {
         Some(it) => names_all(it, value),
-        // `with_pause` has added a pause that is in force.
+        // A `PUT` keeps these settings, and `with_pause` has already copied an active pause.
         None => name == "paused" || KEPT_IF_OMITTED.contains(&name.as_str()),
     })
 }

@@ -79,12 +79,15 @@ fn compare(
     }
 }
 
-/// Converts a version to the short fields of a project file, such as `jq` and `destinations`.
+/// Converts a version (the filter, plugin stages and destinations of a subscription) to the short
+/// fields of a project file, such as `jq` and `destinations`.
 pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, Value> {
     let stages = Vec::from_iter(stages::listed_in(version).iter().map(short_stage));
     let mut fields = BTreeMap::new();
     let mut add = |name: &str, value: &Value| {
-        fields.extend((!value.is_null()).then(|| (name.to_owned(), value.clone())));
+        if !value.is_null() {
+            fields.insert(name.to_owned(), value.clone());
+        }
     };
     match &stages[..] {
         [] => {}
@@ -96,10 +99,10 @@ pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, V
     }
     add("filter", &version["filter"]);
     match version["to"]["destinations"].as_object() {
-        Some(all) => {
+        Some(destinations) => {
             let short = |to: &Value| to.get("queue").unwrap_or(to).clone();
-            let all = all.iter().map(|(name, to)| (name.clone(), short(to)));
-            add("destinations", &Value::Object(all.collect()));
+            let entries = destinations.iter().map(|(name, to)| (name, short(to)));
+            add("destinations", &entries.collect());
         }
         None => add("to", &version["to"]),
     }
@@ -139,15 +142,12 @@ impl Difference {
         } else {
             [before, after]
         };
-        let same = |(old, new): &(&String, &String)| old == new;
-        let head = before.iter().zip(&after).take_while(same).count();
+        // The lines that both sides have at the start and at the end are context.
+        let is_equal = |(old, new): &(&String, &String)| old == new;
+        let head = before.iter().zip(&after).take_while(is_equal).count();
         let (old, new) = (&before[head..], &after[head..]);
-        let tail = old
-            .iter()
-            .rev()
-            .zip(new.iter().rev())
-            .take_while(same)
-            .count();
+        let pairs_from_end = old.iter().rev().zip(new.iter().rev());
+        let tail = pairs_from_end.take_while(is_equal).count();
         let parts = [
             (' ', &before[..head]),
             ('-', &old[..old.len() - tail]),
@@ -204,8 +204,8 @@ mod tests {
 
     fn lines(kind: &str, before: &Value, after: &Value) -> String {
         let [before, after] = [before, after].map(|it| Fields::from_config(kind, it));
-        let all = between(kind, &before, &after);
-        Vec::from_iter(all.iter().flat_map(Difference::lines)).join("\n")
+        let differences = between(kind, &before, &after);
+        Vec::from_iter(differences.iter().flat_map(Difference::lines)).join("\n")
     }
 
     #[test]
@@ -222,25 +222,19 @@ mod tests {
     fn a_removed_stage_stands_out_from_the_rest_of_its_pipeline() {
         let pipeline =
             |all: &[&str]| json!({ "plugins": Vec::from_iter(all.iter().map(|it| jq_stage(it))) });
-        let (before, after) = (
-            pipeline(&[".a", "del(.card)", ".b"]),
-            pipeline(&[".a", ".b"]),
-        );
+        let before = pipeline(&[".a", "del(.card)", ".b"]);
+        let after = pipeline(&[".a", ".b"]);
         let expected = "plugins:\n    jq: .a\n  - jq: del(.card)\n    jq: .b";
         assert_eq!(lines("subscriptions", &before, &after), expected);
         let redacting = json!({"admission": {"plugin": jq_stage("del(.card)")}});
-        assert_eq!(
-            lines("topics", &redacting, &json!({})),
-            "- admission: jq: del(.card)"
-        );
+        let expected = "- admission: jq: del(.card)";
+        assert_eq!(lines("topics", &redacting, &json!({})), expected);
     }
 
     #[test]
     fn a_change_of_type_is_visible() {
         let [before, after] = [json!({"data": 1}), json!({"data": "1"})];
-        assert_eq!(
-            lines("schedules", &before, &after),
-            "data:\n  - 1\n  + \"1\""
-        );
+        let expected = "data:\n  - 1\n  + \"1\"";
+        assert_eq!(lines("schedules", &before, &after), expected);
     }
 }

@@ -67,14 +67,15 @@ struct Outcome {
     after: Value,
 }
 
-/// Finds out what the changes would do. The broker keeps nothing of a dry run, so each round begins
-/// with the changes that earlier rounds have accepted.
+/// Finds out what the changes would do. A change that is refused because it needs another one is
+/// retried in a later round. The broker keeps nothing of a dry run, so each round begins with the
+/// changes that earlier rounds have accepted.
 pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights) -> Result<DryRun> {
     let (mut rounds, mut accepted) = (Rounds::new(changes.len()), Vec::<Accepted>::new());
     while !rounds.pending.is_empty() {
         let earlier = Vec::from_iter(accepted.iter().filter(|it| it.changed).map(|it| it.index));
-        let sent = earlier.iter().chain(&rounds.pending);
-        let requests = Vec::from_iter(sent.map(|index| changes[*index].to_dry_run_item()));
+        let indexes = earlier.iter().chain(&rounds.pending);
+        let requests = Vec::from_iter(indexes.map(|index| changes[*index].to_dry_run_item()));
         let mut body = json!({ "requests": requests });
         if rights == Rights::Read {
             body["plan"] = json!(true);
@@ -90,17 +91,12 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
         ensure!(is_complete, "the dry run lacks results");
         let mut refusals = Vec::new();
         for (&index, result) in rounds.pending.iter().zip(results.split_off(earlier.len())) {
-            let Outcome {
-                problem,
-                changed,
-                after,
-            } = result;
-            match problem {
+            match result.problem {
                 Some(problem) => refusals.push((index, anyhow::Error::from(problem))),
                 None => accepted.push(Accepted {
                     index,
-                    changed,
-                    after,
+                    changed: result.changed,
+                    after: result.after,
                 }),
             }
         }
@@ -110,28 +106,27 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
     Ok(DryRun::Checked(Checked { accepted, refused }))
 }
 
-/// Starts a backtest of `change` in a dry run that first makes the changes `before`. Returns the
+/// Starts a backtest of `change` in a dry run that first makes the `prerequisites`. Returns the
 /// member `impact` of the response; the inner error is the refusal of `change`.
 pub(super) async fn impact(
     client: &mut Client,
-    before: &[Change],
+    prerequisites: &[Change],
     change: &Change,
-    wanted: &Value,
+    backtest: &Value,
 ) -> Result<Result<Value>> {
     // The dry run uses the account of `change`, so requests for the client's own account would go
     // to the wrong one.
-    let before = before
+    let prerequisites = prerequisites
         .iter()
         .filter(|it| it.account.is_some() || change.account.is_none());
-    let requests = Vec::from_iter(before.chain([change]).map(Change::to_dry_run_item));
-    let body = json!({"plan": true, "requests": requests, "impact": wanted});
+    let requests = Vec::from_iter(prerequisites.chain([change]).map(Change::to_dry_run_item));
+    let body = json!({"plan": true, "requests": requests, "impact": backtest});
     let post =
         async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
     let response = in_account(client, change.account.as_ref(), post).await?;
-    let Results {
-        mut results,
-        impact,
-    } = decode(&response)?;
-    let refusal = results.pop().and_then(|it| it.problem);
-    Ok(refusal.map_or(Ok(impact), |it| Err(it.into())))
+    let mut response: Results = decode(&response)?;
+    Ok(match response.results.pop().and_then(|it| it.problem) {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(response.impact),
+    })
 }

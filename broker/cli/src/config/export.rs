@@ -13,7 +13,20 @@ use crate::input::stages;
 use crate::input::trial::{self, Trial};
 use crate::resource::ReadOnly;
 
+/// The part of [`Omissions`] that lists plugin versions.
 const PLUGINS: &str = "these plugins";
+
+/// The secrets that no export has: a kind, the pointer to an object that shows that a resource may
+/// have the secret, and the words for the note.
+#[rustfmt::skip]
+const SECRETS: [(&str, &str, &str); 6] = [
+    ("queues", "/push", "the signing secrets of these queues, if they have any"),
+    ("queues", "/push/headers", "the push headers of these queues"),
+    ("topics", "/webhook", "the webhook secrets of these topics"),
+    ("notifiers", "/webhook", "the signing secrets of these notifiers, if they have any"),
+    ("notifiers", "/slack", "the Slack URLs of these notifiers"),
+    ("links", "/remote/credentials", "the credentials of these links"),
+];
 
 /// Reads the configuration of every account that the client may read, or of the one that it has
 /// selected. Also returns a note for each kind of omission. The export for a `project` leaves out
@@ -26,14 +39,14 @@ pub(super) async fn export(
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         let is_hidden = kind == ACCOUNTS && failure::has_code(error, "forbidden");
         if is_hidden {
-            notes.push(
-                "other accounts are not exported: you lack permission to list them".to_owned(),
-            );
+            let note = "other accounts are not exported: you lack permission to list them";
+            notes.push(note.to_owned());
         }
         is_hidden
     };
-    let mut own = listing::shown(client, &mut is_optional).await?;
+    let mut own = listing::read_resources(client, &mut is_optional).await?;
     let read_only = ReadOnly::fetch(client).await;
+    // Read the selected account by taking it out of the client and putting it back.
     let selected = client.replace_account(None);
     client.replace_account(selected.clone());
     let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
@@ -50,7 +63,7 @@ pub(super) async fn export(
             }
             continue;
         }
-        match listing::shown_in(client, account).await {
+        match listing::read_account(client, account).await {
             Ok(mut resources) => {
                 let prefix = format!("{account}:");
                 omissions.add(&prefix, &mut resources, project);
@@ -72,12 +85,12 @@ pub(super) async fn export(
 
 /// Returns the settings to export. `"paused": false` is removed, because applying the file would
 /// otherwise end every later pause.
-fn exported(shown: Resources, read_only: &ReadOnly) -> Resources {
-    let mut resources = listing::settings(shown, read_only);
+fn exported(responses: Resources, read_only: &ReadOnly) -> Resources {
+    let mut resources = listing::settings(responses, read_only);
     let pausable = resources
         .iter_mut()
         .filter(|(kind, _)| PAUSABLE.iter().any(|it| it == *kind));
-    for config in pausable.flat_map(|(_, all)| all.values_mut()) {
+    for config in pausable.flat_map(|(_, configs)| configs.values_mut()) {
         for pointer in ["", "/push"] {
             if let Some(Value::Object(fields)) = config.pointer_mut(pointer) {
                 fields.retain(|name, value| name != "paused" || *value != false);
@@ -110,80 +123,42 @@ impl Omissions {
             let names = self.0.entry(part).or_default();
             names.insert(format!("{prefix}{name}"));
         };
-        let is_foreign = |shown: &Value| {
-            let owner = shown["project"]["name"].as_str();
-            project.zip(owner).is_some_and(|(own, owner)| own != owner)
+        let is_foreign = |config: &Value| match (project, config["project"]["name"].as_str()) {
+            (Some(project), Some(owner)) => project != owner,
+            _ => false,
         };
-        for (kind, all) in resources.iter_mut() {
-            for (name, _) in all.extract_if(.., |_, it| is_foreign(it)) {
-                add(
-                    "these resources of other projects",
-                    &format!("{kind}/{name}"),
-                );
+        for (kind, configs) in resources.iter_mut() {
+            for (name, _) in configs.extract_if(.., |_, it| is_foreign(it)) {
+                let id = format!("{kind}/{name}");
+                add("these resources of other projects", &id);
             }
         }
         for kind in [SUBSCRIPTIONS, "topics"] {
             for (name, config) in resources.get_mut(kind).into_iter().flatten() {
-                let Some(open) = Trial::from_config(config) else {
+                let Some(open_trial) = Trial::from_config(config) else {
                     continue;
                 };
-                // A canary or shadow is a setting that a file may manage.
-                if open != Trial::Partial {
+                // A canary or shadow stays, because it is a setting that a file may manage.
+                if open_trial != Trial::Partial {
                     trial::end(config, true);
                 }
-                add(omitted_trial(open, project.is_some()), name);
+                add(omitted_trial(open_trial, project.is_some()), name);
             }
         }
-        self.add_secrets(prefix, resources);
-    }
-
-    /// Records the secrets and plugins of one account.
-    fn add_secrets(&mut self, prefix: &str, resources: &Resources) {
-        let mut add = |part, name: &str| {
-            let names = self.0.entry(part).or_default();
-            names.insert(format!("{prefix}{name}"));
-        };
-        for (name, queue) in &resources["queues"] {
-            if queue["push"].is_object() {
-                add(
-                    "the signing secrets of these queues, if they have any",
-                    name,
-                );
-            }
-            if queue["push"]["headers"].is_object() {
-                add("the push headers of these queues", name);
-            }
-        }
-        for (name, topic) in &resources["topics"] {
-            if topic["webhook"].is_object() {
-                add("the webhook secrets of these topics", name);
-            }
-        }
-        for (name, notifier) in &resources["notifiers"] {
-            if notifier["webhook"].is_object() {
-                add(
-                    "the signing secrets of these notifiers, if they have any",
-                    name,
-                );
-            }
-            if notifier["slack"].is_object() {
-                add("the Slack URLs of these notifiers", name);
-            }
-        }
-        for (name, link) in &resources["links"] {
-            if link["remote"]["credentials"].is_object() {
-                add("the credentials of these links", name);
+        for (kind, pointer, part) in SECRETS {
+            for (name, config) in &resources[kind] {
+                if config.pointer(pointer).is_some_and(Value::is_object) {
+                    add(part, name);
+                }
             }
         }
         for name in resources["users"].keys() {
             add("the keys of these users", name);
         }
-        let bound = resources[SUBSCRIPTIONS]
-            .values()
-            .chain(resources["topics"].values())
-            .chain(resources["links"].values());
-        for plugin in bound.flat_map(stages::used) {
-            add(PLUGINS, &plugin);
+        for kind in [SUBSCRIPTIONS, "topics", "links"] {
+            for plugin in resources[kind].values().flat_map(stages::used) {
+                add(PLUGINS, &plugin);
+            }
         }
     }
 
@@ -192,9 +167,9 @@ impl Omissions {
         let Some(omitted) = self.0.get_mut(PLUGINS) else {
             return;
         };
-        let first = Endpoint::of(["v1", "plugins"]).query("limit", Some(1));
+        let first_page = Endpoint::of(["v1", "plugins"]).query("limit", Some(1));
         // Without the permission to list plugins, the note names all of them.
-        let page = client.get(first).await.unwrap_or_default();
+        let page = client.get(first_page).await.unwrap_or_default();
         for plugin in shipped::listed(&page) {
             omitted.remove(&format!("{prefix}{}@{}", plugin.name, plugin.version));
         }

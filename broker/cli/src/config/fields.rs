@@ -1,11 +1,13 @@
-//! Splits a configuration into the fields that change independently of each other.
+//! Splits a configuration into the fields that change independently of each other. An open *trial*
+//! (a second version that runs beside the one in force) is kept apart from the fields.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
 use super::listing::{SUBSCRIPTIONS, TOPICS};
-use crate::input::{stages, trial};
+use crate::input::stages;
+use crate::input::trial::Trial;
 
 /// The field that holds a subscription's filter, stages and destinations, or a topic's admission.
 /// Its value has the form of a deployment's body.
@@ -62,8 +64,11 @@ impl Fields {
             Some(Value::Object(parts)) => body.extend(parts),
             _ => {}
         }
-        let trial = trial_field(kind).zip(self.trial.clone());
-        body.extend(trial.map(|(field, trial)| (field.to_owned(), trial)));
+        if let Some(field) = trial_field(kind)
+            && let Some(trial) = &self.trial
+        {
+            body.insert(field.to_owned(), trial.clone());
+        }
         body.into()
     }
 
@@ -73,7 +78,7 @@ impl Fields {
     }
 
     /// Returns the version on trial.
-    pub(super) fn tried(&self) -> Option<Value> {
+    pub(super) fn trial_version(&self) -> Option<Value> {
         let (trial, mut version) = (self.trial.as_ref()?, self.version()?.clone());
         version["plugins"] = stages::listed_in(trial).into();
         for part in ["filter", "to"] {
@@ -87,30 +92,27 @@ impl Fields {
     /// Describes the open trial, as in "canary at 10 %".
     pub(super) fn trial_name(&self) -> Option<String> {
         let trial = self.trial.as_ref()?;
-        Some(
-            match trial::Trial::from_config(&json!({ "canary": trial }))? {
-                trial::Trial::Migration => "state migration".to_owned(),
-                trial::Trial::GuardedSwitch if trial["steps"].is_array() => {
-                    "canary at 100 %".to_owned()
-                }
-                trial::Trial::GuardedSwitch => "guarded switch".to_owned(),
-                trial::Trial::Partial if trial["share_percent"] == 0 => "shadow".to_owned(),
-                trial::Trial::Partial => format!("canary at {} %", trial["share_percent"]),
-            },
-        )
+        Some(match Trial::from_config(&json!({ "canary": trial }))? {
+            Trial::Migration => "state migration".to_owned(),
+            Trial::GuardedSwitch if trial["steps"].is_array() => "canary at 100 %".to_owned(),
+            Trial::GuardedSwitch => "guarded switch".to_owned(),
+            Trial::Partial if trial["share_percent"] == 0 => "shadow".to_owned(),
+            Trial::Partial => format!("canary at {} %", trial["share_percent"]),
+        })
     }
 
     /// Returns a note for the trial and for the pause of `before`, if these fields end them.
-    pub(super) fn ended(&self, before: &Self) -> Vec<String> {
-        let trial = before
-            .trial_name()
-            .filter(|_| self.tried() != before.tried());
-        let pause = (before.is_paused() && !self.is_paused()).then(|| "the pause ends".to_owned());
-        trial
-            .map(|it| format!("the open trial ends: {it}"))
-            .into_iter()
-            .chain(pause)
-            .collect()
+    pub(super) fn ending_notes(&self, before: &Self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if let Some(name) = before.trial_name()
+            && self.trial_version() != before.trial_version()
+        {
+            notes.push(format!("the open trial ends: {name}"));
+        }
+        if before.is_paused() && !self.is_paused() {
+            notes.push("the pause ends".to_owned());
+        }
+        notes
     }
 
     pub(super) fn is_paused(&self) -> bool {

@@ -53,7 +53,7 @@ impl Key {
     }
 
     /// Returns the singular of the resource's kind.
-    pub(super) fn noun(&self) -> String {
+    fn noun(&self) -> String {
         match self.kind.strip_suffix("ies") {
             Some(stem) => format!("{stem}y"),
             None => self.kind.trim_end_matches('s').to_owned(),
@@ -84,9 +84,9 @@ pub(super) async fn in_account<T>(
     account: Option<&String>,
     work: impl AsyncFnOnce(&mut Client) -> T,
 ) -> T {
-    let own = client.replace_account(None);
-    client.replace_account(account.cloned().or_else(|| own.clone()));
+    let previous_account = client.replace_account(None);
+    client.replace_account(account.cloned().or_else(|| previous_account.clone()));
     let result = work(client).await;
-    client.replace_account(own);
+    client.replace_account(previous_account);
     result
 }

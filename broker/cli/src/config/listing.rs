@@ -27,50 +27,50 @@ pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Value>>;
 
 /// Returns all kinds, in an order that satisfies most dependencies.
 pub(super) fn kinds() -> Vec<&'static str> {
-    let [first @ .., links, last] = KINDS;
-    let mut kinds = Vec::from(first);
-    // A subscription may need what the policy of a queue allows. A link must not pull into a
-    // topic before that has its subscriptions.
+    let [leading_kinds @ .., links, last_kind] = KINDS;
+    let mut kinds = Vec::from(leading_kinds);
+    // A subscription may need what the policy of a queue allows. A link must not pull events into a
+    // topic before the topic has its subscriptions.
     kinds.extend(RESOURCE_POLICIES.map(|(kind, _)| kind));
-    kinds.extend([SUBSCRIPTIONS, links, last]);
+    kinds.extend([SUBSCRIPTIONS, links, last_kind]);
     kinds
 }
 
 /// Reads the settings of all resources in the client's account.
 pub(crate) async fn all(client: &mut Client) -> Result<Resources> {
-    let resources = shown_in_own(client).await?;
+    let resources = read_own_account(client).await?;
     Ok(settings(resources, &ReadOnly::fetch(client).await))
 }
 
 /// Reads the resources of the client's own account, with their read-only fields.
-pub(super) async fn shown_in_own(client: &mut Client) -> Result<Resources> {
+pub(super) async fn read_own_account(client: &mut Client) -> Result<Resources> {
     // Only the default account may list accounts.
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         kind == ACCOUNTS && failure::has_code(error, "forbidden")
     };
-    shown(client, &mut is_optional).await
+    read_resources(client, &mut is_optional).await
 }
 
 /// Reads the resources of another account, with their read-only fields.
-pub(super) async fn shown_in(client: &mut Client, account: &str) -> Result<Resources> {
-    let own = client.replace_account(Some(account.to_owned()));
-    let resources = shown(client, &mut |kind, _| kind == ACCOUNTS).await;
-    client.replace_account(own);
+pub(super) async fn read_account(client: &mut Client, account: &str) -> Result<Resources> {
+    let previous_account = client.replace_account(Some(account.to_owned()));
+    let resources = read_resources(client, &mut |kind, _| kind == ACCOUNTS).await;
+    client.replace_account(previous_account);
     let mut resources = resources?;
-    // Operators see the list of accounts in each of them.
+    // An operator can list the accounts from any account, but they belong to none.
     resources.remove(ACCOUNTS);
     Ok(resources)
 }
 
 /// Reads the resources of the selected account, with their read-only fields. A kind that cannot be
 /// listed is empty if `is_optional` accepts the error.
-pub(crate) async fn shown(
+pub(crate) async fn read_resources(
     client: &mut Client,
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
 ) -> Result<Resources> {
     let mut resources = Resources::new();
     for kind in KINDS {
-        let listed = match list(client, &Endpoint::of(["v1", kind])).await {
+        let configs = match list(client, &Endpoint::of(["v1", kind])).await {
             // Older brokers have no links, and older policies do not allow listing them.
             Err(error) if kind == "links" && failure::has_code(&error, "not_found") => {
                 BTreeMap::new()
@@ -80,9 +80,9 @@ pub(crate) async fn shown(
                 failure::note("links are omitted: you lack permission to list them");
                 BTreeMap::new()
             }
-            listed => listed?,
+            configs => configs?,
         };
-        resources.insert(kind.to_owned(), listed);
+        resources.insert(kind.to_owned(), configs);
     }
     // Leave out the built-in policies and alarms (version 0).
     for kind in ["policies", "alarms"] {
@@ -93,10 +93,8 @@ pub(crate) async fn shown(
     resources.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
     for (kind, owner_kind) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
-        let owners = resources[owner_kind]
-            .iter()
-            .filter(|(_, it)| it["has_policy"] == true);
-        for (name, _) in owners {
+        let owners = resources[owner_kind].iter();
+        for (name, _) in owners.filter(|(_, it)| it["has_policy"] == true) {
             let policy = client.get(policy_of(owner_kind, name)).await?;
             policies.insert(name.clone(), policy);
         }
@@ -110,37 +108,33 @@ async fn subscriptions(
     client: &mut Client,
     topics: &BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, Value>> {
-    let mut found = BTreeMap::new();
+    let mut subscriptions = BTreeMap::new();
     if topics.is_empty() {
-        return Ok(found);
+        return Ok(subscriptions);
     }
     let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]));
     loop {
         let items = match pages.next(client).await {
             Ok(Some(items)) => items,
-            Ok(None) => return Ok(found),
+            Ok(None) => return Ok(subscriptions),
             // Older brokers lack this route, and a policy may allow only single topics.
             Err(error) if ["not_found", "forbidden"].contains(&failure::code(&error)) => break,
             Err(error) => return Err(error),
         };
         for mut item in items {
-            let topic = item
-                .as_object_mut()
-                .and_then(|it| it.remove("topic"))
-                .unwrap_or_default();
+            let topic = item.as_object_mut().and_then(|it| it.remove("topic"));
+            let topic = topic.as_ref().and_then(Value::as_str).unwrap_or_default();
             let name = decode::<Named>(&item)?.name;
-            found.insert(
-                format!("{}/{name}", topic.as_str().unwrap_or_default()),
-                item,
-            );
+            subscriptions.insert(format!("{topic}/{name}"), item);
         }
     }
+    // Fall back to one listing for each topic.
     for topic in topics.keys() {
         let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]);
-        let listed = list(client, &endpoint).await?.into_iter();
-        found.extend(listed.map(|(name, config)| (format!("{topic}/{name}"), config)));
+        let configs = list(client, &endpoint).await?.into_iter();
+        subscriptions.extend(configs.map(|(name, config)| (format!("{topic}/{name}"), config)));
     }
-    Ok(found)
+    Ok(subscriptions)
 }
 
 /// Removes the read-only fields from all configurations.
@@ -154,8 +148,8 @@ pub(crate) fn settings(mut resources: Resources, read_only: &ReadOnly) -> Resour
 }
 
 /// Removes the read-only fields from one configuration.
-pub(super) fn settings_of(kind: &str, shown: &Value, read_only: &ReadOnly) -> Value {
-    let mut fields = read_only.settings(&path_of(kind), shown);
+pub(super) fn settings_of(kind: &str, response: &Value, read_only: &ReadOnly) -> Value {
+    let mut fields = read_only.settings(&path_of(kind), response);
     fields.retain(|field, value| !is_shown_default(field, value));
     // Responses have only the names of these secrets. Without the member, a `PUT` keeps them.
     let secrets = match kind {
@@ -185,10 +179,8 @@ fn is_shown_default(field: &str, value: &Value) -> bool {
 
 /// Returns the fixed segments in the path of a resource of this kind.
 fn path_of(kind: &str) -> String {
-    match RESOURCE_POLICIES
-        .iter()
-        .find(|(policy_kind, _)| *policy_kind == kind)
-    {
+    let mut policies = RESOURCE_POLICIES.iter();
+    match policies.find(|(policy_kind, _)| *policy_kind == kind) {
         Some((_, owner_kind)) => format!("{owner_kind}/policy"),
         None if kind == SUBSCRIPTIONS => format!("topics/{kind}"),
         None => kind.to_owned(),

@@ -30,13 +30,13 @@ pub(crate) use apply::attempt;
 use change::Verb;
 pub(crate) use change::{Change, changes};
 use difference::Difference;
-pub(crate) use listing::{Resources, all, list, settings, shown};
+pub(crate) use listing::{Resources, all, list, read_resources, settings};
 use overwrite::{Prepared, Source};
 pub(crate) use project::{ApplyArgs, PlanArgs, TestArgs};
 use rounds::Refusals;
 pub use startup::{ApplyError, StartupConfig};
 
-use crate::client::steps::Steps;
+use crate::client::steps::StepCounter;
 use crate::client::{Client, ClientArgs};
 use crate::output::{self, Output};
 use crate::{failure, start};
@@ -110,9 +110,8 @@ impl ConfigVerb {
 /// # Errors
 /// When the document lacks a kind of resource.
 pub fn print_project_schema(openapi: &[u8]) -> Result<()> {
-    output::write_json(&project::schema::from_openapi(&serde_json::from_slice(
-        openapi,
-    )?)?)
+    let openapi = serde_json::from_slice(openapi)?;
+    output::write_json(&project::schema::from_openapi(&openapi)?)
 }
 
 async fn run(verb: ConfigVerb) -> Result<()> {
@@ -121,14 +120,11 @@ async fn run(verb: ConfigVerb) -> Result<()> {
             let (mut client, _) = client.open()?;
             let (document, notes) = export::export(&mut client, project.as_deref()).await?;
             notes.iter().for_each(|note| failure::note(note));
-            match project {
-                Some(name) => output::write(
-                    project::export::text(&mut client, &name, &document)
-                        .await?
-                        .as_bytes(),
-                ),
-                None => output::write_json(&document),
-            }
+            let Some(name) = project else {
+                return output::write_json(&document);
+            };
+            let text = project::export::text(&mut client, &name, &document).await?;
+            output::write(text.as_bytes())
         }
         ConfigVerb::Apply {
             client,
@@ -154,51 +150,43 @@ async fn apply_file(
 ) -> Result<()> {
     let (mut client, out) = client.open()?;
     let source = Source::read(file, environment)?;
-    let Prepared { changes, refused } = overwrite::prepare(&mut client, &source, mode).await?;
-    let changes = match refused {
-        Ok(refused) if mode.is_dry_run => {
-            report(with_context(&changes, refused), "nothing was changed")?;
-            changes
+    let Prepared {
+        mut changes,
+        refused,
+    } = overwrite::prepare(&mut client, &source, mode).await?;
+    if mode.is_dry_run {
+        match refused {
+            Ok(refused) => report(with_context(&changes, refused), "nothing was changed")?,
+            Err(why) => failure::note(&format!("the broker did not validate the changes: {why}")),
         }
-        Err(why) if mode.is_dry_run => {
-            failure::note(&format!("the broker did not validate the changes: {why}"));
-            changes
-        }
-        refused => {
-            // A project's refusals are final. A document's refused changes are sent anyway, and
-            // fail again.
-            let mut refused = refused.unwrap_or_default();
-            refused.retain(|(index, _)| matches!(changes[*index].verb, Verb::Refused(_)));
-            let mut errors = with_context(&changes, refused);
-            let mut changes = changes;
-            changes.retain(|it| !matches!(it.verb, Verb::Refused(_)));
-            errors.extend(with_context(
-                &changes,
-                apply_all(&mut client, &changes).await?,
-            ));
-            report(errors, "all other changes were applied")?;
-            changes
-        }
-    };
+    } else {
+        // A project's refusals are final. A document's refused changes are sent anyway, and fail
+        // again.
+        let is_final = |change: &Change| matches!(change.verb, Verb::Refused(_));
+        let mut refused = refused.unwrap_or_default();
+        refused.retain(|(index, _)| is_final(&changes[*index]));
+        let mut errors = with_context(&changes, refused);
+        changes.retain(|it| !is_final(it));
+        let new_refusals = apply_all(&mut client, &changes).await?;
+        errors.extend(with_context(&changes, new_refusals));
+        report(errors, "all other changes were applied")?;
+    }
     changes.iter().for_each(note_missing_secrets);
     print_changes(out, &changes, mode.is_dry_run)
 }
 
 async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
     let total = changes.len();
-    let steps = Steps::new("applying", Some(total as u64));
+    let steps = StepCounter::new("applying", Some(total as u64));
     let resume_advice = |done| {
         format!(
             "{done} of {total} changes were applied, and perhaps one more; repeat the command to \
              finish"
         )
     };
-    steps
-        .run(
-            attempt(client, changes, &|| steps.advance(1)),
-            resume_advice,
-        )
-        .await
+    let count_step = || steps.advance(1);
+    let work = attempt(client, changes, &count_step);
+    steps.run(work, resume_advice).await
 }
 
 /// Adds its change to the error of each refusal.
@@ -222,7 +210,7 @@ fn report(refused: Vec<anyhow::Error>, summary: &str) -> Result<()> {
 
 /// Notes a new webhook without secrets: the file may be an export, which never has them.
 fn note_missing_secrets(change: &Change) {
-    let Some(config) = change.config().filter(|_| change.creates()) else {
+    let Verb::Create(config) = &change.verb else {
         return;
     };
     let webhook = config.get("push").or_else(|| config.get("webhook"));
@@ -242,13 +230,11 @@ fn note_missing_secrets(change: &Change) {
 
 /// Prints a table of the changes, followed by the changed fields of each.
 fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
-    let details = Vec::from_iter(
-        changes
-            .iter()
-            .filter_map(|it| Some((it, it.details.as_ref()?))),
-    );
     let (mut rows, mut diffs) = (Vec::new(), String::new());
-    for (change, details) in &details {
+    for change in changes {
+        let Some(details) = &change.details else {
+            continue;
+        };
         let members = [
             ("change", json!(change.word())),
             ("kind", json!(change.kind)),
@@ -260,29 +246,19 @@ fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
         let mut row = BTreeMap::from(members);
         row.retain(|_, it: &mut Value| !it.is_null() && *it != json!([]));
         rows.push(row);
-        let notes = details.notes.iter().map(|it| format!("note: {it}"));
-        let lines = Vec::from_iter(
-            details
-                .differences
-                .iter()
-                .flat_map(Difference::lines)
-                .chain(notes),
-        );
+        let mut lines = Vec::from_iter(details.differences.iter().flat_map(Difference::lines));
+        lines.extend(details.notes.iter().map(|it| format!("note: {it}")));
         if !lines.is_empty() {
             diffs += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
         }
     }
     let mut columns = vec!["change", "kind", "name"];
-    if details.iter().any(|(change, _)| change.account.is_some()) {
+    if rows.iter().any(|row| row.contains_key("account")) {
         columns.push("account");
     }
     let response = json!({ "changes": rows, "done": !dry_run });
-    out.rows(
-        &response,
-        "changes",
-        &columns,
-        "no changes: the broker matches the file",
-    )?;
+    let empty_message = "no changes: the broker matches the file";
+    out.rows(&response, "changes", &columns, empty_message)?;
     if out.is_json() {
         return Ok(());
     }

@@ -48,11 +48,13 @@ impl Source {
             project.read_secrets()?;
             return Ok(Self::Project(project));
         }
-        let wrong = |why| Usage::new(format!("{}: {why}", file.display()));
+        let to_usage_error = |why| Usage::new(format!("{}: {why}", file.display()));
         if environment.is_some() {
-            return Err(wrong("only a project file has environments".to_owned()).into());
+            return Err(to_usage_error("only a project file has environments".to_owned()).into());
         }
-        Ok(Self::Document(Document::parse(&text).map_err(wrong)?))
+        Ok(Self::Document(
+            Document::parse(&text).map_err(to_usage_error)?,
+        ))
     }
 }
 
@@ -74,15 +76,18 @@ pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) ->
             }
         }
     };
-    // Only a dry run needs this note, because a real run warns after each change.
-    for change in prepared.changes.iter_mut().filter(|_| mode.is_dry_run) {
-        if let Some(on) = change.subscription_with_cursor()
+    if !mode.is_dry_run {
+        return Ok(prepared);
+    }
+    // Only a dry run needs this note on timers, because a real run warns after each change.
+    for change in &mut prepared.changes {
+        if let Some(subscription) = change.subscription_with_cursor()
             && let Some(details) = change.details.as_mut().filter(|it| it.has_new_version)
         {
-            let count = async |client: &mut Client| timers::before_change(client, &on).await;
-            details
-                .notes
-                .extend(in_account(client, change.account.as_ref(), count).await);
+            let describe =
+                async |client: &mut Client| timers::before_change(client, &subscription).await;
+            let note = in_account(client, change.account.as_ref(), describe).await;
+            details.notes.extend(note);
         }
     }
     Ok(prepared)
@@ -107,6 +112,7 @@ async fn prepare_document(
             }
         };
     let mut accepted = BTreeMap::from_iter(accepted.into_iter().map(|it| (it.index, it)));
+    // Dropping a candidate shifts the later ones, so the refusals need new indexes.
     let (mut changes, mut new_indexes) = (Vec::new(), BTreeMap::new());
     for (index, mut change) in candidates.into_iter().enumerate() {
         let result = accepted.remove(&index);
@@ -137,13 +143,11 @@ async fn prepare_document(
 
 fn describe(key: &Key, before: &Value, after: &Value) -> ChangeDetails {
     let [before, after] = [before, after].map(|it| Fields::from_config(&key.kind, it));
-    let mut notes = after.ended(&before);
-    if after.trial != before.trial {
-        notes.extend(
-            after
-                .trial_name()
-                .map(|it| format!("the file's trial runs: {it}")),
-        );
+    let mut notes = after.ending_notes(&before);
+    if after.trial != before.trial
+        && let Some(name) = after.trial_name()
+    {
+        notes.push(format!("the file's trial runs: {name}"));
     }
     let differences = difference::between(&key.kind, &before, &after);
     if differences.is_empty() && notes.is_empty() {

@@ -26,12 +26,13 @@ impl Rounds {
         let may_succeed_later = |(_, error): &(usize, anyhow::Error)| {
             failure::code(error).ends_with("_not_found") || failure::has_code(error, "in_use")
         };
-        let (mut later, refused): (Refusals, Refusals) =
+        let (mut retries, final_refusals): (Refusals, Refusals) =
             refusals.into_iter().partition(may_succeed_later);
-        self.refused.extend(refused);
-        if later.len() == self.pending.len() {
-            self.refused.append(&mut later);
+        self.refused.extend(final_refusals);
+        // If all pending changes need a retry, another round would have the same result.
+        if retries.len() == self.pending.len() {
+            self.refused.append(&mut retries);
         }
-        self.pending = later.into_iter().map(|(index, _)| index).collect();
+        self.pending = retries.into_iter().map(|(index, _)| index).collect();
     }
 }

@@ -76,7 +76,8 @@ fn describe(change: &Change) -> Option<String> {
     })
 }
 
-/// Joins all refusals into one error. A transient one goes first: it may have caused the others.
+/// Joins all refusals into one error. A transient refusal is returned alone, because it may have
+/// caused the others.
 fn check(changes: &[Change], refused: Refusals) -> Result<(), ApplyError> {
     let mut lines = Vec::new();
     for (index, error) in refused {

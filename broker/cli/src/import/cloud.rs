@@ -89,7 +89,7 @@ async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Resou
         }
         remote["kind"] = json!(kind);
         let has_tls = response::text(&remote["urls"][0]).starts_with("https:");
-        if let Some(ca) = ca.as_ref().filter(|_| has_tls) {
+        if has_tls && let Some(ca) = &ca {
             remote["ca"] = json!(ca);
         }
         // Paused, because a running link takes messages away from the source's consumers.

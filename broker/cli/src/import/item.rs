@@ -36,24 +36,26 @@ pub(super) struct Inventory {
 impl Inventory {
     /// Returns the names of the resources of a kind.
     pub(super) fn names(&self, kind: &str) -> Vec<String> {
-        let all = self.configs.get(kind).into_iter().flatten();
-        all.map(|(name, _)| name.clone()).collect()
+        let configs = self.configs.get(kind).into_iter().flatten();
+        configs.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns whether both describe the same broker, even under different addresses. That is
     /// assumed if most of their common resources were created in the same millisecond.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let both = self.created.iter();
-        let both = both.filter_map(|(key, at)| Some(other.created.get(key)? == at));
-        let (same, different): (Vec<bool>, Vec<bool>) = both.partition(|is_same| *is_same);
-        same.len() > different.len()
+        let times = self.created.iter();
+        let common = times.filter_map(|(key, time)| Some((time, other.created.get(key)?)));
+        let (equal, different): (Vec<_>, Vec<_>) =
+            common.partition(|(ours, theirs)| ours == theirs);
+        equal.len() > different.len()
     }
 }
 
 /// A queue or a parked list of the source.
 pub(super) struct List {
     pub(super) place: Place,
-    /// Identifies the list in every run, and differs for a new list of the same name.
+    /// The name under which the target stores its position in the list. It is the same in every
+    /// run, and differs for a new list of the same name.
     pub(super) origin: String,
 }
 

@@ -20,9 +20,9 @@ pub(super) struct Plan {
     pub(super) gaps: Vec<Gap>,
     /// The queues that push in both brokers.
     pushing: BTreeSet<String>,
-    /// The names of the buffers and subscriptions of the target's links that the source lacks, or
-    /// has for another topic or queue.
-    foreign_parts: BTreeSet<String>,
+    /// The target's links that the source lacks, or has for another topic or queue. Each is named
+    /// `link.NAME`, like the buffer queue or subscription that it owns.
+    foreign_links: BTreeSet<String>,
 }
 
 /// A resource that both brokers have, with different settings.
@@ -46,8 +46,8 @@ impl Plan {
             changes: Vec::new(),
             conflicts: Vec::new(),
             gaps: Vec::new(),
-            pushing: &pushing(source) & &pushing(target),
-            foreign_parts: foreign_parts(source, target),
+            pushing: &pushing_queues(source) & &pushing_queues(target),
+            foreign_links: foreign_links(source, target),
         };
         for (key, digest) in &source.plugins {
             match target.plugins.get(key) {
@@ -69,8 +69,8 @@ impl Plan {
                     plan.compare(kind, name, &config, current);
                 } else {
                     plan.gaps.extend(gaps);
-                    let missing = missing.entry(kind.clone()).or_default();
-                    missing.insert(name.clone(), config);
+                    let missing_configs = missing.entry(kind.clone()).or_default();
+                    missing_configs.insert(name.clone(), config);
                 }
             }
         }
@@ -87,7 +87,9 @@ impl Plan {
             |(field, value): &(&String, &Value)| !has(&current, &json!({ *field: value }));
         let fields = wanted.as_object().into_iter().flatten().filter(differs);
         let mut fields: BTreeSet<_> = fields.map(|(field, _)| field.as_str()).collect();
-        fields.extend((wanted["kind"] != current["kind"]).then_some("kind"));
+        if wanted["kind"] != current["kind"] {
+            fields.insert("kind");
+        }
         if kind == "alarms" {
             // Releases word the notes of built-in alarms differently.
             fields.remove("note");
@@ -103,7 +105,7 @@ impl Plan {
 
     /// Returns whether `name` is the buffer or subscription of a different link in the target.
     pub(super) fn is_of_foreign_link(&self, name: &str) -> bool {
-        self.foreign_parts.contains(name)
+        self.foreign_links.contains(name)
     }
 
     /// Returns whether both brokers would push a copied message of this list.
@@ -112,20 +114,20 @@ impl Plan {
     }
 }
 
-fn foreign_parts(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
-    let links = target.configs.get("links").into_iter().flatten();
-    let foreign = links.filter(|(name, current)| {
-        let own = source.configs.get("links").and_then(|all| all.get(*name));
-        own.is_none_or(|it| {
-            ["direction", "local"]
-                .iter()
-                .any(|end| it[end] != current[end])
-        })
-    });
-    foreign.map(|(name, _)| format!("link.{name}")).collect()
+fn foreign_links(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (name, link) in target.configs.get("links").into_iter().flatten() {
+        let has_same_ends =
+            |it: &Value| it["direction"] == link["direction"] && it["local"] == link["local"];
+        let source_link = source.configs.get("links").and_then(|it| it.get(name));
+        if !source_link.is_some_and(has_same_ends) {
+            names.insert(format!("link.{name}"));
+        }
+    }
+    names
 }
 
-fn pushing(inventory: &Inventory) -> BTreeSet<String> {
+fn pushing_queues(inventory: &Inventory) -> BTreeSet<String> {
     let queues = inventory.configs.get("queues").into_iter().flatten();
     let pushing = queues.filter(|(_, queue)| queue["push"]["paused"] == false);
     pushing.map(|(name, _)| name.clone()).collect()
@@ -174,8 +176,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             if config["webhook"].is_object() {
                 gap("topics", "the secret of its webhook: set it in the target");
             }
-            let had_trial = end_trial(config);
-            if had_trial {
+            if end_trial(config) {
                 gap("topics", "its admission canary or shadow: deploy it again");
             }
         }
@@ -198,8 +199,8 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
 
 /// Leaves only the version in force. Returns whether another version was on trial beside it.
 fn end_trial(config: &mut Value) -> bool {
-    let open = Trial::from_config(config);
-    let is_switched = open == Some(Trial::GuardedSwitch);
+    let open_trial = Trial::from_config(config);
+    let is_switched = open_trial == Some(Trial::GuardedSwitch);
     trial::end(config, is_switched);
-    open.is_some() && !is_switched
+    open_trial.is_some() && !is_switched
 }

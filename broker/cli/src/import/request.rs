@@ -32,11 +32,11 @@ pub(super) async fn send_with_retries(
     let mut attempt = 1;
     loop {
         let body = Payload::bytes(body.clone());
-        let sent = client.send(method.clone(), endpoint.clone(), &headers, body);
-        let sent = sent.await;
+        let request = client.send(method.clone(), endpoint.clone(), &headers, body);
+        let result = request.await;
         let is_busy = |error: &anyhow::Error| error.is::<Problem>() && failure::is_transient(error);
-        if attempt == ATTEMPTS_MAX || !sent.as_ref().is_err_and(is_busy) {
-            return sent;
+        if attempt == ATTEMPTS_MAX || !result.as_ref().is_err_and(is_busy) {
+            return result;
         }
         attempt += 1;
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -71,7 +71,7 @@ pub(super) struct Listing {
     /// The configurations and plugin versions.
     pub(super) inventory: Inventory,
     /// The configurations with the read-only fields that the broker adds.
-    pub(super) shown: Resources,
+    pub(super) responses: Resources,
     /// The kinds that the credentials may not list.
     pub(super) forbidden: Vec<&'static str>,
 }
@@ -81,13 +81,15 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     let mut forbidden: Vec<&'static str> = Vec::new();
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         let is_forbidden = failure::has_code(error, "forbidden");
-        forbidden.extend(is_forbidden.then_some(kind));
+        if is_forbidden {
+            forbidden.push(kind);
+        }
         !matches!(kind, "queues" | "topics")
             && (is_forbidden || failure::has_code(error, "not_found"))
     };
-    let shown = config::shown(client, &mut is_optional).await?;
+    let responses = config::read_resources(client, &mut is_optional).await?;
     let mut inventory = Inventory {
-        configs: config::settings(shown.clone(), &ReadOnly::fetch(client).await),
+        configs: config::settings(responses.clone(), &ReadOnly::fetch(client).await),
         ..Inventory::default()
     };
     match plugins(client).await {
@@ -96,32 +98,26 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
         Err(error) => return Err(error),
     }
     for kind in ["queues", "topics"] {
-        for (name, resource) in &shown[kind] {
+        for (name, resource) in &responses[kind] {
             let Created { created_at } = decode(resource)?;
-            inventory
-                .created
-                .insert((kind.to_owned(), name.clone()), created_at);
+            let key = (kind.to_owned(), name.clone());
+            inventory.created.insert(key, created_at);
         }
     }
     Ok(Listing {
         inventory,
-        shown,
+        responses,
         forbidden,
     })
 }
 
 async fn plugins(client: &mut Client) -> Result<BTreeMap<PluginId, String>> {
-    let (all, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
-    for name in config::list(client, &all).await?.into_keys() {
-        let plugin = get(client, &all.clone().then(&name)).await?.json()?;
+    let (endpoint, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
+    for name in config::list(client, &endpoint).await?.into_keys() {
+        let plugin = get(client, &endpoint.clone().then(&name)).await?.json()?;
         for Version { version, digest } in decode::<Plugin>(&plugin)?.versions {
-            digests.insert(
-                PluginId {
-                    name: name.clone(),
-                    version,
-                },
-                digest,
-            );
+            let name = name.clone();
+            digests.insert(PluginId { name, version }, digest);
         }
     }
     Ok(digests)

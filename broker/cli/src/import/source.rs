@@ -1,4 +1,5 @@
-//! Reads a Millrace of any release. Every request is a `GET`, so the source does not change.
+//! Reads a Millrace of any release. Every request is a `GET`, so the source does not change. A
+//! *list* is a queue, or the parked events of a subscription.
 
 mod gaps;
 
@@ -58,6 +59,7 @@ struct Counters {
 }
 
 #[derive(Deserialize)]
+/// A message of a queue, read without a lease.
 struct Peeked {
     sequence: u64,
     state: String,
@@ -83,6 +85,7 @@ struct Parked {
 impl Source {
     pub(super) fn new(profile: &Profile) -> Result<Self, Usage> {
         let client = profile.client().map_err(|usage| {
+            // Name the source's flags: `--from-ca` for `--ca`, and `--from` for `--server`.
             let why = usage.to_string().replacen("--", "--from-", 1);
             Usage::new(why.replacen("--from-server", "--from", 1))
         })?;
@@ -95,12 +98,12 @@ impl Source {
 
     /// Lists the resources, and finds out what cannot be copied.
     pub(super) async fn inventory(&mut self) -> Result<Inventory> {
-        let listed = request::list_all(&mut self.client).await;
+        let listing = request::list_all(&mut self.client).await;
         let Listing {
             mut inventory,
-            shown,
+            responses,
             forbidden,
-        } = listed.map_err(source_error)?;
+        } = listing.map_err(source_error)?;
         // Only the default account may list accounts, and only it has any.
         for kind in forbidden.into_iter().filter(|kind| *kind != "accounts") {
             let why = "the source credentials lack permission to list them";
@@ -112,8 +115,8 @@ impl Source {
                 config.retain(|field, value| field != "retention_seconds" || *value != 0);
             }
         }
-        inventory.lists = lists(&shown)?;
-        let gaps = self.gaps(&shown).await;
+        inventory.lists = lists(&responses)?;
+        let gaps = self.gaps(&responses).await;
         inventory.gaps.extend(gaps.map_err(source_error)?);
         Ok(inventory)
     }
@@ -146,17 +149,17 @@ impl Reader<'_> {
 
     /// Reads the next page of items after a sequence, in all states.
     pub(super) async fn page(&mut self, after: u64) -> Result<Page> {
-        let below = |segment| {
+        let endpoint_of = |segment| {
             let endpoint = self.list.owner().then(segment);
             (endpoint.query("limit", Some(PAGE_ITEMS))).query("after", Some(after))
         };
         let (items, next) = if let Place::Queue(_) = self.list.place {
-            let page: Listed<Peeked> = read(self.client, &below("messages")).await?;
+            let page: Listed<Peeked> = read(self.client, &endpoint_of("messages")).await?;
             let is_fifo = self.owner.kind.as_deref() == Some("fifo");
             let items = page.items.into_iter().map(|it| it.into_item(is_fifo));
             (items.collect::<Vec<_>>(), page.next)
         } else {
-            let page: Listed<Parked> = read(self.client, &below("parked")).await?;
+            let page: Listed<Parked> = read(self.client, &endpoint_of("parked")).await?;
             let items = page.items.into_iter().map(Parked::into_item);
             (items.collect(), page.next)
         };
@@ -173,9 +176,9 @@ impl Reader<'_> {
     /// messages, and a new list counts from 1 again, so the target's position would skip items.
     async fn check_unchanged(&mut self) -> Result<()> {
         let now: Status = read(self.client, &self.list.owner()).await?;
-        let is_still = now.moving.is_none() && self.owner.moving.is_none();
-        let is_same = self.list.origin == origin(&self.list.place, &now.created_at);
-        if is_still && is_same && now.group == self.owner.group {
+        let is_moving = now.moving.is_some() || self.owner.moving.is_some();
+        let is_recreated = self.list.origin != origin(&self.list.place, &now.created_at);
+        if !is_moving && !is_recreated && now.group == self.owner.group {
             return Ok(());
         }
         let detail = "it is being moved or was replaced in the source";
@@ -187,7 +190,8 @@ impl Peeked {
     fn into_item(self, is_fifo: bool) -> Item {
         // A FIFO message that waits for its retry holds back its key. A delayed copy would not.
         let is_delayed = self.state == "delayed" && !(is_fifo && self.receive_count > 0);
-        let named = self.dead_letter_source.map(|queue| DeadLetter {
+        // For release 0.1.0, the unknown sequence and number of receives are 0.
+        let legacy_dead_letter = self.dead_letter_source.map(|queue| DeadLetter {
             queue,
             sequence: 0,
             reason: "receives".to_owned(),
@@ -201,7 +205,7 @@ impl Peeked {
             state: State::Message {
                 deliver_at: self.visible_at.clone().filter(|_| is_delayed),
                 leased_until: self.visible_at.filter(|_| self.state == "leased"),
-                dead_letter: self.dead_letter.or(named),
+                dead_letter: self.dead_letter.or(legacy_dead_letter),
             },
             event: self.event,
         }
@@ -225,44 +229,49 @@ impl Parked {
 
 /// Returns the lists to copy. A queue comes before its dead-letter queue, so that a message that is
 /// dead-lettered meanwhile is not missed. Transactions are omitted, because their ids would change.
-fn lists(shown: &Resources) -> Result<Vec<List>> {
-    let queues = &shown["queues"];
-    let depth = |queue: &Value| {
-        let next = |queue: &&Value| queues.get(queue["dead_letter"]["queue"].as_str()?);
-        let chain = std::iter::successors(Some(queue), next);
+fn lists(responses: &Resources) -> Result<Vec<List>> {
+    let queues = &responses["queues"];
+    let chain_length = |queue: &Value| {
+        let dead_letter_queue =
+            |queue: &&Value| queues.get(queue["dead_letter"]["queue"].as_str()?);
+        let chain = std::iter::successors(Some(queue), dead_letter_queue);
+        // The limit ends a cycle.
         chain.take(queues.len()).count()
     };
-    let plain = queues.iter().filter(|(_, it)| it["transactions"].is_null());
-    let mut ordered = Vec::from_iter(plain);
-    ordered.sort_by_cached_key(|(_, queue)| Reverse(depth(queue)));
-    let queues = ordered.into_iter();
-    let queues = queues.map(|(name, queue)| (Place::Queue(name.clone()), queue));
-    let parked = shown["subscriptions"].iter();
-    let parked = parked.map(|(name, shown)| (Place::Parked(subscription(name)), shown));
-    let list = |(place, shown)| {
-        let origin = origin(&place, &decode::<Created>(shown)?.created_at);
-        Ok(List { place, origin })
+    let mut ordered_queues = Vec::from_iter(queues);
+    ordered_queues.retain(|(_, it)| it["transactions"].is_null());
+    ordered_queues.sort_by_cached_key(|(_, queue)| Reverse(chain_length(queue)));
+    let list = |place: Place, owner: &Value| {
+        let origin = origin(&place, &decode::<Created>(owner)?.created_at);
+        anyhow::Ok(List { place, origin })
     };
-    let link_lists = outbound_links(shown)
-        .map(|(name, own)| (Place::Parked(subscription(&own)), &shown["links"][name]));
-    queues.chain(parked).chain(link_lists).map(list).collect()
+    let mut lists = Vec::new();
+    for (name, queue) in ordered_queues {
+        lists.push(list(Place::Queue(name.clone()), queue)?);
+    }
+    for (name, owner) in &responses["subscriptions"] {
+        lists.push(list(Place::Parked(subscription(name)), owner)?);
+    }
+    for (name, subscription_name) in outbound_links(responses) {
+        let place = Place::Parked(subscription(&subscription_name));
+        lists.push(list(place, &responses["links"][name])?);
+    }
+    Ok(lists)
 }
 
 /// Returns the outbound links, each with its subscription as `TOPIC/NAME`. The listing of
 /// subscriptions omits those.
-fn outbound_links(shown: &Resources) -> impl Iterator<Item = (&String, String)> {
-    let links = shown.get("links").into_iter().flatten();
+fn outbound_links(responses: &Resources) -> impl Iterator<Item = (&String, String)> {
+    let links = responses.get("links").into_iter().flatten();
     let outbound = links.filter(|(_, it)| it["direction"] == "outbound");
-    outbound.filter_map(|(name, it)| {
-        Some((
-            name,
-            format!("{}/link.{name}", it["local"]["topic"].as_str()?),
-        ))
+    outbound.filter_map(|(name, link)| {
+        let topic = link["local"]["topic"].as_str()?;
+        Some((name, format!("{topic}/link.{name}")))
     })
 }
 
-/// Builds the origin of a list. It omits the URL, so that an import can resume through any node or
-/// address of the source.
+/// Builds the name under which the target stores its position in a list. It omits the URL, so that
+/// an import can resume through any node or address of the source.
 fn origin(place: &Place, created: &str) -> String {
     match place {
         Place::Queue(name) => format!("millrace {name} {created}"),
@@ -277,9 +286,8 @@ fn subscription(key: &str) -> Subscription {
 }
 
 fn entries(queue: &Status) -> u64 {
-    queue
-        .counters
-        .map_or(0, |it| it.ready + it.delayed + it.leased)
+    let counters = queue.counters.unwrap_or_default();
+    counters.ready + counters.delayed + counters.leased
 }
 
 async fn read<T: DeserializeOwned>(client: &mut Client, endpoint: &Endpoint) -> Result<T> {

@@ -23,7 +23,7 @@ pub(super) struct Target {
 /// The response of an import route.
 #[derive(Deserialize)]
 pub(super) struct Appended {
-    /// The last sequence of the origin that the target has accepted, in any run.
+    /// The last sequence of the source's list that the target has accepted, in any run.
     pub(super) position: u64,
     pub(super) imported: u64,
     pub(super) full: bool,
@@ -88,8 +88,8 @@ impl Target {
     /// Returns the digest of a stored or shipped plugin version; `None` if it cannot be read.
     pub(super) async fn plugin_digest(&mut self, name: &str, version: &str) -> Option<String> {
         let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
-        let shown = request::get(&mut self.client, &endpoint).await.ok()?;
-        let version: PluginVersion = decode(&shown.json().ok()?).ok()?;
+        let response = request::get(&mut self.client, &endpoint).await.ok()?;
+        let version: PluginVersion = decode(&response.json().ok()?).ok()?;
         Some(version.digest)
     }
 
@@ -98,9 +98,8 @@ impl Target {
         &mut self,
         changes: &[Change],
     ) -> Result<BTreeMap<usize, anyhow::Error>> {
-        Ok(BTreeMap::from_iter(
-            config::attempt(&mut self.client, changes, &|| ()).await?,
-        ))
+        let refusals = config::attempt(&mut self.client, changes, &|| ()).await?;
+        Ok(BTreeMap::from_iter(refusals))
     }
 
     /// Appends the items that the list does not have yet. Without items it changes nothing.
@@ -117,9 +116,9 @@ impl Target {
         let origin = &list.origin_of(partition);
         let body = serde_json::to_vec(&Batch { origin, items })?;
         let (client, content_type) = (&mut self.client, Some("application/json"));
-        let sent =
+        let request =
             request::send_with_retries(client, Method::POST, &endpoint, content_type, body.into());
-        let response = match sent.await {
+        let response = match request.await {
             Err(error) if lacks_import(&error) => {
                 bail!("the target does not support imports; upgrade all of its nodes: {error}")
             }

@@ -1,4 +1,7 @@
-//! Copies one queue or parked list, from the position that the target has stored.
+//! Copies one queue or parked list, from the position that the target has stored. The partitions
+//! are copied in order, and each has its own position.
+//!
+//! A *foreign link* is a link of the target that the source lacks, or has with other ends.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -60,9 +63,9 @@ impl Transfer<'_> {
             refused: BTreeMap::new(),
             named: 0,
         };
-        let done = self.copy(&mut progress).await;
+        let result = self.copy(&mut progress).await;
         progress.finish();
-        done
+        result
     }
 
     async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
@@ -74,29 +77,27 @@ impl Transfer<'_> {
             let detail = "the target has another link of this name: redrive them in the source";
             return Err(Problem::local("conflicting_settings", detail).into());
         }
-        let (mut partition, start) = (0, self.target.append(self.list, 0, &[]).await?);
+        let mut partition = 0;
+        // An empty append only reads the target's position.
+        let start = self.target.append(self.list, partition, &[]).await?;
         let mut position = start.position;
         progress.refused.insert(partition, start.refused);
         let mut reader = self.source.open(self.list).await?;
-        let (total, mut read) = (reader.total(), 0);
+        let (total, mut items_read) = (reader.total(), 0);
         if let Some(total) = total {
             progress.bar = output::progress(total, "messages", "copying");
         }
         loop {
             let mut page = reader.page(position).await?;
             let partition_of = |item: &Item| item.sequence >> SEQUENCE_BITS;
-            let next = page
-                .items
-                .iter()
-                .map(partition_of)
-                .find(|it| *it > partition);
+            // The items of a later partition are read again once that partition begins.
+            let mut partitions = page.items.iter().map(partition_of);
+            let next_partition = partitions.find(|it| *it > partition);
             page.items.retain(|it| partition_of(it) == partition);
             for item in &mut page.items {
                 // A redrive must not send the message through another link with the same name.
-                if let State::Message {
-                    dead_letter: Some(letter),
-                    ..
-                } = &mut item.state
+                if let State::Message { dead_letter, .. } = &mut item.state
+                    && let Some(letter) = dead_letter
                     && self.plan.is_of_foreign_link(&letter.queue)
                 {
                     "link".clone_into(&mut letter.queue);
@@ -115,15 +116,16 @@ impl Transfer<'_> {
                     return Err(Problem::local("queue_full", detail).into());
                 }
             }
-            read += page.items.len() as u64;
-            if let Some(next) = next {
-                let start = self.target.append(self.list, next, &[]).await?;
-                (partition, position) = (next, start.position.max(next << SEQUENCE_BITS));
+            items_read += page.items.len() as u64;
+            if let Some(next_partition) = next_partition {
+                let start = self.target.append(self.list, next_partition, &[]).await?;
+                partition = next_partition;
+                position = start.position.max(partition << SEQUENCE_BITS);
                 progress.refused.insert(partition, start.refused);
             } else if page.is_last {
                 return Ok(());
             }
-            if total.is_some_and(|total| read > total) {
+            if total.is_some_and(|total| items_read > total) {
                 let detail = "the source is still receiving messages: stop its publishers";
                 return Err(Problem::local("in_use", detail).into());
             }
@@ -135,17 +137,11 @@ impl Progress<'_> {
     fn add(&mut self, partition: u64, batch: &[Item], appended: &Appended) {
         let resource = &self.copied.resource;
         self.copied.copied += appended.imported;
-        let taken = batch.iter().filter(|it| it.sequence <= appended.position);
-        let is_leased = |it: &&Item| {
-            matches!(
-                &it.state,
-                State::Message {
-                    leased_until: Some(_),
-                    ..
-                }
-            )
-        };
-        self.copied.leased += taken.filter(is_leased).count() as u64;
+        for item in batch.iter().filter(|it| it.sequence <= appended.position) {
+            if let State::Message { leased_until, .. } = &item.state {
+                self.copied.leased += u64::from(leased_until.is_some());
+            }
+        }
         self.refused.insert(partition, appended.refused);
         for refusal in &appended.refusals {
             if self.named < REFUSALS_NAMED_MAX {

@@ -54,36 +54,43 @@ pub(crate) struct ResourceArgs<R, V = NoVerbs>(ArgMatches, PhantomData<(R, V)>);
 impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
     pub(crate) async fn run(self) -> Result<()> {
         let mut collection = Collection::open(&ClientArgs::from_arg_matches(&self.0)?, &R::KIND)?;
-        let (verb, given) = self.0.subcommand().context("a subcommand is required")?;
+        let (verb, matches) = self.0.subcommand().context("a subcommand is required")?;
         if V::has_subcommand(verb) {
             return V::from_arg_matches(&self.0)?.run(&mut collection).await;
         }
         if verb == "list" {
-            return collection.list(&ListArgs::from_arg_matches(given)?).await;
+            return collection.list(&ListArgs::from_arg_matches(matches)?).await;
         }
-        let name = given.get_one::<String>(name_arg(&R::KIND).get_id().as_str());
+        let name = matches.get_one::<String>(name_arg(&R::KIND).get_id().as_str());
         let name = name.context("a name is required")?;
-        let topic = R::KIND.is_per_topic.then(|| given.get_one::<String>(TOPIC));
-        let topic = topic.flatten();
+        let topic = if R::KIND.is_per_topic {
+            matches.get_one::<String>(TOPIC)
+        } else {
+            None
+        };
         if let Some(topic) = topic {
             collection.endpoint = collection.topic_endpoint(topic);
-            if verb == "create" && given.get_flag(CREATE_MISSING) {
-                let fields = R::from_arg_matches(given)?.fields(&Value::Null)?;
+            if verb == "create" && matches.get_flag(CREATE_MISSING) {
+                let fields = R::from_arg_matches(matches)?.fields(&Value::Null)?;
                 missing::create(&mut collection, topic, &fields).await?;
             }
         }
         match verb {
             "create" => {
-                let config = R::from_arg_matches(given)?;
+                let config = R::from_arg_matches(matches)?;
                 config.create(&mut collection, name).await?;
                 config.note(&mut collection.client, topic, name).await;
                 Ok(())
             }
             "show" => collection.show(name).await,
             "update" => {
-                let config = R::from_arg_matches(given)?;
-                let unset = R::KIND.unset.and_then(|_| given.get_many::<String>(UNSET));
-                let mut unset = Vec::from_iter(unset.into_iter().flatten().map(String::as_str));
+                let config = R::from_arg_matches(matches)?;
+                let mut unset = Vec::new();
+                if R::KIND.unset.is_some()
+                    && let Some(fields) = matches.get_many::<String>(UNSET)
+                {
+                    unset.extend(fields.map(String::as_str));
+                }
                 unset.extend(config.replaced());
                 collection
                     .update(name, |it| config.fields(it), &unset)
@@ -93,9 +100,8 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
             }
             _ => {
                 let flag = R::KIND.delete_flag.map(|flag| flag.name);
-                collection
-                    .delete(name, flag.filter(|it| given.get_flag(it)))
-                    .await
+                let given_flag = flag.filter(|it| matches.get_flag(it));
+                collection.delete(name, given_flag).await
             }
         }
     }
@@ -120,8 +126,12 @@ impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
                 "add it to KINDS"
             );
         };
-        let own = V::augment_subcommands(Command::new("own"));
-        with_verbs(parent, standard_verbs(&R::KIND, R::augment_args), &own)
+        let own_verbs = V::augment_subcommands(Command::new("own"));
+        with_verbs(
+            parent,
+            standard_verbs(&R::KIND, R::augment_args),
+            &own_verbs,
+        )
     }
 
     fn augment_args_for_update(parent: Command) -> Command {
@@ -146,9 +156,9 @@ const TOPIC: &str = "topic";
 const UNSET: &str = "unset";
 const CREATE_MISSING: &str = "create-missing";
 
-/// Adds the standard `verbs` and the kind's `own` ones, which replace those of the same name.
-fn with_verbs(parent: Command, mut verbs: Vec<Command>, own: &Command) -> Command {
-    for verb in own.get_subcommands().cloned() {
+/// Adds the standard `verbs` and the kind's `own_verbs`, which replace those of the same name.
+fn with_verbs(parent: Command, mut verbs: Vec<Command>, own_verbs: &Command) -> Command {
+    for verb in own_verbs.get_subcommands().cloned() {
         match verbs.iter().position(|it| it.get_name() == verb.get_name()) {
             Some(index) => verbs[index] = verb,
             None => verbs.push(verb),
@@ -166,7 +176,7 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         let topic = Arg::new(TOPIC).required(true).value_parser(values::topic);
         topic.value_name("TOPIC").help("Name of the topic")
     });
-    let named = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name_arg(kind));
+    let with_name = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name_arg(kind));
     let unset = kind.unset.map(|ArgHelp { name, help }| {
         let unset = Arg::new(UNSET).long(UNSET).action(ArgAction::Append);
         unset.value_name(name).help(help).help_heading(None)
@@ -175,29 +185,32 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         let flag = Arg::new(name).long(name).action(ArgAction::SetTrue);
         flag.help(help)
     });
-    let missing = kind.is_per_topic.then(|| {
+    let create_missing = kind.is_per_topic.then(|| {
         let flag = Arg::new(CREATE_MISSING).long(CREATE_MISSING);
         let help = "Also create the topic and the destinations, if they do not exist";
         flag.action(ArgAction::SetTrue).help(help)
     });
-    let create = options(named("create").args(missing)).after_help(kind.examples);
-    let update = options(named("update")).after_help(kind.update_examples);
+    let create = options(with_name("create").args(create_missing)).after_help(kind.examples);
+    let update = options(with_name("update")).after_help(kind.update_examples);
     let list = ListArgs::augment_args(Command::new("list"));
     let is_vowel = kind.noun.starts_with(['a', 'e', 'i', 'o']);
     let a_noun = format!("{} {}", if is_vowel { "an" } else { "a" }, kind.noun);
     let verbs = [
         (create, format!("Create {a_noun}")),
         (list, format!("List {}", kind.path)),
-        (named("show"), format!("Show {a_noun}")),
+        (with_name("show"), format!("Show {a_noun}")),
         (update.args(unset), format!("Update {a_noun}")),
-        (named("delete").args(flag), format!("Delete {a_noun}")),
+        (with_name("delete").args(flag), format!("Delete {a_noun}")),
     ];
-    Vec::from(verbs.map(|(verb, default)| {
-        let custom = kind.help.iter().find(|(name, _)| *name == verb.get_name());
-        let custom = custom.map(|(_, text)| *text);
-        let summary = custom.and_then(|text| text.split(".\n\n").next());
-        verb.about(summary.map_or(default, str::to_owned))
-            .long_about(custom.filter(|_| custom != summary))
+    Vec::from(verbs.map(|(verb, default_help)| {
+        let Some(&(_, help)) = kind.help.iter().find(|(name, _)| *name == verb.get_name()) else {
+            return verb.about(default_help).long_about(None::<&str>);
+        };
+        // A help text of several paragraphs has its first as the summary.
+        match help.split_once(".\n\n") {
+            Some((summary, _)) => verb.about(summary).long_about(help),
+            None => verb.about(help).long_about(None::<&str>),
+        }
     }))
 }
 

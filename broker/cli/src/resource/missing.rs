@@ -16,18 +16,17 @@ pub(super) async fn create(
     let Some(to) = fields.0.get("to") else {
         return Ok(());
     };
-    let named = to["destinations"].as_object().into_iter();
-    let destinations = named.flat_map(|named| named.values()).chain([to]);
-    let destinations = destinations.filter_map(destination);
+    let named_destinations = to["destinations"].as_object().into_iter().flatten();
+    let targets = named_destinations.map(|(_, it)| it).chain([to]);
+    let destinations = targets.filter_map(destination);
     for (noun, name) in [("topic", topic)].into_iter().chain(destinations) {
         let endpoint = Endpoint::of(["v1", &format!("{noun}s"), name]);
         let created = collection.client.create(endpoint, &json!({})).await;
         let created = created.with_context(|| format!("cannot create {noun} {name}"))?;
         // JSON output is one document: the subscription.
         if created.is_some() && !collection.out.is_json() {
-            collection
-                .out
-                .done(&format!("{noun} {name} created"), &Value::Null)?;
+            let sentence = format!("{noun} {name} created");
+            collection.out.done(&sentence, &Value::Null)?;
         }
     }
     Ok(())
@@ -35,7 +34,7 @@ pub(super) async fn create(
 
 /// Returns the kind and name of a destination, unless it belongs to another account.
 fn destination(to: &Value) -> Option<(&'static str, &str)> {
-    let named = |noun: &'static str| Some((noun, to[noun].as_str()?));
-    let found = named("queue").or_else(|| named("topic"));
-    found.filter(|(_, name)| !name.contains(':'))
+    let name_of = |noun: &'static str| Some((noun, to[noun].as_str()?));
+    let destination = name_of("queue").or_else(|| name_of("topic"));
+    destination.filter(|(_, name)| !name.contains(':'))
 }

@@ -191,14 +191,16 @@ impl Collection {
     }
 
     pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
-        let (endpoint, Kind { noun, path, .. }) = (self.endpoint.clone(), self.kind);
+        let Kind {
+            noun,
+            path,
+            columns,
+            ..
+        } = self.kind;
         let default_message = format!("there are no {path}; see `millrace {noun} create --help`");
-        let (columns, empty) = (
-            self.kind.columns,
-            self.kind.empty.unwrap_or(&default_message),
-        );
-        list.run(&mut self.client, self.out, endpoint, columns, empty)
-            .await
+        let empty = self.kind.empty.unwrap_or(&default_message);
+        let (client, endpoint) = (&mut self.client, self.endpoint.clone());
+        list.run(client, self.out, endpoint, columns, empty).await
     }
 
     pub(crate) async fn get(&mut self, name: &str) -> Result<Value> {
@@ -206,11 +208,11 @@ impl Collection {
     }
 
     pub(crate) async fn show(&mut self, name: &str) -> Result<()> {
-        let shown = self.get(name).await?;
+        let resource = self.get(name).await?;
         if !self.out.is_json() {
-            crate::input::trial::note(&shown);
+            crate::input::trial::note(&resource);
         }
-        self.out.object(&shown)
+        self.out.object(&resource)
     }
 
     /// Creates a resource. If it exists, this changes nothing, and fails unless it has `fields`.
@@ -228,26 +230,25 @@ impl Collection {
         if has(&current, &wanted) {
             return out.done(&format!("{noun} {name} already exists"), &current);
         }
-        let fields = wanted.as_object().into_iter().flatten();
-        let different = fields.filter(|(field, value)| !has_field(&current, field, value));
-        let different = different.map(|(field, value)| {
+        let mut differences = Vec::new();
+        let mut changed_fields = Vec::new();
+        for (field, value) in wanted.as_object().into_iter().flatten() {
+            if has_field(&current, field, value) {
+                continue;
+            }
             let value = without_secrets(field, value);
-            match &current[field] {
+            differences.push(match &current[field] {
                 Value::Null => format!("{field} has its default, not {value}"),
                 stored => format!("{field} is {stored}, not {value}"),
-            }
-        });
-        let different = different.collect::<Vec<_>>().join("; ");
-        let is_fixed = |field: &&str| {
-            wanted
-                .get(field)
-                .is_some_and(|it| !has_field(&current, field, it))
-        };
-        let advice = match FIXED_FIELDS.into_iter().find(is_fixed) {
+            });
+            changed_fields.push(field.as_str());
+        }
+        let advice = match FIXED_FIELDS.iter().find(|it| changed_fields.contains(it)) {
             Some(field) => format!("Its {field} cannot be changed: choose another name."),
             None => "`update` changes it.".to_owned(),
         };
-        bail!("{noun} {name} exists with another configuration: {different}. {advice}")
+        let differences = differences.join("; ");
+        bail!("{noun} {name} exists with another configuration: {differences}. {advice}")
     }
 
     /// Changes some fields and keeps the rest, known or not. Fails if the resource is changed
@@ -287,16 +288,14 @@ impl Collection {
             }
         }
         let current = Value::Object(config.clone());
-        let Fields(given) = changes(&current)?;
-        let named = given
-            .keys()
-            .map(String::as_str)
-            .chain(unset.iter().copied());
-        let names_plugins = named.into_iter().any(crate::input::trial::is_version_field);
-        config.extend(given);
+        let Fields(new_fields) = changes(&current)?;
+        let names = new_fields.keys().map(String::as_str);
+        let mut changed_names = names.chain(unset.iter().copied());
+        let changes_version = changed_names.any(crate::input::trial::is_version_field);
+        config.extend(new_fields);
         let mut config = Value::Object(config);
         shorthand::resolve(client, &mut config, &current, Purpose::Update).await;
-        if names_plugins {
+        if changes_version {
             crate::input::trial::check_update(&config)?;
         }
         let updated = client.put(endpoint, &config, fetched.etag.as_deref());
@@ -360,15 +359,18 @@ pub(crate) fn has(current: &Value, wanted: &Value) -> bool {
 
 /// Returns whether the field `name` of `current` contains `wanted`.
 fn has_field(current: &Value, name: &str, wanted: &Value) -> bool {
+    // A pipeline must have the same stages in the same order.
     if let ("plugins" | "then", Value::Array(stored), Value::Array(stages)) =
         (name, &current[name], wanted)
     {
         let mut pairs = stored.iter().zip(stages);
         return stored.len() == stages.len() && pairs.all(|(stored, stage)| has(stored, stage));
     }
+    // The broker omits these settings when they are off.
     if KEPT_IF_OMITTED.contains(&name) && current[name].is_null() && *wanted == false {
         return true;
     }
+    // An admission of one stage differs from a stored one that has later stages.
     if name == "admission" && wanted["then"].is_null() && current[name]["then"].is_array() {
         return false;
     }
@@ -431,10 +433,8 @@ mod tests {
     async fn an_unset_field_is_left_out_and_an_unknown_one_refused() {
         let (result, server) = update_with(Fields::default(), &["dead_letter"]).await;
         result.expect("updated");
-        assert_eq!(
-            server.requests()[1].json(),
-            json!({"visibility_seconds": 30})
-        );
+        let expected = json!({"visibility_seconds": 30});
+        assert_eq!(server.requests()[1].json(), expected);
         let (result, server) = update_with(Fields::default(), &["colour"]).await;
         assert!(result.expect_err("unknown").is::<Usage>());
         assert_eq!(server.requests().len(), 1, "nothing is changed");

@@ -27,8 +27,8 @@ const KNOWN: [&str; 13] = [
 
 /// Turns a response into the body of a `PUT`. The read-only fields of a newer broker may remain,
 /// because that broker ignores them.
-pub(super) fn put_body(shown: &Value) -> Map<String, Value> {
-    let mut fields = shown.as_object().cloned().unwrap_or_default();
+pub(super) fn put_body(response: &Value) -> Map<String, Value> {
+    let mut fields = response.as_object().cloned().unwrap_or_default();
     fields.retain(|field, _| !KNOWN.contains(&field.as_str()));
     fields
 }
@@ -53,18 +53,21 @@ impl ReadOnly {
         let paths = document["paths"].as_object().into_iter().flatten();
         let kinds = paths.filter_map(|(path, operations)| {
             let settings = properties(&operations["put"]["requestBody"])?;
-            let shown = properties(&operations["put"]["responses"]["200"])?;
-            let added = shown.keys().filter(|it| !settings.contains_key(*it));
+            let response = properties(&operations["put"]["responses"]["200"])?;
+            let read_only_fields = response.keys().filter(|it| !settings.contains_key(*it));
             let segments = path.strip_prefix("/v1/")?.split('/');
-            let fixed = Vec::from_iter(segments.filter(|it| !it.starts_with('{')));
-            Some((fixed.join("/"), added.cloned().collect()))
+            let fixed_segments = Vec::from_iter(segments.filter(|it| !it.starts_with('{')));
+            Some((
+                fixed_segments.join("/"),
+                read_only_fields.cloned().collect(),
+            ))
         });
         Self(kinds.collect())
     }
 
     /// Returns the settings in a response from this path.
-    pub(crate) fn settings(&self, path: &str, shown: &Value) -> Map<String, Value> {
-        let mut fields = put_body(shown);
+    pub(crate) fn settings(&self, path: &str, response: &Value) -> Map<String, Value> {
+        let mut fields = put_body(response);
         for field in self.0.get(path).into_iter().flatten() {
             fields.remove(field);
         }

@@ -1,5 +1,7 @@
-//! Carries out a plan. Each write is conditional on the version that the plan has seen, and stores
-//! the project's record. An apply can therefore stop anywhere, and a repeat completes it.
+//! Carries out a plan: writes the settings, starts and follows the rollouts, and then deletes.
+//!
+//! Each write is conditional on the entity tag that the plan has seen, and also stores the
+//! project's record of what was applied. An apply can stop anywhere, and a repeat completes it.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, stderr, stdin};
@@ -12,17 +14,16 @@ use serde_json::{Value, json};
 use super::follow::{self, State, TrackedRollout};
 use super::item::{Action, Exit, Item, Plan, Upload};
 use super::loss;
-use super::merge::VersionState;
 use super::report::abridged;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
 use crate::config::key::in_account;
-use crate::failure::{self, Verdict};
+use crate::failure;
 use crate::input::stages::timers;
 use crate::output::{self, Output};
 
-const UNSIGNED: &str =
+const SIGNING_ADVICE: &str =
     "Store it with `millrace plugin push NAME@VERSION FILE`, signed, under this name and version.";
 
 /// Stores the components that the broker lacks.
@@ -36,27 +37,27 @@ pub(super) async fn upload(client: &mut Client, uploads: &[Upload]) -> Result<()
             let headers = [("content-type", "application/wasm")];
             client.send(Method::PUT, endpoint, &headers, body).await
         };
-        let stored = in_account(client, account.as_ref(), put).await;
-        let stored =
-            stored.map_err(|error| failure::with_advice(error, "untrusted_plugin", UNSIGNED));
-        stored.with_context(|| format!("cannot upload {name}@{version}"))?;
+        in_account(client, account.as_ref(), put)
+            .await
+            .map_err(|error| failure::with_advice(error, "untrusted_plugin", SIGNING_ADVICE))
+            .with_context(|| format!("cannot upload {name}@{version}"))?;
     }
     Ok(())
 }
 
-/// Gets consent for each data loss, from the `named` resources of `--destroy` or at the terminal.
-/// Returns the confirmed resources, or fails if any consent is missing.
-pub(super) fn confirm(plan: &Plan, named: &[String]) -> Result<BTreeSet<String>> {
-    let mut confirmed = BTreeSet::from_iter(named.iter().cloned());
-    let losses = plan
-        .items
-        .iter()
-        .filter_map(|it| Some((it.key.id(), it.loss.as_ref()?)));
-    let unconfirmed = Vec::from_iter(losses.filter(|(id, _)| !confirmed.contains(id)));
-    let mut refused = Vec::new();
-    for (id, loss) in unconfirmed {
+/// Gets consent for each data loss, from `--destroy` or at the terminal. Returns the ids of the
+/// confirmed resources, or fails if any consent is missing.
+pub(super) fn confirm(plan: &Plan, destroy_ids: &[String]) -> Result<BTreeSet<String>> {
+    let mut confirmed = BTreeSet::from_iter(destroy_ids.iter().cloned());
+    let mut missing_flags = Vec::new();
+    for item in &plan.items {
+        let Some(loss) = &item.loss else { continue };
+        let id = item.key.id();
+        if confirmed.contains(&id) {
+            continue;
+        }
         let mut reply = String::new();
-        if stdin().is_terminal() && stderr().is_terminal() && refused.is_empty() {
+        if stdin().is_terminal() && stderr().is_terminal() && missing_flags.is_empty() {
             output::eprint_line(&format!(
                 "{id}: {} can destroy {}. Go on? [y/N]",
                 loss.cause, loss.holds
@@ -65,17 +66,17 @@ pub(super) fn confirm(plan: &Plan, named: &[String]) -> Result<BTreeSet<String>>
         }
         match reply.trim().to_lowercase().as_str() {
             "y" | "yes" => drop(confirmed.insert(id)),
-            _ => refused.push(format!("--destroy {id}")),
+            _ => missing_flags.push(format!("--destroy {id}")),
         }
     }
-    if refused.is_empty() {
+    if missing_flags.is_empty() {
         return Ok(confirmed);
     }
     let sentence = format!(
         "nothing was changed: to destroy data, repeat the command with {}",
-        refused.join(" ")
+        missing_flags.join(" ")
     );
-    Err(Verdict::new(Exit::Unsafe.code(), sentence).into())
+    Err(Exit::Unsafe.error(sentence))
 }
 
 /// The progress of one apply.
@@ -87,18 +88,17 @@ pub(super) struct Run<'r> {
     /// The resources that still need a write.
     remaining: BTreeSet<String>,
     rollouts: Vec<TrackedRollout<'r>>,
-    /// Why the broker does not match the file at the end.
-    unfinished: Vec<Unfinished>,
-}
-
-struct Unfinished {
-    exit: Exit,
-    reason: String,
+    /// The reasons why the broker does not match the file at the end.
+    unfinished_reasons: Vec<String>,
+    /// The most severe exit code among those reasons.
+    exit: Option<Exit>,
 }
 
 /// The options of an apply.
 pub(super) struct ApplyOptions {
+    /// The reason to record in the deployment history.
     pub(super) reason: Option<String>,
+    /// How long to follow the rollouts.
     pub(super) wait: Duration,
     /// The resources whose data may be destroyed.
     pub(super) confirmed: BTreeSet<String>,
@@ -113,7 +113,8 @@ impl<'r> Run<'r> {
             done: Vec::new(),
             remaining: changed.map(|it| it.key.id()).collect(),
             rollouts: Vec::new(),
-            unfinished: Vec::new(),
+            unfinished_reasons: Vec::new(),
+            exit: None,
         }
     }
 
@@ -137,11 +138,10 @@ impl<'r> Run<'r> {
                 error
             });
         }
-        let Some(exit) = self.unfinished.iter().map(|it| it.exit).min() else {
-            return Ok(());
-        };
-        let sentences = Vec::from_iter(self.unfinished.iter().map(|it| it.reason.as_str()));
-        Err(Verdict::new(exit.code(), sentences.join("\n  ")).into())
+        match self.exit {
+            Some(exit) => Err(exit.error(self.unfinished_reasons.join("\n  "))),
+            None => Ok(()),
+        }
     }
 
     async fn all_steps(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
@@ -152,12 +152,8 @@ impl<'r> Run<'r> {
         };
         follow::follow(client, &mut self.rollouts, options.wait, show).await?;
         self.check_rollouts(client).await;
-        for item in self
-            .plan
-            .items
-            .iter()
-            .filter(|it| it.action == Action::Delete)
-        {
+        let items = self.plan.items.iter();
+        for item in items.filter(|it| it.action == Action::Delete) {
             self.delete(client, item, options).await?;
         }
         Ok(())
@@ -165,20 +161,23 @@ impl<'r> Run<'r> {
 
     /// Writes the settings, and then starts the rollouts, which may need them.
     async fn write_all(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
+        // The entity tag of each item after its `PUT`, which its deployment must match.
         let mut tags = Vec::new();
         for item in &self.plan.items {
             let mut tag = item.current.as_ref().map(|it| it.tag.clone());
-            if let Some((change, write)) = item.put_change().zip(item.put.as_ref()) {
+            if let Some(change) = item.put_change()
+                && let Some(write) = &item.put
+            {
                 // Every account has built-in alarms, which the plan does not list.
-                let absent = if item.key.kind == "alarms" {
+                let creation_condition = if item.key.kind == "alarms" {
                     Condition::Any
                 } else {
                     Condition::Absent
                 };
-                let condition = tag.take().map_or(absent, Condition::Version);
+                let condition = tag.take().map_or(creation_condition, Condition::Version);
                 let change = change.recording(write.record.header());
-                let sent = change.send(client, &condition).await;
-                tag = sent.map_err(|it| change.failed(it))?.etag;
+                let response = change.send(client, &condition).await;
+                tag = response.map_err(|it| change.failed(it))?.etag;
                 match item.action {
                     Action::Create => self.note_done(item, "created")?,
                     Action::Change if item.deployment.is_none() => {
@@ -190,19 +189,19 @@ impl<'r> Run<'r> {
             tags.push(tag);
         }
         for (item, tag) in self.plan.items.iter().zip(tags) {
-            if let Some((write, tag)) = item.deployment.as_ref().zip(tag) {
+            if let Some(write) = &item.deployment
+                && let Some(tag) = tag
+            {
                 let mut body = write.body.clone();
                 let default_reason = format!("project {}", write.record.project);
                 body["reason"] = json!(options.reason.as_ref().unwrap_or(&default_reason));
                 let change =
                     Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
-                change
-                    .send(client, &Condition::Version(tag))
-                    .await
-                    .map_err(|it| change.failed(it))?;
+                let response = change.send(client, &Condition::Version(tag)).await;
+                response.map_err(|it| change.failed(it))?;
                 self.note_done(item, "deployed")?;
             }
-            if item.strategy.is_some() || item.merge.version_state == Some(VersionState::OnTrial) {
+            if item.strategy.is_some() || item.merge.is_on_trial() {
                 self.rollouts.extend(TrackedRollout::new(item));
             }
         }
@@ -211,16 +210,21 @@ impl<'r> Run<'r> {
 
     /// Records the rollouts that were not promoted, and warns of timers after those that were.
     async fn check_rollouts(&mut self, client: &mut Client) {
-        let items = self.plan.items.iter();
-        let earlier = items.filter(|it| it.merge.version_state == Some(VersionState::RolledBack));
-        let states = self.rollouts.iter().map(|it| (it.item, it.state));
-        for (item, state) in states.chain(earlier.map(|it| (it, State::RolledBack))) {
+        let mut states = Vec::from_iter(self.rollouts.iter().map(|it| (it.item, it.state)));
+        let earlier_rollbacks = self
+            .plan
+            .items
+            .iter()
+            .filter(|it| it.merge.is_rolled_back());
+        states.extend(earlier_rollbacks.map(|it| (it, State::RolledBack)));
+        for (item, state) in states {
             let (exit, outcome) = match state {
                 State::Promoted => {
                     let has_timers =
                         item.merge.writes(VERSION) && item.result.get("run") == "from_events";
-                    if let Some(on) = item.key.deployable().filter(|_| has_timers) {
-                        let warn = async |client: &mut Client| timers::warn(client, &on).await;
+                    if has_timers && let Some(subscription) = item.key.deployable() {
+                        let warn =
+                            async |client: &mut Client| timers::warn(client, &subscription).await;
                         in_account(client, item.key.account.as_ref(), warn).await;
                     }
                     continue;
@@ -238,13 +242,13 @@ impl<'r> Run<'r> {
                     (Exit::Running, "the trial stays open until it is promoted")
                 }
             };
-            let running = self.rollouts.iter().find(|it| it.item.key == item.key);
-            let progress = match running.filter(|_| state == State::Running) {
-                Some(it) => it.progress(client).await.unwrap_or_default(),
-                None => String::new(),
-            };
-            let reason = format!("{}: {outcome}{progress}", item.key);
-            self.unfinished.push(Unfinished { exit, reason });
+            let mut reason = format!("{}: {outcome}", item.key);
+            if state == State::Running
+                && let Some(rollout) = self.rollouts.iter().find(|it| it.item.key == item.key)
+            {
+                reason += &rollout.progress(client).await.unwrap_or_default();
+            }
+            self.note_unfinished(exit, reason);
         }
     }
 
@@ -267,10 +271,7 @@ impl<'r> Run<'r> {
                 loss.holds,
                 key.id()
             );
-            self.unfinished.push(Unfinished {
-                exit: Exit::Unsafe,
-                reason,
-            });
+            self.note_unfinished(Exit::Unsafe, reason);
             return Ok(());
         }
         let verb = if is_confirmed || key.kind != "queues" {
@@ -279,16 +280,10 @@ impl<'r> Run<'r> {
             Verb::DeleteIfEmpty
         };
         let change = Change::new(key, verb);
-        match change
-            .send(client, &Condition::Version(current.tag.clone()))
-            .await
-        {
+        let condition = Condition::Version(current.tag.clone());
+        match change.send(client, &condition).await {
             Err(error) if failure::has_code(&error, "in_use") => {
-                let reason = format!("{key} is not deleted yet: {error}");
-                self.unfinished.push(Unfinished {
-                    exit: Exit::Running,
-                    reason,
-                });
+                self.note_unfinished(Exit::Running, format!("{key} is not deleted yet: {error}"));
                 Ok(())
             }
             // A policy is deleted with its queue or topic, and another apply may have been faster.
@@ -299,10 +294,15 @@ impl<'r> Run<'r> {
         }
     }
 
+    fn note_unfinished(&mut self, exit: Exit, reason: String) {
+        self.exit = Some(self.exit.map_or(exit, |earlier| earlier.min(exit)));
+        self.unfinished_reasons.push(reason);
+    }
+
     fn note_done(&mut self, item: &Item, verb: &str) -> Result<()> {
         let step = format!("{verb} {}", item.key);
         self.remaining.remove(&item.key.id());
-        // The status of its rollout follows at once.
+        // A deployment needs no line, because the status of its rollout is printed next.
         if item.deployment.is_none() {
             print_progress(self.out, &step)?;
         }

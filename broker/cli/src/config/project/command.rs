@@ -10,13 +10,12 @@ use millrace_trust::text;
 
 use super::apply::{self, ApplyOptions, Run};
 use super::file::Project;
-use super::item::{Action, Blocker, Exit, Plan};
-use super::merge::VersionState;
+use super::item::{Action, Exit, Item, Plan};
 use super::plan::{self, Options};
 use super::report::Report;
 use super::test;
 use crate::client::{Client, ClientArgs};
-use crate::failure::{Usage, Verdict};
+use crate::failure::Usage;
 use crate::output::{self, Output, OutputForm};
 
 const DEFAULT_FILE: &str = "millrace.yaml";
@@ -45,14 +44,13 @@ impl FileArgs {
         } else {
             text::read(&file)
         };
-        let advice = "; `millrace config export --project NAME` writes one for a running broker";
-        let unreadable = |error: text::ReadError| {
-            Usage::new(format!(
-                "{error}{}",
-                if error.is_not_found() { advice } else { "" }
-            ))
+        let to_usage_error = |error: text::ReadError| {
+            let advice =
+                "; `millrace config export --project NAME` writes one for a running broker";
+            let advice = if error.is_not_found() { advice } else { "" };
+            Usage::new(format!("{error}{advice}"))
         };
-        Ok((file, text.map_err(unreadable)?))
+        Ok((file, text.map_err(to_usage_error)?))
     }
 
     fn read(&self) -> Result<Project> {
@@ -61,6 +59,7 @@ impl FileArgs {
     }
 }
 
+/// Parses `--output` of `plan`, which also accepts `markdown`.
 fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
     let text = PossibleValue::new("table").alias("text");
     PossibleValuesParser::new([text, "json".into(), "markdown".into()]).map(|form| {
@@ -74,7 +73,8 @@ fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
 
 #[derive(Debug, Args)]
 #[command(mut_arg("output", |it| {
-    it.value_parser(plan_forms()).help("Output format: table (text), json or markdown [default: table]")
+    let help = "Output format: table (text), json or markdown [default: table]";
+    it.value_parser(plan_forms()).help(help)
 }))]
 #[command(after_help = "\
 Lists the fields that `apply` would change, and what each changed version or schema would have done
@@ -108,30 +108,19 @@ impl PlanArgs {
         let project = self.project.read()?;
         let (mut client, out) = self.client.open()?;
         let options = Options {
-            last: self.last,
+            backtest_events: self.last,
             ..Options::default()
         };
         let plan = make_plan(&mut client, &project, &options, self.upload).await?;
         report(&client, &project, &plan).print(out)?;
         check_blockers(&plan, "`apply` would refuse this plan")?;
-        let mut items = plan.items.iter();
-        if let Some(item) =
-            items.find(|it| it.merge.version_state == Some(VersionState::RolledBack))
-        {
+        if let Some(item) = plan.items.iter().find(|it| it.merge.is_rolled_back()) {
             let sentence = format!("{}: the file's version was rolled back", item.key);
-            return Err(Verdict::new(Exit::Unsafe.code(), sentence).into());
+            return Err(Exit::Unsafe.error(sentence));
         }
-        if self.check
-            && plan
-                .items
-                .iter()
-                .any(|it| it.action != Action::Keep || it.has_drift())
-        {
-            return Err(Verdict::new(
-                Exit::Changes.code(),
-                "the broker differs from the file".to_owned(),
-            )
-            .into());
+        let differs = |item: &Item| item.action != Action::Keep || item.has_drift();
+        if self.check && plan.items.iter().any(differs) {
+            return Err(Exit::Changes.error("the broker differs from the file".to_owned()));
         }
         Ok(())
     }
@@ -171,9 +160,10 @@ pub(crate) struct ApplyArgs {
 
 /// Checks the length of `--reason` early, because the broker would refuse it halfway through.
 fn reason(text: &str) -> Result<String, &'static str> {
-    (text.len() <= 1_024)
-        .then(|| text.to_owned())
-        .ok_or("a reason has at most 1,024 bytes")
+    if text.len() > 1_024 {
+        return Err("a reason has at most 1,024 bytes");
+    }
+    Ok(text.to_owned())
 }
 
 impl ApplyArgs {
@@ -198,16 +188,17 @@ impl ApplyArgs {
             report.print(out)?;
         }
         let mut run = Run::new(&plan, out);
-        let result = async {
+        let outcome = async {
             check_blockers(&plan, "nothing was changed")?;
-            let terms = ApplyOptions {
+            let apply_options = ApplyOptions {
                 reason: self.reason,
                 wait: Duration::from_secs(self.wait),
                 confirmed: apply::confirm(&plan, &self.destroy)?,
             };
-            run.run(&mut client, &terms).await
+            run.run(&mut client, &apply_options).await
         };
-        let result = result.await;
+        // The JSON report is printed even if the apply fails.
+        let result = outcome.await;
         if out.is_json() {
             let mut json = report.json();
             run.add_to(&mut json);
@@ -217,16 +208,16 @@ impl ApplyArgs {
     }
 }
 
-/// Makes a plan. With `uploads`, new components are stored and then reviewed too, unless the file
-/// is refused anyway.
+/// Makes a plan. With `may_upload`, it stores the new components and plans again, so that they are
+/// backtested too. Nothing is uploaded for a plan that is blocked anyway.
 async fn make_plan(
     client: &mut Client,
     project: &Project,
     options: &Options,
-    uploads: bool,
+    may_upload: bool,
 ) -> Result<Plan> {
     let plan = plan::make(client, project, options).await?;
-    if !uploads || plan.uploads.is_empty() || plan.blocked().is_some() {
+    if !may_upload || plan.uploads.is_empty() || plan.blocked().is_some() {
         return Ok(plan);
     }
     apply::upload(client, &plan.uploads).await?;
@@ -249,16 +240,14 @@ fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
     };
     let mut sentence = consequence.to_owned();
     for item in &plan.items {
-        // An invalid resource makes its dependents fail too, so only the invalid ones are listed.
-        let is_cause = |it: &&Blocker| exit != Exit::InvalidFile || it.exit == exit;
-        sentence.extend(
-            item.blockers
-                .iter()
-                .filter(is_cause)
-                .map(|it| format!("\n  {}: {it}", item.key)),
-        );
+        for blocker in &item.blockers {
+            // An invalid resource makes its dependents fail too, so those are not listed.
+            if exit != Exit::InvalidFile || blocker.exit == exit {
+                sentence += &format!("\n  {}: {blocker}", item.key);
+            }
+        }
     }
-    Err(Verdict::new(exit.code(), sentence).into())
+    Err(exit.error(sentence))
 }
 
 #[derive(Debug, Args)]

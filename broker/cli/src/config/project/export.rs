@@ -29,19 +29,16 @@ pub(in crate::config) async fn text(
 ) -> Result<String> {
     let defaults = defaults(client).await?;
     let mut text = yaml::text("project", &json!(project));
-    let sections = document
-        .accounts
-        .iter()
-        .map(|(account, it)| (account, Value::from(section(it, &defaults))));
     let mut members = section(&document.own, &defaults);
-    members
-        .extend((!document.accounts.is_empty()).then(|| (SECTIONS.to_owned(), sections.collect())));
+    if !document.accounts.is_empty() {
+        let accounts = document.accounts.iter();
+        let sections = accounts.map(|(account, it)| (account, section(it, &defaults)));
+        members.insert(SECTIONS.to_owned(), sections.collect());
+    }
     for key in kinds().into_iter().chain([SECTIONS]) {
-        text.extend(
-            members
-                .get(key)
-                .map(|it| format!("\n{}", yaml::text(key, it))),
-        );
+        if let Some(value) = members.get(key) {
+            text += &format!("\n{}", yaml::text(key, value));
+        }
     }
     Ok(text)
 }
@@ -71,27 +68,26 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
         .collect())
 }
 
+/// Converts the resources of one account, and leaves out the kinds that have none.
 fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
-    let kinds = resources
-        .iter()
-        .filter(|(_, all)| !all.is_empty())
-        .map(|(kind, all)| {
-            let defaults = defaults.get(kind).unwrap_or(&Value::Null);
-            let all = all
-                .iter()
-                .map(|(name, config)| (name, resource(kind, config, defaults)));
-            (kind.clone(), all.collect())
-        });
-    kinds.collect()
+    let mut section = Map::new();
+    for (kind, configs) in resources.iter().filter(|(_, it)| !it.is_empty()) {
+        let defaults = defaults.get(kind).unwrap_or(&Value::Null);
+        let configs = configs.iter();
+        let entries = configs.map(|(name, config)| (name, resource(kind, config, defaults)));
+        section.insert(kind.clone(), entries.collect());
+    }
+    section
 }
 
+/// Converts a resource to its short form, without its defaults and its trial.
 fn resource(kind: &str, config: &Value, defaults: &Value) -> Value {
     let mut fields = Fields::from_config(kind, config);
     let version = fields.values.remove(VERSION);
-    let mut written = fields.body(kind).as_object().cloned().unwrap_or_default();
-    written.retain(|name, value| {
+    let mut settings = fields.body(kind).as_object().cloned().unwrap_or_default();
+    settings.retain(|name, value| {
         defaults.get(name) != Some(value) && Some(name.as_str()) != trial_field(kind)
     });
-    written.extend(version.iter().flat_map(|it| to_short_fields(kind, it)));
-    written.into()
+    settings.extend(version.iter().flat_map(|it| to_short_fields(kind, it)));
+    settings.into()
 }

@@ -103,19 +103,19 @@ impl Project {
         let file = path.display().to_string();
         let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
         let directory = Directory(parent.unwrap_or(Path::new(".")).to_owned());
-        let read =
-            yaml::parse(text).and_then(|root| Self::from_yaml(root, &directory, environment));
-        let project = read.map_err(|error| to_usage_error(&file, &error))?;
+        let project = yaml::parse(text)
+            .and_then(|root| Self::from_yaml(root, &directory, environment))
+            .map_err(|error| to_usage_error(&file, &error))?;
         Ok(Self { file, ..project })
     }
 
     /// Returns the names of the environments in the text of a project file.
     pub(super) fn environments(text: &str) -> Vec<String> {
-        let all = yaml::parse(text)
-            .ok()
-            .and_then(|mut it| it.remove("environments"));
-        let entries = all.iter().flat_map(|it| it.entries("").unwrap_or_default());
-        entries.map(|it| it.key.clone()).collect()
+        let Ok(root) = yaml::parse(text) else {
+            return Vec::new();
+        };
+        let entries = root.entries_of("environments", "").unwrap_or_default();
+        entries.iter().map(|it| it.key.clone()).collect()
     }
 
     fn from_yaml(
@@ -131,32 +131,24 @@ impl Project {
         let environments = root.remove("environments").unwrap_or(empty);
         Variables::new(&environments, environment)?.substitute(&mut root)?;
         let name = project_name(&root)?;
-        let rollout = root
-            .get("rollout")
-            .map(|it| rollout(it, directory))
-            .transpose()?;
+        let default_rollout = match root.get("rollout") {
+            Some(node) => parse_rollout(node, directory)?,
+            None => Rollout::Options(Map::new()),
+        };
         let mut reader = Reader {
-            expander: Expander {
-                directory,
-                read: BTreeMap::new(),
-                used: Vec::new(),
-            },
-            rollout: rollout.unwrap_or(Rollout::Options(Map::new())),
+            expander: Expander::new(directory),
+            default_rollout,
             resources: BTreeMap::new(),
         };
         reader.section(None, &root)?;
         let mut accounts = Vec::new();
-        for section in root
-            .get(SECTIONS)
-            .map_or(Ok(&[][..]), |it| it.entries(SECTIONS))?
-        {
+        for section in root.entries_of(SECTIONS, SECTIONS)? {
             document::check_account(&section.key).map_err(|why| section.at.error(why))?;
             let is_kind = |key: &str| kinds().contains(&key) && key != ACCOUNTS;
             let mut entries = section.value.entries("an account")?.iter();
             if let Some(other) = entries.find(|it| !is_kind(&it.key)) {
-                return Err(other
-                    .at
-                    .error(format!("an account cannot have {:?}", other.key)));
+                let message = format!("an account cannot have {:?}", other.key);
+                return Err(other.at.error(message));
             }
             reader.section(Some(&section.key), &section.value)?;
             accounts.push(section.key.clone());
@@ -169,25 +161,27 @@ impl Project {
             };
             resources.contains_key(&key)
         };
-        let tests = root
-            .get("tests")
-            .map(|it| cases::read(it, directory, &is_declared));
+        let tests = match root.get("tests") {
+            Some(node) => cases::read(node, directory, &is_declared)?,
+            None => Vec::new(),
+        };
         Ok(Self {
             name,
             environment: environment.map(str::to_owned),
             accounts,
             file: String::new(),
-            tests: tests.transpose()?.unwrap_or_default(),
+            tests,
             resources,
         })
     }
 
     /// Reads the values of the secrets, which replace their placeholders.
     pub(in crate::config) fn read_secrets(&mut self) -> Result<()> {
-        let mut all = self.resources.values_mut().map(|it| &mut it.secrets);
-        Ok(all
-            .try_for_each(Secrets::read)
-            .map_err(|error| to_usage_error(&self.file, &error))?)
+        for resource in self.resources.values_mut() {
+            let result = resource.secrets.read();
+            result.map_err(|error| to_usage_error(&self.file, &error))?;
+        }
+        Ok(())
     }
 
     /// Formats a position as `FILE:LINE:COLUMN`.
@@ -202,17 +196,18 @@ impl Project {
         let (mut at, mut node) = (source.at, &source.value);
         for token in pointer.split('/').skip(1) {
             let token = token.replace("~1", "/").replace("~0", "~");
-            let short: &[&str] = match token.as_str() {
+            // The keys under which the file may have this member of the API's form.
+            let short_keys: &[&str] = match token.as_str() {
                 "plugin" | "plugins" | "config" => &["jq", "wasm", "plugin", "plugins"],
                 "to" => &["destinations"],
                 option if ROLLOUT_OPTIONS.contains(&option) => &["rollout"],
                 _ => &[],
             };
-            let mut keys = [token.as_str()].into_iter().chain(short.iter().copied());
-            let item = token
-                .parse()
-                .ok()
-                .and_then(|index: usize| node.items("").ok()?.get(index));
+            let mut keys = [token.as_str()]
+                .into_iter()
+                .chain(short_keys.iter().copied());
+            let index = token.parse::<usize>().ok();
+            let item = index.and_then(|index| node.items("").ok()?.get(index));
             // A short form lacks some levels of the API's form, which are skipped.
             if let Some(entry) = keys.find_map(|it| node.entry(it)) {
                 (at, node) = (entry.at, &entry.value);
@@ -225,27 +220,19 @@ impl Project {
 }
 
 fn to_usage_error(file: &str, error: &Invalid) -> Usage {
-    let Invalid { at, message } = error;
-    Usage::new(format!("{file}:{}:{}: {message}", at.line, at.column))
+    Usage::new(error.describe(file))
 }
 
 fn check_keys(root: &Node) -> Result<(), Invalid> {
-    let known = [&OTHER_KEYS[..], &kinds()].concat();
-    // A key that begins with `x-` holds anchors.
-    let is_known = |key: &str| known.contains(&key) || key.starts_with("x-");
-    match root
-        .entries("the file")?
-        .iter()
-        .find(|it| !is_known(&it.key))
-    {
-        Some(other) => {
-            let (key, known) = (&other.key, known.join(", "));
-            Err(other
-                .at
-                .error(format!("unknown key {key:?}; expected one of {known}")))
+    let known_keys = [&OTHER_KEYS[..], &kinds()].concat();
+    for Entry { key, at, .. } in root.entries("the file")? {
+        // A key that begins with `x-` holds anchors.
+        if !known_keys.contains(&key.as_str()) && !key.starts_with("x-") {
+            let expected = known_keys.join(", ");
+            return Err(at.error(format!("unknown key {key:?}; expected one of {expected}")));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 fn project_name(root: &Node) -> Result<String, Invalid> {
@@ -266,7 +253,7 @@ pub(in crate::config) fn check_name(name: &str) -> Result<String, &'static str> 
     )
 }
 
-fn rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
+fn parse_rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
     let expected = format!(
         "`rollout` is `switch`, or has {}",
         ROLLOUT_OPTIONS.join(", ")
@@ -274,10 +261,8 @@ fn rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
     match directory.value("", node)? {
         Value::String(word) if word == "switch" => Ok(Rollout::Switch),
         Value::Object(options) => {
-            let Some(other) = options
-                .keys()
-                .find(|it| !ROLLOUT_OPTIONS.contains(&it.as_str()))
-            else {
+            let is_option = |key: &str| ROLLOUT_OPTIONS.contains(&key);
+            let Some(other) = options.keys().find(|it| !is_option(it)) else {
                 return Ok(Rollout::Options(options));
             };
             let at = node.entry(other).map_or(node.at, |it| it.at);
@@ -287,18 +272,18 @@ fn rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
     }
 }
 
+/// Collects the resources of the file's sections.
 struct Reader<'d> {
     expander: Expander<'d>,
     /// The default for resources without their own `rollout`.
-    rollout: Rollout,
+    default_rollout: Rollout,
     resources: BTreeMap<Key, Resource>,
 }
 
 impl Reader<'_> {
     fn section(&mut self, account: Option<&str>, section: &Node) -> Result<(), Invalid> {
         for kind in kinds() {
-            let all = section.get(kind).map(|it| it.entries(&format!("`{kind}`")));
-            for entry in all.transpose()?.unwrap_or_default() {
+            for entry in section.entries_of(kind, &format!("`{kind}`"))? {
                 document::check_name(kind, &entry.key).map_err(|why| entry.at.error(why))?;
                 if entry.key.contains(':') && kind != "collaborators" {
                     let message = format!("a resource of another account belongs in `{SECTIONS}`");
@@ -316,8 +301,13 @@ impl Reader<'_> {
         let (mut node, directory) = (entry.value.clone(), self.expander.directory);
         node.entries("a resource")?;
         let secrets = secrets::take(kind, &mut node, directory)?;
-        let own = trial_field(kind).and_then(|_| node.remove("rollout"));
-        let own = own.map(|it| rollout(&it, directory)).transpose()?;
+        let mut rollout = self.default_rollout.clone();
+        // Only the kinds that can have a trial can be rolled out.
+        if trial_field(kind).is_some()
+            && let Some(own_rollout) = node.remove("rollout")
+        {
+            rollout = parse_rollout(&own_rollout, directory)?;
+        }
         if let Some(trial) = trial_field(kind).and_then(|it| node.entry(it)) {
             let message = "a project file has no trials: change the version, and `apply` tries it";
             return Err(trial.at.error(message));
@@ -325,8 +315,8 @@ impl Reader<'_> {
         Ok(Resource {
             body: self.expander.body(kind, node)?,
             secrets,
-            components: std::mem::take(&mut self.expander.used),
-            rollout: own.unwrap_or_else(|| self.rollout.clone()),
+            components: std::mem::take(&mut self.expander.used_components),
+            rollout,
             source: entry.clone(),
         })
     }

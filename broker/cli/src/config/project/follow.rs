@@ -1,4 +1,5 @@
-//! Follows the rollouts that the broker runs, until they end or the wait is over.
+//! Follows the rollouts that the broker runs, until they end or the wait is over. A rollout puts a
+//! new version on *trial* beside the old one, and then promotes it or rolls it back.
 
 use std::time::{Duration, Instant};
 
@@ -52,7 +53,8 @@ struct Score {
 /// The rollout of the file's version in one subscription or admission.
 pub(super) struct TrackedRollout<'i> {
     pub(super) item: &'i Item,
-    on: Subscription,
+    /// The subscription, or the topic's admission.
+    target: Subscription,
     pub(super) state: State,
     /// The last status that was printed.
     pub(super) status: String,
@@ -62,7 +64,7 @@ impl<'i> TrackedRollout<'i> {
     pub(super) fn new(item: &'i Item) -> Option<Self> {
         Some(Self {
             item,
-            on: item.key.deployable()?,
+            target: item.key.deployable()?,
             state: State::Running,
             status: String::new(),
         })
@@ -71,27 +73,27 @@ impl<'i> TrackedRollout<'i> {
     /// Fetches the state of the rollout, and a status line for it.
     async fn poll(&self, client: &mut Client) -> Result<(State, String)> {
         let key = &self.item.key;
-        let shown = client.get(key.endpoint()).await?;
-        let now = Fields::from_config(&key.kind, &shown);
-        let wanted = self.item.record.fields.get(VERSION);
-        let is_wanted = |version: Option<&Value>| version.map(digest).as_ref() == wanted;
-        if let Some(trial) = &now.trial
-            && let Some(name) = now.trial_name()
-            && is_wanted(now.tried().as_ref())
+        let response = client.get(key.endpoint()).await?;
+        let fields = Fields::from_config(&key.kind, &response);
+        let file_digest = self.item.record.fields.get(VERSION);
+        let is_file_version = |version: Option<&Value>| version.map(digest).as_ref() == file_digest;
+        if let Some(trial) = &fields.trial
+            && let Some(name) = fields.trial_name()
+            && is_file_version(fields.trial_version().as_ref())
         {
-            if trial["migrates"] == true || !trial["guard"]["seconds"].is_null() {
+            let ends_by_itself = trial["migrates"] == true || !trial["guard"]["seconds"].is_null();
+            if ends_by_itself {
                 return Ok((State::Running, name));
             }
-            let promote = self.command(client, "plugin promote", &[&self.on.to_string()]);
-            return Ok((
-                State::AwaitsPromotion,
-                format!("{name}; `{promote}` ends it"),
-            ));
+            let promote = self.command(client, "plugin promote", &[&self.target.to_string()]);
+            let status = format!("{name}; `{promote}` ends it");
+            return Ok((State::AwaitsPromotion, status));
         }
-        if is_wanted(now.version()) {
+        if is_file_version(fields.version()) {
             return Ok((State::Promoted, self.promoted_status(client)));
         }
-        if Record::from_response(&shown).is_some_and(|it| it.fields.get(VERSION) != wanted) {
+        let record = Record::from_response(&response);
+        if record.is_some_and(|it| it.fields.get(VERSION) != file_digest) {
             return Ok((State::Replaced, "replaced by another apply".to_owned()));
         }
         let Deployment { by, reason, .. } = self.latest_deployment(client).await?;
@@ -102,7 +104,7 @@ impl<'i> TrackedRollout<'i> {
     }
 
     async fn latest_deployment(&self, client: &mut Client) -> Result<Deployment> {
-        let endpoint = self.on.endpoint("deployments").then("latest");
+        let endpoint = self.target.endpoint("deployments").then("latest");
         client.get_as(endpoint).await
     }
 
@@ -117,15 +119,16 @@ impl<'i> TrackedRollout<'i> {
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
+    /// Describes a promotion, and suggests a redo if the backtest found changed results.
     fn promoted_status(&self, client: &Client) -> String {
         let counts = self.item.impact.as_ref().and_then(Impact::counts);
-        let has_redo = !self.on.is_admission() && !self.item.is_stateful;
-        let Some(counts) = counts.filter(|it| has_redo && it.changed > 0) else {
+        let supports_redo = !self.target.is_admission() && !self.item.is_stateful;
+        let Some(counts) = counts.filter(|it| supports_redo && it.changed > 0) else {
             return "the new version handles all events".to_owned();
         };
         let redo = format!(
             "plugin redo --on {} --from {} --waiting-only",
-            self.on, counts.from_sequence
+            self.target, counts.from_sequence
         );
         format!(
             "the new version handles all events\n  To correct the earlier ones that still \
@@ -134,6 +137,7 @@ impl<'i> TrackedRollout<'i> {
         )
     }
 
+    /// Formats a command for the user to run, in the account of the rollout.
     fn command(&self, client: &Client, command: &str, operands: &[&str]) -> String {
         let mut command = command.to_owned();
         if let Some(account) = &self.item.key.account {
@@ -153,21 +157,21 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let began = Instant::now();
     loop {
-        let is_last = began.elapsed() >= wait;
+        let is_last_poll = began.elapsed() >= wait;
         for rollout in rollouts.iter_mut().filter(|it| it.state == State::Running) {
             let poll = async |client: &mut Client| rollout.poll(client).await;
             match in_account(client, rollout.item.key.account.as_ref(), poll).await {
                 Ok((_, status)) if status == rollout.status => {}
-                Ok(now) => {
-                    (rollout.state, rollout.status) = now;
+                Ok((state, status)) => {
+                    (rollout.state, rollout.status) = (state, status);
                     on_change(rollout)?;
                 }
                 // The rollout survives a change of leader, so transient errors are retried.
-                Err(error) if failure::is_transient(&error) && !is_last => {}
+                Err(error) if failure::is_transient(&error) && !is_last_poll => {}
                 Err(error) => return Err(error.context(rollout.item.key.to_string())),
             }
         }
-        if is_last || rollouts.iter().all(|it| it.state != State::Running) {
+        if is_last_poll || rollouts.iter().all(|it| it.state != State::Running) {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! Summarizes what a change would have done to recent events, without any of their values.
+//! Summarizes a backtest: what a change would have done to recent events.
 //!
 //! A plan is posted in pull requests. It has counts, queues, error codes and paths, but no example
 //! and no error message, since those quote events.
@@ -17,14 +17,13 @@ use crate::failure::Problem;
 use crate::input::values::Subscription;
 use crate::output::{count, one_line};
 
-/// A key that the file does not mention is shown if it occurs in this many events.
+/// A JSON key that the file does not mention is shown only if it occurs in this many events.
 const KEY_EVENTS_MIN: u64 = 5;
 
 /// The member `impact` of the response to a dry run.
 #[derive(Default, Deserialize)]
 pub(super) struct VersionFacts {
-    /// False only in `Facts::default()`, which stands for a version that the broker could not
-    /// examine.
+    /// False only in the default value, which stands for a version that the broker has not seen.
     #[serde(skip, default = "yes")]
     pub(super) is_known: bool,
     pub(super) events_last_hour: u64,
@@ -33,6 +32,7 @@ pub(super) struct VersionFacts {
     /// The number of recent partition keys, if they are too few for a canary.
     #[serde(skip)]
     pub(super) few_keys: Option<usize>,
+    /// The id of the backtest that the dry run has started.
     backtest: Option<u64>,
     /// The time of the backtest's first event.
     since: Option<String>,
@@ -52,6 +52,7 @@ pub(super) enum Impact {
     NotChecked { not_checked: String },
 }
 
+/// The number of events with each result in a backtest.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Counts {
     /// The compared events, and timers that fired between them.
@@ -80,6 +81,7 @@ pub(super) struct Counts {
     failures: Vec<Failure>,
 }
 
+/// Events that go to other destinations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Move {
     from: Vec<String>,
@@ -87,6 +89,7 @@ struct Move {
     count: u64,
 }
 
+/// Events in which the value at `path` is added, removed or replaced.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Edit {
     op: String,
@@ -157,35 +160,31 @@ impl Vocabulary {
             let text = text.replace("\\n", " ");
             let is_part = |it: char| it.is_alphanumeric() || it == '_';
             let with_dashes = text.split(|it| !is_part(it) && it != '-');
-            words.extend(
-                text.split(|it| !is_part(it))
-                    .chain(with_dashes)
-                    .map(str::to_owned),
-            );
+            let plain_words = text.split(|it| !is_part(it));
+            words.extend(plain_words.chain(with_dashes).map(str::to_owned));
         }
         Self(words)
     }
 
     /// Returns `key`, which occurs in `events` events, or `*` if it may be data such as an email
     /// address.
-    fn key<'k>(&self, key: &'k str, events: u64) -> &'k str {
-        let is_known = self.0.contains(key) || events >= KEY_EVENTS_MIN && is_field_name(key);
-        if is_known { key } else { "*" }
+    fn mask<'k>(&self, key: &'k str, events: u64) -> &'k str {
+        let is_common_field = events >= KEY_EVENTS_MIN && is_field_name(key);
+        let is_safe = self.0.contains(key) || is_common_field;
+        if is_safe { key } else { "*" }
     }
 }
 
 /// Returns whether `key` looks like the name of a field, rather than a value.
 fn is_field_name(key: &str) -> bool {
     let stem = key.trim_end_matches(|it: char| it.is_ascii_digit());
-    // Tokens, as in `Ab_live_x`, mix cases and separators. No naming convention does.
+    let trailing_digits = key.len() - stem.len();
     let has = |predicate: fn(&u8) -> bool| stem.as_bytes().iter().any(predicate);
-    let is_mixed = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
-    (1..=32).contains(&stem.len())
-        && !(is_mixed && stem.contains(['_', '-']))
-        && key.len() - stem.len() <= 1
-        && stem
-            .chars()
-            .all(|it| it.is_ascii_alphabetic() || "_-".contains(it))
+    let has_mixed_case = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
+    // Tokens, as in `Ab_live_x`, mix cases and separators. No naming convention does.
+    let is_token = has_mixed_case && stem.contains(['_', '-']);
+    let is_word = !has(|it| !it.is_ascii_alphabetic() && !b"_-".contains(it));
+    (1..=32).contains(&stem.len()) && is_word && !is_token && trailing_digits <= 1
 }
 
 impl Impact {
@@ -198,22 +197,19 @@ impl Impact {
     /// Waits for the backtest that a dry run has started.
     pub(super) async fn wait_for_backtest(
         client: &mut Client,
-        on: &Subscription,
+        target: &Subscription,
         facts: &VersionFacts,
-        known: &Vocabulary,
+        vocabulary: &Vocabulary,
     ) -> Result<Self> {
+        let no_events = || format!("topic {} has no retained events", target.topic);
         let Some(id) = facts.backtest else {
             return Ok(Self::not_checked(match &facts.problem {
-                Some(problem) if problem.code == "event_not_kept" => {
-                    format!("topic {} has no retained events", on.topic)
-                }
-                problem => problem
-                    .as_ref()
-                    .map(|it| it.detail.clone())
-                    .unwrap_or_default(),
+                Some(problem) if problem.code == "event_not_kept" => no_events(),
+                Some(problem) => problem.detail.clone(),
+                None => String::new(),
             }));
         };
-        let endpoint = on.endpoint("backtests").then(&id.to_string());
+        let endpoint = target.endpoint("backtests").then(&id.to_string());
         let started = client.get_events(endpoint.clone()).await?.view();
         let wait = Wait {
             label: Some("backtesting"),
@@ -226,14 +222,13 @@ impl Impact {
         if state != TaskState::Done {
             let code = obstacle.and_then(|it| it.code);
             let code = code.as_deref().unwrap_or("cancelled");
-            return Ok(Self::not_checked(format!(
-                "the backtest did not finish ({code})"
-            )));
+            let why = format!("the backtest did not finish ({code})");
+            return Ok(Self::not_checked(why));
         }
         let Backtest { report } = decode(&task)?;
-        let counts = Counts::new(report, facts.since.clone(), known);
+        let counts = Counts::new(report, facts.since.clone(), vocabulary);
         Ok(match counts.events {
-            0 => Self::not_checked(format!("topic {} has no retained events", on.topic)),
+            0 => Self::not_checked(no_events()),
             _ => Self::Checked(Box::new(counts)),
         })
     }
@@ -258,16 +253,16 @@ impl Impact {
 }
 
 impl Counts {
-    fn new(report: Report, since: Option<String>, known: &Vocabulary) -> Self {
+    fn new(report: Report, since: Option<String>, vocabulary: &Vocabulary) -> Self {
         let mut codes = BTreeMap::<String, u64>::new();
         for Failure { code, count } in report.newly_failing.reasons {
             // A plugin chooses its error codes, so a code can be a value from an event.
-            let shown = if is_field_name(&code) {
+            let safe_code = if is_field_name(&code) {
                 &code
             } else {
-                known.key(&code, count)
+                vocabulary.mask(&code, count)
             };
-            *codes.entry(shown.to_owned()).or_default() += count;
+            *codes.entry(safe_code.to_owned()).or_default() += count;
         }
         let failures = codes
             .into_iter()
@@ -288,7 +283,7 @@ impl Counts {
             newly_failing: report.newly_failing.count,
             newly_passing: report.newly_passing.count,
             moves: report.rerouted.routes,
-            edits: hide_keys(&report.edited.paths, known, report.changed),
+            edits: hide_keys(&report.edited.paths, vocabulary, report.changed),
             other_edits: report.edited.other_paths,
             failures: failures.collect(),
         }
@@ -299,10 +294,8 @@ impl Counts {
         if self.timers > 0 {
             heading += &format!(" and {}", count(self.timers, "timer"));
         }
-        if let Some(since) = self
-            .since
-            .as_ref()
-            .and_then(|it| it.parse::<Timestamp>().ok())
+        if let Some(since) = &self.since
+            && let Ok(since) = since.parse::<Timestamp>()
         {
             let seconds = u64::try_from(Timestamp::now().as_second() - since.as_second());
             heading += &match seconds.unwrap_or_default().div_ceil(60) {
@@ -321,17 +314,17 @@ impl Counts {
         let verb = if is_topic { "be refused" } else { "fail" };
         let failures = self.failures.iter();
         lines.extend(failures.map(|it| format!("{} would {verb} ({})", it.count, it.code)));
-        let unlisted = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
-        let same = if self.is_after_admission {
+        let unlisted_moves = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
+        let same_text = if self.is_after_admission {
             "the same, but what the old admission removed or refused CANNOT be checked"
         } else {
             "the same"
         };
         let others = [
-            (unlisted, "move", "in other ways"),
+            (unlisted_moves, "move", "in other ways"),
             (self.other_edits, "change", "in other places"),
             (self.newly_passing, "no longer fail", ""),
-            (self.same, "stay", same),
+            (self.same, "stay", same_text),
             (self.filtered, "remain", "filtered out"),
         ];
         let others = others.into_iter().filter(|(number, ..)| *number > 0);
@@ -340,33 +333,29 @@ impl Counts {
     }
 }
 
-/// Replaces the keys that may be data, and joins the edits whose paths are then equal.
-fn hide_keys(edits: &[Edit], known: &Vocabulary, changed: u64) -> Vec<Edit> {
-    let mut shown: Vec<Edit> = Vec::new();
-    for edit in edits {
-        // The highest count of a path with the key is a lower bound for the key's events.
-        let events = |key: &str| {
-            let with_key = edits
-                .iter()
-                .filter(|it| it.path.split('/').any(|segment| segment == key));
-            with_key.map(|it| it.count).max().unwrap_or_default()
-        };
+/// Masks the JSON keys that may be data, and joins the edits whose paths are then equal. A joined
+/// count is capped at `changed_events`.
+fn hide_keys(edits: &[Edit], vocabulary: &Vocabulary, changed_events: u64) -> Vec<Edit> {
+    // The highest count of a path with the key is a lower bound for the key's events.
+    let events_with = |key: &str| {
+        let has_key = |edit: &&Edit| edit.path.split('/').any(|segment| segment == key);
+        let counts = edits.iter().filter(has_key).map(|it| it.count);
+        counts.max().unwrap_or_default()
+    };
+    let mut masked_edits: Vec<Edit> = Vec::new();
+    for mut edit in edits.iter().cloned() {
         let keys = edit.path.split('/').skip(1);
-        let path: String = keys
-            .flat_map(|key| ["/", known.key(key, events(key))])
-            .collect();
-        match shown
-            .iter_mut()
-            .find(|it| it.op == edit.op && it.path == path)
-        {
-            Some(same) => (same.count, same.at_most) = (changed.min(same.count + edit.count), true),
-            None => shown.push(Edit {
-                path,
-                ..edit.clone()
-            }),
+        let segments = keys.flat_map(|key| ["/", vocabulary.mask(key, events_with(key))]);
+        edit.path = segments.collect();
+        let is_duplicate = |it: &&mut Edit| it.op == edit.op && it.path == edit.path;
+        if let Some(earlier) = masked_edits.iter_mut().find(is_duplicate) {
+            earlier.count = changed_events.min(earlier.count + edit.count);
+            earlier.at_most = true;
+        } else {
+            masked_edits.push(edit);
         }
     }
-    shown
+    masked_edits
 }
 
 /// Conjugates `verb` for `number`: "1 moves to a", "2 move to a".
@@ -431,8 +420,8 @@ mod tests {
         let report = json!({"events": 40, "changed": 30, "same": 10, "edited": {"paths": paths},
             "rerouted": {"routes": []},
             "newly_failing": {"reasons": [{"code": "ann@example.com", "count": 9, "detail": "x"}]}});
-        let known = Vocabulary::from_settings([json!({"jq": "del(.total)"})].iter());
-        let counts = Counts::new(decode(&report).expect("a report"), None, &known);
+        let vocabulary = Vocabulary::from_settings([json!({"jq": "del(.total)"})].iter());
+        let counts = Counts::new(decode(&report).expect("a report"), None, &vocabulary);
         let expected = [
             "1 loses /total",
             "20 lose /address2",

@@ -8,35 +8,40 @@ use serde_json::Value;
 use super::file::Component;
 use super::impact::Impact;
 use super::loss::Loss;
-use super::merge::{Merge, VersionState};
+use super::merge::Merge;
 use super::record::Record;
 use super::strategy::Strategy;
 use crate::config::change::{Change, Verb};
 use crate::config::difference::Difference;
 use crate::config::fields::Fields;
 use crate::config::key::Key;
+use crate::failure::Verdict;
 use crate::output::one_line;
 
-/// The exit codes of `plan` and `apply`.
+/// The failures of `plan` and `apply`, from the most severe to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Exit {
     InvalidFile,
     Refused,
     /// A conflict, an exceeded guard, an unconfirmed loss, or a rollback.
     Unsafe,
+    /// A rollout has not ended yet.
     Running,
+    /// `plan --check` has found changes or drift.
     Changes,
 }
 
 impl Exit {
-    pub(super) fn code(self) -> u8 {
-        match self {
+    /// Builds the error that ends the command with this exit code.
+    pub(super) fn error(self, message: String) -> anyhow::Error {
+        let code = match self {
             Self::Refused => 1,
             Self::InvalidFile => 2,
             Self::Unsafe => 3,
             Self::Running => 4,
             Self::Changes => 5,
-        }
+        };
+        Verdict::new(code, message).into()
     }
 }
 
@@ -56,14 +61,20 @@ pub(super) struct Blocker {
     pub(super) at: Option<String>,
 }
 
+impl Blocker {
+    /// Returns the detail, after its position in the file if that is known.
+    pub(super) fn located_detail(&self) -> String {
+        match &self.at {
+            Some(at) => format!("{at}: {}", self.detail),
+            None => self.detail.clone(),
+        }
+    }
+}
+
 impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = self
-            .at
-            .as_ref()
-            .map(|it| format!("{it}: "))
-            .unwrap_or_default();
-        f.write_str(&one_line(&format!("{at}{} ({})", self.detail, self.code)))
+        let text = format!("{} ({})", self.located_detail(), self.code);
+        f.write_str(&one_line(&text))
     }
 }
 
@@ -71,10 +82,18 @@ impl fmt::Display for Blocker {
 #[derive(Clone, Debug)]
 pub(super) struct StoredResource {
     pub(super) fields: Fields,
+    /// What a project has last applied to the resource, if any has.
     pub(super) record: Option<Record>,
     /// The entity tag of its version.
     pub(super) tag: String,
     pub(super) updated_at: Option<String>,
+}
+
+impl StoredResource {
+    /// Returns the record, if the resource belongs to `project`.
+    pub(super) fn record_of(&self, project: &str) -> Option<&Record> {
+        self.record.as_ref().filter(|it| it.project == project)
+    }
 }
 
 /// One request of an apply.
@@ -111,8 +130,8 @@ pub(super) struct Item {
     pub(super) action: Action,
     pub(super) current: Option<StoredResource>,
     /// The file's fields with their defaults; empty for a deletion.
-    /// The result of comparing the file, the broker and the record.
     pub(super) wanted: Fields,
+    /// The result of comparing the file, the broker and the record.
     pub(super) merge: Merge,
     /// The fields once everything is written and promoted.
     pub(super) result: Fields,
@@ -164,17 +183,13 @@ impl Item {
 
     /// Returns whether the project takes over an existing resource that it does not own yet.
     pub(super) fn is_adopted(&self) -> bool {
-        let is_own = |it: &StoredResource| {
-            it.record
-                .as_ref()
-                .is_some_and(|it| it.project == self.record.project)
-        };
-        self.put.is_some() && self.current.as_ref().is_some_and(|it| !is_own(it))
+        let is_unowned = |it: &StoredResource| it.record_of(&self.record.project).is_none();
+        self.put.is_some() && self.current.as_ref().is_some_and(is_unowned)
     }
 
     /// Returns whether the broker differs from the file, and stays that way.
     pub(super) fn has_drift(&self) -> bool {
-        !self.merge.drifted.is_empty() || self.merge.version_state == Some(VersionState::RolledBack)
+        !self.merge.drifted.is_empty() || self.merge.is_rolled_back()
     }
 
     /// Builds the item's `PUT`, without the record.
@@ -218,10 +233,7 @@ impl Plan {
 
     /// Returns the exit code of the most severe blocker, if there is one.
     pub(super) fn blocked(&self) -> Option<Exit> {
-        self.items
-            .iter()
-            .flat_map(|it| &it.blockers)
-            .map(|it| it.exit)
-            .min()
+        let blockers = self.items.iter().flat_map(|it| &it.blockers);
+        blockers.map(|it| it.exit).min()
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the data that a change can destroy.
+//! Finds the data that a change can destroy: first the cause, then what the resource holds now.
 
 use anyhow::Result;
 use serde::de::IgnoredAny;
@@ -20,6 +20,14 @@ pub(super) const DELETION: &str = "the deletion";
 /// The cause of a [`Loss`] when a rollout resets a plugin's state.
 pub(super) const RESET: &str = "`state: reset`";
 
+/// The limits on how long a queue keeps a message.
+const AGE_LIMITS: [&str; 4] = [
+    "retention_seconds",
+    "ttl_seconds",
+    "rewind_seconds",
+    "idle_seconds",
+];
+
 /// Data that `apply` destroys only with consent.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Loss {
@@ -30,43 +38,35 @@ pub(super) struct Loss {
 
 /// Names the changed setting that would make the broker drop stored data, if there is one.
 pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<String> {
-    let is_lower = |field: &&str| {
+    let is_lowered = |field: &str| {
         // An absent limit means unlimited, but an absent `rewind_seconds` means 0.
-        let absent = if *field == "rewind_seconds" {
+        let default = if field == "rewind_seconds" {
             0
         } else {
             u64::MAX
         };
-        let [old, new] = [before, after].map(|it| it.get(field).as_u64().unwrap_or(absent));
+        let [old, new] = [before, after].map(|it| it.get(field).as_u64().unwrap_or(default));
         new < old
     };
-    let lower = |limits: &[&str]| {
-        limits
-            .iter()
-            .copied()
-            .find(is_lower)
-            .map(|it| format!("the lower `{it}`"))
+    let lowered_limit = |limits: &[&str]| {
+        let limit = limits.iter().find(|it| is_lowered(it))?;
+        Some(format!("the lower `{limit}`"))
     };
     let becomes = |field: &str, predicate: fn(&Value) -> bool| {
-        (!predicate(before.get(field)) && predicate(after.get(field)))
-            .then(|| format!("the new `{field}`"))
+        let is_new = !predicate(before.get(field)) && predicate(after.get(field));
+        is_new.then(|| format!("the new `{field}`"))
     };
     match kind {
         "queues" => {
             let drops = |overflow: &Value| overflow == "drop_oldest";
-            lower(&[
-                "retention_seconds",
-                "ttl_seconds",
-                "rewind_seconds",
-                "idle_seconds",
-            ])
-            .or_else(|| becomes("overflow", drops))
-            .or_else(|| {
-                lower(&["max_entries", "max_bytes"]).filter(|_| drops(after.get("overflow")))
-            })
-            .or_else(|| becomes("transactions", Value::is_object))
+            let mut cause = lowered_limit(&AGE_LIMITS).or_else(|| becomes("overflow", drops));
+            // A size limit destroys messages only in a queue that drops when it is full.
+            if cause.is_none() && drops(after.get("overflow")) {
+                cause = lowered_limit(&["max_entries", "max_bytes"]);
+            }
+            cause.or_else(|| becomes("transactions", Value::is_object))
         }
-        TOPICS => lower(&["retention_seconds", "retention_bytes"]),
+        TOPICS => lowered_limit(&["retention_seconds", "retention_bytes"]),
         SUBSCRIPTIONS => becomes("run", |run| run != "from_events"),
         _ => None,
     }
@@ -79,9 +79,9 @@ pub(super) async fn find(
     current: &Fields,
     cause: &str,
 ) -> Result<Option<Loss>> {
-    let counted = async |client: &mut Client| holdings(client, key, current).await;
-    let holds = match in_account(client, key.account.as_ref(), counted).await {
-        Ok(all) => all.join(", "),
+    let count_data = async |client: &mut Client| holdings(client, key, current).await;
+    let holds = match in_account(client, key.account.as_ref(), count_data).await {
+        Ok(amounts) => amounts.join(", "),
         Err(error) => {
             let problem = error.downcast::<Problem>()?;
             format!("data that could not be counted ({})", problem.code)
@@ -121,11 +121,11 @@ async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Ve
             let topic: Topic = client.get_as(endpoint).await?;
             counts.push((topic.counters.map_or(0, |it| it.kept), "retained event"));
         }
-        (SUBSCRIPTIONS, Some(on)) => {
-            counts.push((parked::count(client, &on).await?, "parked event"));
+        (SUBSCRIPTIONS, Some(subscription)) => {
+            counts.push((parked::count(client, &subscription).await?, "parked event"));
             if current.get("run") == "from_events" {
-                let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
-                let endpoint = on.endpoint("state").query("limit", Some(1));
+                let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
+                let endpoint = subscription.endpoint("state").query("limit", Some(1));
                 let state: PluginState = client.get_as(endpoint).await?;
                 counts.push((cursor.lag, "unprocessed event"));
                 counts.push((cursor.timers.map_or(0, |it| it.pending), "timer"));
@@ -143,8 +143,9 @@ async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Ve
         }
         _ => {}
     }
-    let held = counts.into_iter().filter(|(number, _)| *number > 0);
-    Ok(held.map(|(number, noun)| count(number, noun)).collect())
+    counts.retain(|(number, _)| *number > 0);
+    let amounts = counts.into_iter().map(|(number, noun)| count(number, noun));
+    Ok(amounts.collect())
 }
 
 #[cfg(test)]
@@ -156,17 +157,10 @@ mod tests {
     #[test]
     fn only_limits_that_drop_stored_messages_are_a_loss() {
         let dropping = |entries: u64| json!({"overflow": "drop_oldest", "max_entries": entries});
+        let retaining = |seconds: Option<u64>| json!({ "retention_seconds": seconds });
         for (before, after, expected) in [
-            (
-                json!({"retention_seconds": null}),
-                json!({"retention_seconds": 60}),
-                true,
-            ),
-            (
-                json!({"retention_seconds": 60}),
-                json!({"retention_seconds": null}),
-                false,
-            ),
+            (retaining(None), retaining(Some(60)), true),
+            (retaining(Some(60)), retaining(None), false),
             (json!({}), json!({"ttl_seconds": 5}), true),
             (json!({"rewind_seconds": 5}), json!({}), true),
             (json!({}), json!({"rewind_seconds": 5}), false),
@@ -176,11 +170,8 @@ mod tests {
             (dropping(1), dropping(2), false),
         ] {
             let [old, new] = [&before, &after].map(|it| Fields::from_config("queues", it));
-            assert_eq!(
-                cause("queues", &old, &new).is_some(),
-                expected,
-                "{before} {after}"
-            );
+            let is_loss = cause("queues", &old, &new).is_some();
+            assert_eq!(is_loss, expected, "{before} {after}");
         }
     }
 }

@@ -5,6 +5,9 @@
 //! | only the file changed | the field is written |
 //! | only the broker changed | it is kept, as drift |
 //! | both changed, differently | a conflict |
+//!
+//! Fields are compared by their digests. The *version* of a subscription or admission needs more
+//! rules, because the broker can run a second version *on trial*, and roll that one back.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +23,11 @@ pub(super) enum Baseline<'r> {
     Adopted,
     /// The file wins.
     Overwritten,
-    /// The file wins, except over a pause.
-    OverwrittenButPauses,
+    /// The file wins, but a paused resource stays paused.
+    OverwrittenExceptPauses,
 }
 
-/// The state of the file's version, unless it is in force.
+/// Why the broker does not use a version that the file has and that was already deployed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum VersionState {
     OnTrial,
@@ -47,31 +50,41 @@ pub(super) struct Merge {
 struct Sides<'a> {
     file: Option<&'a String>,
     broker: Option<&'a String>,
-    last: Option<&'a String>,
+    ancestor: Option<&'a String>,
 }
 
 impl Merge {
-    /// Compares the digests of the file's fields, `wanted`, with the `current` fields and the
-    /// baseline.
-    pub(super) fn compare(wanted: &Digests, current: &Fields, baseline: Baseline<'_>) -> Self {
-        let stored = digests(current);
-        let applied = |field: &str| match baseline {
-            Baseline::Applied(record) => record.fields.get(field),
-            Baseline::Adopted | Baseline::OverwrittenButPauses if PAUSES.contains(&field) => None,
-            _ => stored.get(field),
-        };
+    /// Compares the digests of the file's fields with the broker's fields and the baseline.
+    pub(super) fn compare(
+        file_digests: &Digests,
+        broker_fields: &Fields,
+        baseline: Baseline<'_>,
+    ) -> Self {
+        let broker_digests = digests(broker_fields);
         let mut merge = Self::default();
-        for field in BTreeSet::from_iter(wanted.keys().chain(stored.keys())) {
-            let (file, broker, last) = (wanted.get(field), stored.get(field), applied(field));
+        for field in BTreeSet::from_iter(file_digests.keys().chain(broker_digests.keys())) {
+            let (file, broker) = (file_digests.get(field), broker_digests.get(field));
+            let is_pause = PAUSES.contains(&field.as_str());
+            let ancestor = match baseline {
+                Baseline::Applied(record) => record.fields.get(field),
+                // An unpaused ancestor makes the pause a change in the broker, which is kept.
+                Baseline::Adopted | Baseline::OverwrittenExceptPauses if is_pause => None,
+                // With the broker as the ancestor, only the file has changed, so it wins.
+                _ => broker,
+            };
             if field == VERSION {
-                let tried = current.tried().as_ref().map(digest);
-                let sides = Sides { file, broker, last };
-                merge.compare_version(sides, tried.as_ref(), baseline);
+                let trial = broker_fields.trial_version().as_ref().map(digest);
+                let sides = Sides {
+                    file,
+                    broker,
+                    ancestor,
+                };
+                merge.compare_version(sides, trial.as_ref(), baseline);
             } else if file == broker {
                 continue;
-            } else if file == last {
+            } else if file == ancestor {
                 merge.drifted.push(field.clone());
-            } else if broker == last {
+            } else if broker == ancestor {
                 merge.written.push(field.clone());
             } else {
                 merge.conflicting.push(field.clone());
@@ -80,38 +93,46 @@ impl Merge {
         merge
     }
 
-    /// Compares the version and its trial as one field. The project's own trial, and its rollback,
-    /// do not count as drift.
+    /// Compares the version in force and the one on `trial` as a single field. The project's own
+    /// trial, and its rollback, do not count as drift.
     fn compare_version(
         &mut self,
         sides: Sides<'_>,
-        tried: Option<&String>,
+        trial: Option<&String>,
         baseline: Baseline<'_>,
     ) {
-        let Sides { file, broker, last } = sides;
-        let (is_rolled_back, is_own_trial, overwrites) = match baseline {
-            Baseline::Applied(record) => (broker == record.previous.as_ref(), tried == last, false),
-            Baseline::Adopted => (false, false, false),
-            Baseline::Overwritten | Baseline::OverwrittenButPauses => (false, true, true),
+        let Sides {
+            file,
+            broker,
+            ancestor,
+        } = sides;
+        let overwrites = matches!(
+            baseline,
+            Baseline::Overwritten | Baseline::OverwrittenExceptPauses
+        );
+        // The broker is back at the version that the last apply replaced.
+        let is_rolled_back = trial.is_none()
+            && matches!(baseline, Baseline::Applied(record) if broker == record.previous.as_ref());
+        // Without an overwrite, the file may replace only what the last apply has caused.
+        let may_replace = match (trial, baseline) {
+            (None, _) => broker == ancestor || is_rolled_back,
+            (Some(_), Baseline::Applied(_)) => trial == ancestor,
+            (Some(_), _) => overwrites,
         };
-        let is_own = match tried {
-            Some(_) => is_own_trial,
-            None => broker == last || is_rolled_back,
-        };
-        if tried == file {
+        let is_file_unchanged = file == ancestor && !overwrites;
+        if trial == file {
             self.version_state = Some(VersionState::OnTrial);
-        } else if tried.is_none() && broker == file {
+        } else if trial.is_none() && broker == file {
             // The file's version is in force.
-        } else if file == last && !overwrites {
-            if tried.is_none() && is_rolled_back {
-                self.version_state = Some(VersionState::RolledBack);
-            } else {
-                self.drifted.push(VERSION.to_owned());
+        } else if is_file_unchanged && is_rolled_back {
+            self.version_state = Some(VersionState::RolledBack);
+        } else if is_file_unchanged {
+            self.drifted.push(VERSION.to_owned());
+        } else if may_replace {
+            self.ends_trial = trial.is_some();
+            if broker != file {
+                self.written.push(VERSION.to_owned());
             }
-        } else if is_own {
-            self.ends_trial = tried.is_some();
-            self.written
-                .extend((broker != file).then(|| VERSION.to_owned()));
         } else if broker == file {
             // The file matches the version in force, so only the manual trial differs.
             self.drifted.push(VERSION.to_owned());
@@ -123,15 +144,25 @@ impl Merge {
     pub(super) fn writes(&self, field: &str) -> bool {
         self.written.iter().any(|it| it == field)
     }
+
+    pub(super) fn is_on_trial(&self) -> bool {
+        self.version_state == Some(VersionState::OnTrial)
+    }
+
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.version_state == Some(VersionState::RolledBack)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
-    fn summary(merge: &Merge) -> String {
+    /// Compares the two sides, and summarizes the result in words.
+    fn compare(file: &Fields, broker: &Fields, baseline: Baseline<'_>) -> String {
+        let merge = Merge::compare(&digests(file), broker, baseline);
         let lists = [
             ("write", &merge.written),
             ("drift", &merge.drifted),
@@ -153,9 +184,9 @@ mod tests {
 
     #[test]
     fn a_field_follows_the_side_that_changed() {
-        let queue = |ttl: Value| Fields::from_config("queues", &json!({ "ttl_seconds": ttl }));
+        let queue = |ttl: u64| Fields::from_config("queues", &json!({ "ttl_seconds": ttl }));
         let record = Record {
-            fields: digests(&queue(json!(1))),
+            fields: digests(&queue(1)),
             ..Record::default()
         };
         for (file, broker, expected) in [
@@ -165,28 +196,20 @@ mod tests {
             (2, 2, ""),
             (2, 3, "conflict"),
         ] {
-            let merge = Merge::compare(
-                &digests(&queue(json!(file))),
-                &queue(json!(broker)),
-                Baseline::Applied(&record),
-            );
-            assert_eq!(summary(&merge), expected, "{file} {broker}");
+            let summary = compare(&queue(file), &queue(broker), Baseline::Applied(&record));
+            assert_eq!(summary, expected, "{file} {broker}");
         }
     }
 
     #[test]
     fn only_overwriting_ends_a_pause_that_was_made_by_hand() {
-        let paused = Fields::from_config("queues", &json!({"push": {"paused": true}}));
-        let wanted = digests(&Fields::from_config(
-            "queues",
-            &json!({"push": {"paused": false}}),
-        ));
+        let queue = |paused| Fields::from_config("queues", &json!({"push": {"paused": paused}}));
         let baselines = [
             Baseline::Adopted,
-            Baseline::OverwrittenButPauses,
+            Baseline::OverwrittenExceptPauses,
             Baseline::Overwritten,
         ];
-        let results = baselines.map(|it| summary(&Merge::compare(&wanted, &paused, it)));
+        let results = baselines.map(|it| compare(&queue(false), &queue(true), it));
         assert_eq!(results, ["drift", "drift", "write"]);
     }
 
@@ -219,12 +242,8 @@ mod tests {
             ("1", "14", Baseline::Overwritten, "end"),
             ("2", "1", Baseline::Overwritten, "write"),
         ] {
-            let merge = Merge::compare(
-                &digests(&subscription(file)),
-                &subscription(broker),
-                baseline,
-            );
-            assert_eq!(summary(&merge), expected, "{file} {broker} {baseline:?}");
+            let summary = compare(&subscription(file), &subscription(broker), baseline);
+            assert_eq!(summary, expected, "{file} {broker} {baseline:?}");
         }
     }
 }

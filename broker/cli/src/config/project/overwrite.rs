@@ -40,29 +40,24 @@ pub(in crate::config) async fn overwrite(
     let (mut changes, mut refused) = (Vec::new(), Vec::new());
     for item in &plan.items {
         if let Some(blocker) = item.blockers.first() {
-            let at = blocker
-                .at
-                .as_ref()
-                .map(|it| format!("{it}: "))
-                .unwrap_or_default();
-            let mut problem = Problem::local(&blocker.code, format!("{at}{}", blocker.detail));
+            let mut problem = Problem::local(&blocker.code, blocker.located_detail());
             problem.status = blocker.status;
             refused.push((changes.len(), problem.into()));
             changes.push(Change::new(&item.key, Verb::Refused(item.action.word())));
         } else {
-            changes.extend(change(item));
+            changes.extend(to_change(item));
         }
     }
     Ok((changes, refused))
 }
 
-fn change(item: &Item) -> Option<Change> {
+/// Returns the request of an item, or `None` if it needs no write.
+fn to_change(item: &Item) -> Option<Change> {
     if item.action == Action::Delete {
         return Some(Change::new(&item.key, Verb::Delete));
     }
-    let mut change = item
-        .put_change()?
-        .recording(item.put.as_ref()?.record.header());
+    let record = item.put.as_ref()?.record.header();
+    let mut change = item.put_change()?.recording(record);
     change.details = match item.action {
         Action::Keep => None,
         Action::Change => Some(ChangeDetails {

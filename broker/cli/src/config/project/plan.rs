@@ -26,7 +26,7 @@ use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::failure::{self, Problem};
 use crate::input::stages;
-use state::State;
+use state::BrokerState;
 
 /// The rules of a plan.
 #[derive(Clone, Debug, Default)]
@@ -40,13 +40,13 @@ pub(super) struct Options {
     /// The resources in which the file wins, as in `queue/orders`.
     pub(super) overwritten: BTreeSet<String>,
     /// The number of events to backtest.
-    pub(super) last: Option<u64>,
+    pub(super) backtest_events: Option<u64>,
 }
 
 struct Planner<'p> {
     project: &'p Project,
     options: &'p Options,
-    state: State,
+    state: BrokerState,
 }
 
 pub(super) async fn make(
@@ -57,7 +57,7 @@ pub(super) async fn make(
     let planner = Planner {
         project,
         options,
-        state: State::read(client, project).await?,
+        state: BrokerState::read(client, project).await?,
     };
     let mut items = planner.compare_all(client).await?;
     if !options.overwrites_all {
@@ -71,7 +71,9 @@ pub(super) async fn make(
         uploads: Vec::new(),
         notes: Vec::new(),
     };
-    if plan.blocked().is_none_or(|it| it >= Exit::Unsafe) || options.overwrites_all {
+    // An invalid or refused resource would only make the writes that depend on it fail too.
+    let has_refusal = matches!(plan.blocked(), Some(Exit::InvalidFile | Exit::Refused));
+    if !has_refusal || options.overwrites_all {
         planner.check_writes(client, &mut plan.items).await?;
     }
     let items = plan.items.iter_mut();
@@ -80,7 +82,7 @@ pub(super) async fn make(
         plan.notes
             .push("Secrets were not compared. An apply writes the values that differ.".to_owned());
     }
-    plan.uploads = planner.state.missing;
+    plan.uploads = planner.state.missing_components;
     Ok(plan)
 }
 
@@ -89,9 +91,10 @@ fn waits_for_timers(error: &anyhow::Error) -> bool {
     failure::has_code(error, "in_use") && error.to_string().contains("its earlier versions")
 }
 
+/// Does a dry run, and fails if the broker cannot check the changes.
 async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Result<Checked> {
     match dry_run::run(client, changes, rights).await? {
-        DryRun::Checked(run_dry) => Ok(run_dry),
+        DryRun::Checked(checked) => Ok(checked),
         DryRun::Unchecked(why)
             if failure::has_code(&why, "limit_reached")
                 || failure::has_code(&why, "body_too_large") =>
@@ -105,20 +108,15 @@ async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Res
 impl Planner<'_> {
     /// Builds an item for each resource that is not in sync, with the deletions last.
     async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
-        let mut out_of_sync = Vec::from_iter(
-            self.project
-                .resources
-                .iter()
-                .filter(|(key, it)| !self.is_in_sync(key, it)),
-        );
+        let mut out_of_sync = Vec::from_iter(&self.project.resources);
+        out_of_sync.retain(|(key, it)| !self.is_in_sync(key, it));
         // A new subscription may rely on the change of an existing one.
         let is_new = |key: &Key| !self.state.resources.contains_key(key);
         out_of_sync.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
-        let mut removed = Vec::from_iter(
-            self.state
-                .removed(self.project)
-                .filter(|_| !self.options.keeps_removed),
-        );
+        let mut removed = Vec::new();
+        if !self.options.keeps_removed {
+            removed.extend(self.state.removed(self.project));
+        }
         removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
         let puts = out_of_sync
             .iter()
@@ -134,11 +132,10 @@ impl Planner<'_> {
         for (index, result) in accepted.chain(refused) {
             let key = changes[index].key();
             items.push(match (self.project.resources.get(&key), result) {
-                (Some(resource), Ok(after)) => self.compare(
-                    &key,
-                    resource,
-                    Some(self.normalized(&key, resource, &after)),
-                ),
+                (Some(resource), Ok(after)) => {
+                    let wanted = self.normalized(&key, resource, &after);
+                    self.compare(&key, resource, Some(wanted))
+                }
                 // A manual change can make the file's old value invalid, as adding partitions does.
                 (Some(resource), Err(_)) if self.is_unedited(&key, resource) => {
                     self.compare(&key, resource, None)
@@ -147,15 +144,11 @@ impl Planner<'_> {
             });
         }
         // Secrets have no digests, so only the broker can tell whether they have changed.
-        let with_secrets = self
-            .project
-            .resources
-            .iter()
-            .filter(|(_, it)| !it.secrets.is_empty());
-        for (key, resource) in
-            with_secrets.filter(|(key, it)| self.options.is_for_apply && self.is_in_sync(key, it))
-        {
-            items.push(self.compare(key, resource, None));
+        for (key, resource) in &self.project.resources {
+            let has_secrets = !resource.secrets.is_empty();
+            if has_secrets && self.options.is_for_apply && self.is_in_sync(key, resource) {
+                items.push(self.compare(key, resource, None));
+            }
         }
         items.sort_by_key(|it| it.action == Action::Delete);
         Ok(items)
@@ -177,10 +170,8 @@ impl Planner<'_> {
         let mut item = Item::new(key, action, current);
         match refusal {
             Some(error) if waits_for_timers(&error) => {
-                item.notes.push(
-                    "it is deleted once the timers of the versions that use it have fired"
-                        .to_owned(),
-                );
+                let note = "it is deleted once the timers of the versions that use it have fired";
+                item.notes.push(note.to_owned());
             }
             Some(error) => item.blockers.push(self.refusal(key, &error)),
             None if action == Action::Delete => self.note_side_effects(&mut item),
@@ -191,23 +182,22 @@ impl Planner<'_> {
 
     /// Returns whether the broker lacks one of the resource's components.
     fn lacks_component(&self, key: &Key, resource: &Resource) -> bool {
-        let is_missing = |own: &Component| {
-            let mut missing = self.state.missing.iter();
-            missing.any(|Upload { account, component }| {
+        let is_missing = |needed: &Component| {
+            let mut uploads = self.state.missing_components.iter();
+            uploads.any(|Upload { account, component }| {
                 *account == key.account
-                    && component.name == own.name
-                    && component.version == own.version
+                    && component.name == needed.name
+                    && component.version == needed.version
             })
         };
         resource.components.iter().any(is_missing)
     }
 
-    /// Removes the stages from `body` if the broker lacks one of their components, so that it can
-    /// check the rest.
+    /// Removes the plugins from `body` if the broker lacks one of their components, so that the
+    /// broker can check the rest.
     fn checkable(&self, key: &Key, resource: &Resource, mut body: Value) -> Value {
-        if let Some(fields) = body
-            .as_object_mut()
-            .filter(|_| self.lacks_component(key, resource))
+        if self.lacks_component(key, resource)
+            && let Some(fields) = body.as_object_mut()
         {
             fields.retain(|name, _| !["plugin", "plugins", "admission"].contains(&name.as_str()));
         }
@@ -217,18 +207,23 @@ impl Planner<'_> {
     /// Builds the body of a resource's `PUT` as the file declares it.
     fn as_declared(&self, key: &Key, resource: &Resource) -> Value {
         let mut body = self.checkable(key, resource, resource.body.clone());
-        let (none, declared) = (Fields::default(), resource.declared(&key.kind));
-        let current = self.state.resources.get(key).map_or(&none, |it| &it.fields);
+        let (no_fields, declared) = (Fields::default(), resource.declared(&key.kind));
+        let current = self
+            .state
+            .resources
+            .get(key)
+            .map_or(&no_fields, |it| &it.fields);
         resource.secrets.add_to(&mut body, current, &declared, &[]);
         body
     }
 
-    /// Returns the file's fields, from the broker's response to [`Self::as_declared`].
+    /// Returns the file's fields with their defaults. `after` is the result of the dry run of
+    /// [`Self::as_declared`].
     fn normalized(&self, key: &Key, resource: &Resource, after: &Value) -> Fields {
-        let mut fields = resource
-            .secrets
-            .outlined(self.state.fields(&key.kind, after));
+        let fields_after = self.state.fields(&key.kind, after);
+        let mut fields = resource.secrets.outlined(fields_after);
         if self.lacks_component(key, resource) {
+            // Restore the plugins that `checkable` has removed.
             let declared = Fields::from_config(&key.kind, &resource.body);
             let holder = declared.version().unwrap_or(&resource.body);
             let stages = Value::from(stages::listed_in(holder));
@@ -242,15 +237,13 @@ impl Planner<'_> {
 
     /// Converts a refusal of the broker to a blocker, with its position in the file.
     fn refusal(&self, key: &Key, error: &anyhow::Error) -> Blocker {
-        let unknown = Problem::default();
-        let problem = error.downcast_ref().unwrap_or(&unknown);
-        let first = problem.errors.first().and_then(|it| it.pointer.as_ref());
-        let pointer = problem.pointer.as_ref().or(first);
-        let causes = problem
-            .errors
-            .iter()
-            .map(|it| &it.detail)
-            .filter(|it| !problem.detail.contains(*it));
+        let empty_problem = Problem::default();
+        let problem = error.downcast_ref().unwrap_or(&empty_problem);
+        let first_pointer = problem.errors.first().and_then(|it| it.pointer.as_ref());
+        let pointer = problem.pointer.as_ref().or(first_pointer);
+        let causes = problem.errors.iter().map(|it| it.detail.as_str());
+        let mut details = vec![problem.detail.as_str()];
+        details.extend(causes.filter(|it| !problem.detail.contains(it)));
         Blocker {
             exit: if problem.status == 400 {
                 Exit::InvalidFile
@@ -264,9 +257,7 @@ impl Planner<'_> {
                 "impure_plugin" => "the plugin keeps state between events".to_owned(),
                 // An apply never cascades.
                 "in_use" => problem.detail.replace(", or use cascade=true", " first"),
-                _ => {
-                    Vec::from_iter([&problem.detail].into_iter().chain(causes).cloned()).join("; ")
-                }
+                _ => details.join("; "),
             },
             at: self.project.locate(key, pointer.map_or("", String::as_str)),
         }
@@ -278,8 +269,10 @@ impl Planner<'_> {
         let (mut changes, mut owners) = (Vec::new(), Vec::new());
         for phase in [Phase::Put, Phase::Deployment, Phase::Deletion] {
             for (index, item) in items.iter().enumerate() {
-                changes.extend(self.request(item, phase));
-                owners.resize(changes.len(), (index, phase));
+                if let Some(change) = self.request(item, phase) {
+                    changes.push(change);
+                    owners.push((index, phase));
+                }
             }
         }
         let rights = if self.options.is_for_apply {
@@ -291,6 +284,7 @@ impl Planner<'_> {
         for (index, error) in refused {
             let (owner, phase) = owners[index];
             let item = &mut items[owner];
+            // A resource may stay in use until a rollout has ended, so `apply` still tries it.
             if phase != Phase::Deletion || !failure::has_code(&error, "in_use") {
                 item.blockers.push(self.refusal(&item.key, &error));
             }
@@ -308,10 +302,8 @@ impl Planner<'_> {
         }
         // Deletions keep the order that the first dry run has found.
         items.sort_by_cached_key(|it| {
-            (
-                it.action == Action::Delete,
-                order.get(&it.key).copied().unwrap_or(usize::MAX),
-            )
+            let position = order.get(&it.key).copied().unwrap_or(usize::MAX);
+            (it.action == Action::Delete, position)
         });
         Ok(())
     }
@@ -337,6 +329,7 @@ impl Planner<'_> {
     }
 }
 
+/// The steps of an apply, in their order.
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
     Put,

@@ -9,14 +9,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::config::fields::Fields;
 
-/// The digest of the resource as the file spells it. While it is unchanged, so are the digests of
-/// the fields, and a plan need not ask the broker for the defaults.
+// The names under which the broker stores a record's other members, among the digests of fields.
 const SOURCE: &str = "_source";
-
-/// The digest of the version that the project's version has replaced, and that a rollback restores.
 const PREVIOUS: &str = "_previous";
-
-/// The environment of the last write, encoded by [`Record::encode_name`].
 const ENVIRONMENT: &str = "_environment";
 
 /// Digests by field. An absent field has none.
@@ -26,8 +21,12 @@ pub(super) type Digests = BTreeMap<String, String>;
 pub(super) struct Record {
     pub(super) project: String,
     pub(super) fields: Digests,
+    /// The digest of the resource as the file spells it. While it is unchanged, so are the digests
+    /// of the fields, and a plan need not ask the broker for the defaults.
     pub(super) source: Option<String>,
+    /// The digest of the version that the last deployment replaced, and that a rollback restores.
     pub(super) previous: Option<String>,
+    /// The environment of the last write, encoded by [`Record::encode_name`].
     pub(super) environment: Option<String>,
 }
 
@@ -53,13 +52,13 @@ pub(super) fn digests(fields: &Fields) -> Digests {
 
 impl Record {
     /// Reads the record in a response that shows a resource.
-    pub(super) fn from_response(shown: &Value) -> Option<Self> {
+    pub(super) fn from_response(response: &Value) -> Option<Self> {
         #[derive(Deserialize)]
         struct Stored {
             name: String,
             digests: Digests,
         }
-        let Stored { name, mut digests } = Stored::deserialize(shown.get("project")?).ok()?;
+        let Stored { name, mut digests } = Stored::deserialize(response.get("project")?).ok()?;
         Some(Self {
             project: name,
             source: digests.remove(SOURCE),
@@ -71,14 +70,14 @@ impl Record {
 
     /// Reduces a name to the characters and the length that a record allows.
     pub(super) fn encode_name(name: &str) -> String {
-        let allowed = |it: char| {
+        let encode = |it: char| {
             if it.is_ascii_alphanumeric() {
                 it.to_ascii_lowercase()
             } else {
                 '_'
             }
         };
-        let word: String = name.chars().take(32).map(allowed).collect();
+        let word: String = name.chars().take(32).map(encode).collect();
         if word.is_empty() {
             "_".to_owned()
         } else {
@@ -88,22 +87,18 @@ impl Record {
 
     /// Returns the value of the header `Millrace-Project`.
     pub(super) fn header(&self) -> String {
-        let special = [
+        let mut header = self.project.clone();
+        for (name, digest) in &self.fields {
+            let _ = write!(header, "; {name}={digest}");
+        }
+        for (name, value) in [
             (SOURCE, &self.source),
             (PREVIOUS, &self.previous),
             (ENVIRONMENT, &self.environment),
-        ];
-        let special = special
-            .into_iter()
-            .filter_map(|(name, it)| Some((name, it.as_ref()?)));
-        let mut header = self.project.clone();
-        for (name, digest) in self
-            .fields
-            .iter()
-            .map(|(name, it)| (name.as_str(), it))
-            .chain(special)
-        {
-            let _ = write!(header, "; {name}={digest}");
+        ] {
+            if let Some(value) = value {
+                let _ = write!(header, "; {name}={value}");
+            }
         }
         header
     }

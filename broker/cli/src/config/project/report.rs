@@ -1,4 +1,5 @@
-//! Formats a plan as text, Markdown or JSON, with the same content in each.
+//! Formats a plan as text, Markdown or JSON, with the same content in each. *Drift* is a change
+//! that was made in the broker since the last apply. A *trial* is a rollout that is still open.
 
 use std::fmt::Write as _;
 
@@ -6,7 +7,9 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::file::Project;
+use super::impact::Impact;
 use super::item::{Action, Item, Plan};
+use super::loss::Loss;
 use super::merge::VersionState;
 use crate::config::difference::{self, Difference};
 use crate::config::fields::VERSION;
@@ -15,13 +18,6 @@ use crate::output::{self, Output, count, one_line};
 
 /// Longer lists of resources are abridged, except in JSON.
 const NAMED_MAX: usize = 10;
-
-struct Totals {
-    create: usize,
-    change: usize,
-    delete: usize,
-    unchanged: usize,
-}
 
 pub(super) struct Report<'r> {
     pub(super) project: &'r Project,
@@ -32,10 +28,13 @@ pub(super) struct Report<'r> {
 
 impl Report<'_> {
     pub(super) fn print(&self, out: Output) -> Result<()> {
-        let text = match out {
-            _ if out.is_json() => return output::write_json(&self.json()),
-            _ if out.is_markdown() => self.markdown(),
-            _ => self.text(),
+        if out.is_json() {
+            return output::write_json(&self.json());
+        }
+        let text = if out.is_markdown() {
+            self.markdown()
+        } else {
+            self.text()
         };
         output::write(output::harmless(&text).as_bytes())
     }
@@ -62,34 +61,24 @@ impl Report<'_> {
             .collect()
     }
 
-    fn totals(&self) -> Totals {
-        let [create, change, delete] =
-            [Action::Create, Action::Change, Action::Delete].map(|it| self.plan.count(it));
-        let unchanged = self.project.resources.len() - create - change;
-        Totals {
-            create,
-            change,
-            delete,
-            unchanged,
-        }
+    /// Counts the resources that the plan neither creates nor changes.
+    fn unchanged(&self) -> usize {
+        let written = self.plan.count(Action::Create) + self.plan.count(Action::Change);
+        self.project.resources.len() - written
     }
 
     fn summary(&self) -> String {
-        let Totals {
-            create,
-            change,
-            delete,
-            unchanged,
-        } = self.totals();
+        let [create, change, delete] =
+            [Action::Create, Action::Change, Action::Delete].map(|it| self.plan.count(it));
+        let unchanged = self.unchanged();
         format!("{create} to create, {change} to change, {delete} to delete, {unchanged} unchanged")
     }
 
     fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::from_iter(
-            self.uploads()
-                .iter()
-                .map(|it| format!("The plugin {it} will be uploaded.")),
-        );
+        let mut notes = Vec::new();
+        for plugin in self.uploads() {
+            notes.push(format!("The plugin {plugin} will be uploaded."));
+        }
         let adopted = self.adopted();
         if !adopted.is_empty() {
             let names = abridged(&adopted);
@@ -101,29 +90,27 @@ impl Report<'_> {
     }
 
     fn title(&self) -> String {
-        let Project {
-            name, environment, ..
-        } = self.project;
-        let environment = environment
-            .as_ref()
-            .map(|it| format!(" ({})", one_line(it)));
-        format!("{name}{}", environment.unwrap_or_default())
+        match &self.project.environment {
+            Some(environment) => format!("{} ({})", self.project.name, one_line(environment)),
+            None => self.project.name.clone(),
+        }
     }
 
     fn text(&self) -> String {
         let mut text = format!("Project {} on {}\n\n", self.title(), self.server);
-        let mut is_spaced = true;
+        // An item with details stands between blank lines. The others follow each other directly.
+        let mut ends_with_blank_line = true;
         for item in self.items() {
             let lines = lines(item);
-            if !is_spaced && !lines.is_empty() {
+            if !ends_with_blank_line && !lines.is_empty() {
                 text.push('\n');
             }
             let _ = writeln!(text, "{} {}", sign(item), item.key);
             text.extend(lines.iter().map(|line| format!("    {line}\n")));
-            is_spaced = !lines.is_empty();
-            text += if is_spaced { "\n" } else { "" };
+            ends_with_blank_line = !lines.is_empty();
+            text += if ends_with_blank_line { "\n" } else { "" };
         }
-        text += if is_spaced { "" } else { "\n" };
+        text += if ends_with_blank_line { "" } else { "\n" };
         text.extend(self.notes().into_iter().map(|it| it + "\n"));
         text + &self.summary() + "\n"
     }
@@ -145,52 +132,46 @@ impl Report<'_> {
             if lines.is_empty() {
                 continue;
             }
-            // A diff is coloured by the first character of each line.
-            let signed = |line: &String| match line.trim_start().split_at_checked(2) {
-                Some((sign @ ("+ " | "- "), rest)) => {
-                    let indent = &line[..line.len() - line.trim_start().len()];
-                    format!(
-                        "{sign}{indent}{}{rest}\n",
-                        if indent.is_empty() { "" } else { "  " }
-                    )
-                }
-                _ => format!("  {line}\n"),
-            };
-            let body: String = lines.iter().map(signed).collect();
+            let body: String = lines.iter().map(|it| to_diff_line(it)).collect();
             let fence = "`".repeat(longest_run(&body).max(2) + 1);
-            let _ = write!(
-                text,
-                "#### {}\n\n{fence}diff\n{body}{fence}\n\n",
-                code(&item.key.to_string())
-            );
+            let heading = code(&item.key.to_string());
+            let _ = write!(text, "#### {heading}\n\n{fence}diff\n{body}{fence}\n\n");
         }
         text.trim_end().to_owned() + "\n"
     }
 
     pub(super) fn json(&self) -> Value {
-        let Totals {
-            create,
-            change,
-            delete,
-            unchanged,
-        } = self.totals();
-        let (changes, others): (Vec<_>, Vec<_>) =
+        let (changes, kept_items): (Vec<_>, Vec<_>) =
             self.items().partition(|it| it.action != Action::Keep);
         json!({
             "project": self.project.name,
             "environment": self.project.environment,
             "server": self.server,
             "summary": {
-                "create": create, "change": change, "delete": delete, "unchanged": unchanged,
+                "create": self.plan.count(Action::Create),
+                "change": self.plan.count(Action::Change),
+                "delete": self.plan.count(Action::Delete),
+                "unchanged": self.unchanged(),
             },
             "changes": Vec::from_iter(changes.into_iter().map(json)),
-            "kept": Vec::from_iter(others.into_iter().map(json)),
+            "kept": Vec::from_iter(kept_items.into_iter().map(json)),
             "adopted": self.adopted(),
             "uploads": self.uploads(),
             "notes": self.plan.notes,
             "blocked": self.plan.blocked().is_some(),
         })
     }
+}
+
+/// Moves the sign of a line to its first column, by which Markdown colours a diff.
+fn to_diff_line(line: &str) -> String {
+    let content = line.trim_start();
+    let Some((sign @ ("+ " | "- "), rest)) = content.split_at_checked(2) else {
+        return format!("  {line}\n");
+    };
+    let indent = &line[..line.len() - content.len()];
+    let padding = if indent.is_empty() { "" } else { "  " };
+    format!("{sign}{indent}{padding}{rest}\n")
 }
 
 /// Joins the first names of a list, and counts the rest.
@@ -218,15 +199,18 @@ fn manual_changes(item: &Item, fields: &[String]) -> Vec<Difference> {
     let Some(current) = &item.current else {
         return Vec::new();
     };
-    let tried = current.fields.tried();
+    let trial_version = current.fields.trial_version();
     let compare_field = |field: &String| {
-        let broker = tried
-            .as_ref()
-            .filter(|_| field == VERSION)
-            .or(current.fields.values.get(field));
-        let file = item.wanted.values.get(field);
-        // The file's value is unknown if the broker would no longer accept it.
-        let file = file.filter(|_| file != broker);
+        let broker = match &trial_version {
+            Some(version) if field == VERSION => Some(version),
+            _ => current.fields.values.get(field),
+        };
+        // If the broker no longer accepts the file's value, `wanted` has the broker's instead.
+        let file = item
+            .wanted
+            .values
+            .get(field)
+            .filter(|it| Some(*it) != broker);
         difference::in_field(&item.key.kind, field, file, broker)
     };
     fields.iter().flat_map(compare_field).collect()
@@ -235,70 +219,56 @@ fn manual_changes(item: &Item, fields: &[String]) -> Vec<Difference> {
 /// Describes the open trial, if it was started outside the project.
 fn foreign_trial(item: &Item) -> Option<String> {
     let mut fields = item.merge.drifted.iter().chain(&item.merge.conflicting);
-    item.current
-        .as_ref()?
-        .fields
-        .trial_name()
-        .filter(|_| fields.any(|it| it == VERSION))
+    if !fields.any(|it| it == VERSION) {
+        return None;
+    }
+    item.current.as_ref()?.fields.trial_name()
 }
 
 /// Returns the lines that are printed below an item.
 fn lines(item: &Item) -> Vec<String> {
     let mut lines = Vec::from_iter(item.differences.iter().flat_map(Difference::lines));
-    let changed_at = item
-        .current
-        .as_ref()
-        .and_then(|it| it.updated_at.as_deref())
-        .unwrap_or_default();
-    let changed_at = changed_at
-        .split_once('.')
-        .map_or(changed_at.to_owned(), |(seconds, _)| format!("{seconds}Z"));
+    let updated_at = item.current.as_ref().and_then(|it| it.updated_at.as_ref());
+    let updated_at = updated_at.map_or("", String::as_str);
+    let changed_at = match updated_at.split_once('.') {
+        Some((whole_seconds, _)) => format!("{whole_seconds}Z"),
+        None => updated_at.to_owned(),
+    };
     for (title, fields) in [
         ("drift, which is kept", &item.merge.drifted),
         ("conflict", &item.merge.conflicting),
     ] {
-        if !fields.is_empty() {
-            lines.push(format!(
-                "{title}; from the file to the broker, last changed {changed_at}:"
-            ));
-            let trial = foreign_trial(item).filter(|_| fields.iter().any(|it| it == VERSION));
-            lines.extend(trial.map(|it| format!("  an open {it}")));
-            let differences = manual_changes(item, fields);
-            lines.extend(
-                differences
-                    .iter()
-                    .flat_map(Difference::lines)
-                    .map(|it| format!("  {it}")),
-            );
+        if fields.is_empty() {
+            continue;
+        }
+        lines.push(format!(
+            "{title}; from the file to the broker, last changed {changed_at}:"
+        ));
+        if fields.iter().any(|it| it == VERSION) {
+            lines.extend(foreign_trial(item).map(|it| format!("  an open {it}")));
+        }
+        for difference in manual_changes(item, fields) {
+            lines.extend(difference.lines().iter().map(|it| format!("  {it}")));
         }
     }
     lines.extend(version_state(item));
-    if let Some((heading, effects)) = item
-        .impact
-        .as_ref()
-        .map(|it| it.lines(item.key.kind == TOPICS))
-    {
+    if let Some(impact) = &item.impact {
+        let (heading, effects) = impact.lines(item.key.kind == TOPICS);
         lines.push(heading);
         lines.extend(effects.into_iter().map(|it| format!("  {it}")));
     }
-    lines.extend(
-        item.strategy
-            .as_ref()
-            .map(|it| format!("rollout: {}", one_line(&it.text))),
-    );
-    lines.extend(
-        item.notes
-            .iter()
-            .map(|it| format!("note: {}", one_line(it))),
-    );
-    lines.extend(item.loss.as_ref().map(|it| {
-        format!(
-            "{} can destroy {}: `apply` asks, or needs `--destroy {}`",
-            it.cause,
-            it.holds,
-            item.key.id()
-        )
-    }));
+    if let Some(strategy) = &item.strategy {
+        lines.push(format!("rollout: {}", one_line(&strategy.text)));
+    }
+    for note in &item.notes {
+        lines.push(format!("note: {}", one_line(note)));
+    }
+    if let Some(Loss { cause, holds }) = &item.loss {
+        let id = item.key.id();
+        lines.push(format!(
+            "{cause} can destroy {holds}: `apply` asks, or needs `--destroy {id}`"
+        ));
+    }
     lines.extend(item.blockers.iter().map(|it| format!("error: {it}")));
     lines
 }
@@ -321,28 +291,19 @@ fn version_state(item: &Item) -> Option<String> {
 
 /// Formats an item as a row of the Markdown table.
 fn row(item: &Item) -> String {
-    let impact = item
-        .impact
-        .as_ref()
-        .map(|it| match it.lines(item.key.kind == TOPICS) {
-            (heading, effects) if effects.is_empty() => escaped(&heading),
-            (_, effects) => Vec::from_iter(effects.iter().map(|it| escaped(it))).join("<br>"),
-        });
-    let mut attention = Vec::from_iter(
-        item.blockers
-            .iter()
-            .map(|it| format!("**blocked** ({})", code(&it.code))),
-    );
+    let impact_cell = |impact: &Impact| match impact.lines(item.key.kind == TOPICS) {
+        (heading, effects) if effects.is_empty() => escaped(&heading),
+        (_, effects) => Vec::from_iter(effects.iter().map(|it| escaped(it))).join("<br>"),
+    };
+    let impact = item.impact.as_ref().map(impact_cell).unwrap_or_default();
+    let mut attention = Vec::new();
+    for blocker in &item.blockers {
+        attention.push(format!("**blocked** ({})", code(&blocker.code)));
+    }
     let flags = [
         (item.loss.is_some(), "**destroys data**"),
-        (
-            item.merge.version_state == Some(VersionState::RolledBack),
-            "**rolled back**",
-        ),
-        (
-            item.merge.version_state == Some(VersionState::OnTrial),
-            "on trial",
-        ),
+        (item.merge.is_rolled_back(), "**rolled back**"),
+        (item.merge.is_on_trial(), "on trial"),
         (!item.merge.drifted.is_empty(), "drift"),
         (!item.notes.is_empty(), "see the note"),
     ];
@@ -350,11 +311,8 @@ fn row(item: &Item) -> String {
     attention.extend(flags.map(|(_, label)| label.to_owned()));
     let resource = code(&item.key.to_string()).replace('|', "\\|");
     let action = item.action.word();
-    format!(
-        "| {resource} | {action} | {} | {} |\n",
-        impact.unwrap_or_default(),
-        attention.join(", ")
-    )
+    let attention = attention.join(", ");
+    format!("| {resource} | {action} | {impact} | {attention} |\n")
 }
 
 fn json(item: &Item) -> Value {
@@ -368,6 +326,10 @@ fn json(item: &Item) -> Value {
         Vec::from_iter(manual_changes(item, fields).iter().map(sides))
     };
     let has_manual_changes = !item.merge.drifted.is_empty() || !item.merge.conflicting.is_empty();
+    let changed_at = match &item.current {
+        Some(current) if has_manual_changes => current.updated_at.as_ref(),
+        _ => None,
+    };
     let mut json = json!({
         "change": item.action.word(),
         "kind": item.key.kind,
@@ -377,7 +339,7 @@ fn json(item: &Item) -> Value {
         "drift": manual_changes(&item.merge.drifted),
         "conflicts": manual_changes(&item.merge.conflicting),
         "trial": foreign_trial(item),
-        "changed_at": item.current.as_ref().filter(|_| has_manual_changes).map(|it| &it.updated_at),
+        "changed_at": changed_at,
         "version": version_state,
         "impact": item.impact,
         "rollout": item.strategy,
@@ -386,17 +348,15 @@ fn json(item: &Item) -> Value {
         "errors": item.blockers,
     });
     if let Some(members) = json.as_object_mut() {
-        members.retain(|_, it| !it.is_null() && it.as_array().is_none_or(|all| !all.is_empty()));
+        members.retain(|_, it| !it.is_null() && *it != json!([]));
     }
     json
 }
 
 /// Returns the length of the longest run of backticks.
 fn longest_run(text: &str) -> usize {
-    text.split(|it| it != '`')
-        .map(str::len)
-        .max()
-        .unwrap_or_default()
+    let runs = text.split(|it| it != '`');
+    runs.map(str::len).max().unwrap_or_default()
 }
 
 /// Formats `text` as a Markdown code span.
@@ -410,7 +370,9 @@ fn code(text: &str) -> String {
 fn escaped(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {
-        escaped.extend("\\`*_[]<>|&~#@".contains(character).then_some('\\'));
+        if "\\`*_[]<>|&~#@".contains(character) {
+            escaped.push('\\');
+        }
         escaped.push(character);
     }
     escaped

@@ -10,7 +10,7 @@ use crate::config::listing::{ACCOUNTS, kinds};
 
 const API_PREFIX: &str = "#/components/schemas/";
 
-fn defined(name: &str) -> Value {
+fn ref_to(name: &str) -> Value {
     json!({ "$ref": format!("#/$defs/{name}") })
 }
 
@@ -42,27 +42,28 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
     let mut root = Value::from(resources);
     root["project"] = text("The name of the project, which the broker records with its resources.");
     root["environments"] = map_of(&json!({"type": "object"}));
-    root["rollout"] = defined("Rollout");
+    root["rollout"] = ref_to("Rollout");
     root["tests"] = json!({"type": "array", "items": test()});
     root[SECTIONS] = map_of(&object(&account_kinds.into(), &[]));
     root["$schema"] = json!({"type": "string"});
     let mut root = object(&root, &["project"]);
-    let mut all = openapi["components"]["schemas"].clone();
-    add_short_forms(&mut all);
-    let (mut used, mut pending) = (Map::new(), Vec::new());
+    let mut schemas = openapi["components"]["schemas"].clone();
+    add_short_forms(&mut schemas);
+    // Copy only the API's types that the root refers to, directly or through other types.
+    let (mut definitions, mut pending) = (Map::new(), Vec::new());
     allow_references(&mut root, &mut pending);
     while let Some(name) = pending.pop() {
-        if !used.contains_key(&name) {
-            let mut schema = all[&name].take();
+        if !definitions.contains_key(&name) {
+            let mut schema = schemas[&name].take();
             allow_references(&mut schema, &mut pending);
-            used.insert(name, schema);
+            definitions.insert(name, schema);
         }
     }
-    used.insert("Reference".to_owned(), reference());
+    definitions.insert("Reference".to_owned(), reference());
     root["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
     root["title"] = json!("Millrace project file");
     root["patternProperties"] = json!({"^x-": {}});
-    root["$defs"] = used.into();
+    root["$defs"] = definitions.into();
     Ok(root)
 }
 
@@ -70,34 +71,33 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
 fn put_body<'d>(openapi: &'d Value, kind: &str) -> Option<&'d Value> {
     let sample = Key::new(None, kind, "_/_").endpoint();
     let fits = |pattern: &str| {
-        let (expected, sample) = (pattern.split('/'), sample.as_str().split('/'));
-        expected.clone().count() == sample.clone().count()
-            && expected
-                .zip(sample)
-                .all(|(expected, it)| expected.starts_with('{') || expected == it)
+        let (expected, actual) = (pattern.split('/'), sample.as_str().split('/'));
+        let has_same_length = expected.clone().count() == actual.clone().count();
+        let mut pairs = expected.zip(actual);
+        has_same_length && pairs.all(|(expected, it)| expected.starts_with('{') || expected == it)
     };
-    let (_, operations) = openapi["paths"]
-        .as_object()?
-        .iter()
-        .find(|(path, it)| fits(path) && it["put"].is_object())?;
+    let mut paths = openapi["paths"].as_object()?.iter();
+    let (_, operations) = paths.find(|(path, it)| fits(path) && it["put"].is_object())?;
     operations["put"]["requestBody"]["content"]["application/json"].get("schema")
 }
 
-fn add_short_forms(all: &mut Value) {
+/// Adds what only a project file has, such as `jq` and `rollout`, and removes the trials.
+fn add_short_forms(schemas: &mut Value) {
     let jq = text("A jq expression, in quotes.");
     let wasm = text("The path of a component, which `apply` uploads.");
     let stages = [
         object(&json!({ "jq": jq }), &["jq"]),
         object(&json!({"wasm": wasm, "config": {}}), &["wasm"]),
     ];
-    all["PluginBinding"] = json!({"anyOf": [all["PluginBinding"].take(), stages[0], stages[1]]});
-    let stage = defined("PluginBinding");
-    all["Admission"] =
-        json!({"anyOf": [all["Admission"].take(), stage, {"type": "array", "items": stage}]});
+    schemas["PluginBinding"] =
+        json!({"anyOf": [schemas["PluginBinding"].take(), stages[0], stages[1]]});
+    let stage = ref_to("PluginBinding");
+    schemas["Admission"] =
+        json!({"anyOf": [schemas["Admission"].take(), stage, {"type": "array", "items": stage}]});
     let options = ROLLOUT_OPTIONS
         .iter()
-        .map(|it| (*it, all["Deploy"]["properties"][it].clone()));
-    all["Rollout"] = json!({
+        .map(|it| (*it, schemas["Deploy"]["properties"][it].clone()));
+    schemas["Rollout"] = json!({
         "description": "How `apply` rolls a changed version out.",
         "anyOf": [{"const": "switch"}, object(&options.collect(), &[])],
     });
@@ -105,18 +105,17 @@ fn add_short_forms(all: &mut Value) {
         ("SubscriptionConfig", "canary"),
         ("TopicConfig", "admission_canary"),
     ] {
-        all[name]["properties"]["rollout"] = defined("Rollout");
-        all[name]["properties"]
-            .as_object_mut()
-            .and_then(|it| it.remove(trial));
+        let properties = &mut schemas[name]["properties"];
+        properties["rollout"] = ref_to("Rollout");
+        properties.as_object_mut().and_then(|it| it.remove(trial));
     }
-    let subscription = &mut all["SubscriptionConfig"];
+    let subscription = &mut schemas["SubscriptionConfig"];
     subscription["required"] = json!([]);
     let properties = &mut subscription["properties"];
     (properties["jq"], properties["wasm"]) = (jq, wasm);
     properties["config"] = json!({"description": "The configuration of the component in `wasm`."});
     properties["destinations"] =
-        map_of(&json!({"anyOf": [text("A queue."), defined("Destination")]}));
+        map_of(&json!({"anyOf": [text("A queue."), ref_to("Destination")]}));
 }
 
 /// Allows a reference such as `$var` in place of each value below `schema`, and adds the types that
@@ -126,23 +125,26 @@ fn allow_references(schema: &mut Value, pending: &mut Vec<String>) {
         return;
     };
     for (keyword, value) in members {
-        let (inner, are_values): (Vec<&mut Value>, bool) = match (keyword.as_str(), value) {
+        // `are_values`: the children describe members or items, not alternatives or keys.
+        let (children, are_values): (Vec<&mut Value>, bool) = match (keyword.as_str(), value) {
             ("$ref", Value::String(target)) => {
                 *target = target.replace(API_PREFIX, "#/$defs/");
                 pending.extend(target.rsplit('/').next().map(str::to_owned));
                 continue;
             }
-            ("properties", Value::Object(all)) => (all.values_mut().collect(), true),
+            ("properties", Value::Object(nested)) => (nested.values_mut().collect(), true),
             ("items" | "additionalProperties", child @ Value::Object(_)) => (vec![child], true),
             ("propertyNames", child) => (vec![child], false),
-            ("anyOf" | "oneOf" | "allOf", Value::Array(all)) => (all.iter_mut().collect(), false),
+            ("anyOf" | "oneOf" | "allOf", Value::Array(nested)) => {
+                (nested.iter_mut().collect(), false)
+            }
             _ => continue,
         };
-        for child in inner {
+        for child in children {
             allow_references(child, pending);
             if are_values {
                 let description = child.get("description").cloned();
-                *child = json!({"anyOf": [child.take(), defined("Reference")]});
+                *child = json!({"anyOf": [child.take(), ref_to("Reference")]});
                 if let Some(description) = description {
                     child["description"] = description;
                 }
@@ -151,6 +153,7 @@ fn allow_references(schema: &mut Value, pending: &mut Vec<String>) {
     }
 }
 
+/// Builds the schema of `{$var: NAME}`, `{$file: PATH}` and `{$env: NAME}`.
 fn reference() -> Value {
     let kinds = [
         ("$var", "A value of the environment that `--env` chooses."),
@@ -161,7 +164,7 @@ fn reference() -> Value {
         ("$env", "A secret from an environment variable."),
     ];
     let variant = |(name, description): (&str, &str)| {
-        let types = [json!({"type": "string"}), defined("Reference")];
+        let types = [json!({"type": "string"}), ref_to("Reference")];
         let argument = json!({"description": description, "anyOf": types});
         object(&json!({ name: argument }), &[name])
     };

@@ -1,4 +1,5 @@
-//! Chooses how a changed version replaces the one in force.
+//! Chooses how a changed version replaces the one in force. A *switch* does so at once, and a
+//! *canary* for a growing share of the events. A *guard* rolls the version back if too many fail.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -10,6 +11,7 @@ use crate::output::count;
 /// With fewer matching events in the last hour, a guard would wait for days.
 const TRIAL_EVENTS_MIN: u64 = 200;
 
+/// The percentages of events in the steps of the default canary.
 const STEPS: [u8; 3] = [10, 50, 100];
 const STEP_SECONDS: u32 = 60;
 
@@ -36,8 +38,8 @@ pub(super) struct Situation<'s> {
     pub(super) facts: &'s VersionFacts,
     pub(super) counts: Option<&'s Counts>,
     pub(super) is_paused: bool,
-    /// A simultaneous change that must not meet the old version: one of [`COUPLED`], or new
-    /// readers.
+    /// A simultaneous change that rules out a trial: a setting of [`COUPLED`], or new
+    /// subscriptions or links that rely on the new version.
     pub(super) coupled: Option<&'s str>,
 }
 
@@ -47,6 +49,23 @@ impl Situation<'_> {
         let recent = self.facts.events_last_hour;
         self.counts
             .map_or(recent, |it| recent * (it.events - it.filtered) / it.events)
+    }
+
+    /// Returns why the version should switch at once, without the default trial.
+    fn reason_to_switch(&self, options: &Map<String, Value>) -> Option<String> {
+        let events = self.matching_events();
+        if changes_state(options) || options.get("adopt_timers").is_some_and(|it| it == true) {
+            Some("the version takes over the state or the timers".to_owned())
+        } else if self.is_paused {
+            Some("a guard gets no events during the pause".to_owned())
+        } else if events < TRIAL_EVENTS_MIN {
+            Some(format!(
+                "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
+                 {events}"
+            ))
+        } else {
+            None
+        }
     }
 }
 
@@ -58,74 +77,59 @@ impl Strategy {
             (Rollout::Switch, _) => return switch("switch".to_owned(), Some(Map::new())),
             (Rollout::Options(options), _) => options.clone(),
         };
-        let has = |options: &Map<String, Value>, names: &[&str]| {
-            names.iter().any(|it| options.contains_key(*it))
-        };
-        let takes_over = options.get("state").is_some_and(|it| it != "keep")
-            || options.get("adopt_timers").is_some_and(|it| it == true);
-        if !has(
-            &options,
-            &["mode", "steps", "share_percent", "guard", "fallback"],
-        ) {
-            let events = situation.matching_events();
-            let why = if takes_over {
-                Some("the version takes over the state or the timers".to_owned())
-            } else if situation.is_paused {
-                Some("a guard gets no events during the pause".to_owned())
-            } else if events < TRIAL_EVENTS_MIN {
-                Some(format!(
-                    "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
-                     {events}"
-                ))
-            } else {
-                None
-            };
-            if let Some(why) = why {
-                return switch(format!("switch, because {why}"), Some(options));
-            }
+        let has_any = |names: &[&str]| names.iter().any(|it| options.contains_key(*it));
+        let file_sets_mode = has_any(&["mode", "steps", "share_percent"]);
+        let file_sets_trial = file_sets_mode || has_any(&["guard", "fallback"]);
+        if !file_sets_trial && let Some(why) = situation.reason_to_switch(&options) {
+            return switch(format!("switch, because {why}"), Some(options));
         }
-        let (is_stateful, mut why) = (situation.facts.stateful, String::new());
-        if !has(&options, &["mode", "steps", "share_percent"]) {
+        let is_stateful = situation.facts.stateful;
+        let mut remark = String::new();
+        if !file_sets_mode {
+            // The default is a guarded canary, or a guarded switch where a canary cannot work.
             options.entry("guard").or_insert_with(|| json!({}));
-            if let Some(keys) = situation.facts.few_keys.filter(|_| !is_stateful) {
+            if !is_stateful && let Some(keys) = situation.facts.few_keys {
                 let keys = count(keys as u64, "partition key");
-                why = format!("; a canary could miss all {keys} of the latest events");
+                remark = format!("; a canary could miss all {keys} of the latest events");
             } else if !is_stateful {
                 options.insert("steps".to_owned(), json!(STEPS));
             }
-        } else if has(&options, &["share_percent"]) {
+        } else if options.contains_key("share_percent") {
             options.entry("mode").or_insert_with(|| json!("canary"));
         }
-        let mode = options
-            .get("mode")
-            .cloned()
-            .unwrap_or_else(|| json!("switch"));
-        if (has(&options, &["steps"]) || mode == "switch" && has(&options, &["guard"]))
+        let is_canary = options.get("mode").is_some_and(|it| it == "canary");
+        let is_switch = options.get("mode").is_none_or(|it| it == "switch");
+        let has_steps = options.contains_key("steps");
+        let has_guard = has_steps || options.contains_key("guard");
+        let is_guarded_switch = is_switch && has_guard;
+        // A guard with `seconds` promotes the version by itself.
+        if (has_steps || is_guarded_switch)
             && let Value::Object(guard) = options.entry("guard").or_insert_with(|| json!({}))
         {
             guard.entry("seconds").or_insert(STEP_SECONDS.into());
         }
         if is_stateful {
-            // The broker refuses it for a stateful plugin, and it may be a file-wide default.
+            // The broker refuses `fallback` for a stateful plugin, but a file may set it for all.
             options.remove("fallback");
-        } else if mode == "canary" || mode == "switch" && has(&options, &["guard"]) {
+        } else if is_canary || is_guarded_switch {
             options.entry("fallback").or_insert(true.into());
         }
         Self {
-            text: describe(&Value::Object(options.clone())) + &why,
+            text: describe(&Value::Object(options.clone())) + &remark,
             options: Some(options),
         }
     }
 
     /// Returns a warning if the file asks for a guard that gets too few events.
     pub(super) fn long_wait(&self, situation: &Situation<'_>) -> Option<String> {
-        let options = self.options.as_ref().filter(|_| situation.facts.is_known)?;
+        if !situation.facts.is_known {
+            return None;
+        }
+        let options = self.options.as_ref()?;
         let guard = options.get("guard").filter(|it| !it["seconds"].is_null())?;
         let needed = guard["min_events"].as_u64().unwrap_or(STEP_EVENTS);
-        if let Some(keys) = situation
-            .facts
-            .few_keys
-            .filter(|_| options.contains_key("steps"))
+        if options.contains_key("steps")
+            && let Some(keys) = situation.facts.few_keys
         {
             let keys = count(keys as u64, "partition key");
             return Some(format!(
@@ -133,18 +137,23 @@ impl Strategy {
             ));
         }
         let events = situation.matching_events();
-        (events < needed.saturating_mul(TRIAL_EVENTS_MIN / STEP_EVENTS)).then(|| {
+        // Scale the hourly minimum for the default guard to this guard's `min_events`.
+        let hourly_minimum = needed.saturating_mul(TRIAL_EVENTS_MIN / STEP_EVENTS);
+        (events < hourly_minimum).then(|| {
             let needed = count(needed, "event");
             format!("each step waits for {needed}, and the last hour had {events} in all")
         })
     }
 
     pub(super) fn resets_state(&self) -> bool {
-        self.options
-            .as_ref()
-            .and_then(|it| it.get("state"))
-            .is_some_and(|it| it == "reset")
+        let state = self.options.as_ref().and_then(|it| it.get("state"));
+        state.is_some_and(|it| it == "reset")
     }
+}
+
+/// Returns whether a deployment does anything to the plugin's state other than keep it.
+pub(super) fn changes_state(options: &Map<String, Value>) -> bool {
+    options.get("state").is_some_and(|it| it != "keep")
 }
 
 fn describe(options: &Value) -> String {
@@ -181,28 +190,20 @@ pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<Strin
     let Rollout::Options(options) = rollout else {
         return None;
     };
-    let limit = |name: &str| options.get("guard").and_then(|it| it[name].as_f64());
     let events = counts.events - counts.filtered;
-    let checks = [
-        (
-            "fail",
-            counts.newly_failing,
-            "failures_percent",
-            Some(FAILURES_PERCENT),
-        ),
-        ("change", counts.changed, "drift_percent", None),
-    ];
-    checks
-        .into_iter()
-        .find_map(|(verb, number, name, default)| {
-            let most = limit(name).or(default)?;
-            (number as f64 * 100.0 > most * events as f64).then(|| {
-                format!(
-                    "{number} of {events} events would {verb}, and the guard allows {most} %: fix \
-                     the version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
-                )
-            })
+    let check = |verb: &str, number: u64, name: &str, default_percent: Option<f64>| {
+        let file_percent = options.get("guard").and_then(|it| it[name].as_f64());
+        let limit = file_percent.or(default_percent)?;
+        (number as f64 * 100.0 > limit * events as f64).then(|| {
+            format!(
+                "{number} of {events} events would {verb}, and the guard allows {limit} %: fix \
+                 the version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
+            )
         })
+    };
+    let failures = counts.newly_failing;
+    check("fail", failures, "failures_percent", Some(FAILURES_PERCENT))
+        .or_else(|| check("change", counts.changed, "drift_percent", None))
 }
 
 /// Returns the added permissions that `rollout.accept` lacks.
@@ -211,12 +212,9 @@ pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f VersionFacts) -> Vec<
         Rollout::Options(options) => options.get("accept").and_then(Value::as_array),
         Rollout::Switch => None,
     };
-    let is_accepted = |it: &str| accepted.is_some_and(|all| all.iter().any(|name| name == it));
-    facts
-        .added_permissions
-        .iter()
-        .filter(|it| !is_accepted(it))
-        .collect()
+    let is_accepted = |it: &str| accepted.into_iter().flatten().any(|name| name == it);
+    let permissions = facts.added_permissions.iter();
+    permissions.filter(|it| !is_accepted(it)).collect()
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use crate::client::process::{self, Process};
 use crate::config::Mode;
 use crate::config::apply::attempt;
 use crate::config::change::{Change, Verb};
-use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
 use crate::config::rounds::Refusals;
 use crate::output::{self, Output, one_line};
@@ -57,11 +56,11 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
     let mut outcomes = Vec::new();
-    let all = async {
+    let run_cases = async {
         for (environment, project) in environments {
             let project = keep_routing(project);
             let (creations, refused) = overwrite(&mut client, &project, Mode::default()).await?;
-            check(&creations, refused)?;
+            fail_on_refusal(&creations, refused)?;
             for case in &project.tests {
                 let mut outcome = run_case(&mut client, &project, &creations, case).await?;
                 outcome.environment.clone_from(&environment);
@@ -75,7 +74,7 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     };
     // Catch Ctrl-C, so that the broker is killed and its data removed on return.
     tokio::select! {
-        result = all => result,
+        result = run_cases => result,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
     }?;
     broker.kill().await?;
@@ -85,37 +84,30 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
         0 => "the file's routing is valid; it has no `tests`".to_owned(),
         _ => format!("{passed} passed, {failed} failed"),
     };
-    out.done(
-        &summary,
-        &json!({"passed": passed, "failed": failed, "tests": outcomes}),
-    )?;
-    ensure!(
-        failed == 0,
-        "{} failed",
-        output::count(failed as u64, "test")
-    );
+    let report = json!({"passed": passed, "failed": failed, "tests": outcomes});
+    out.done(&summary, &report)?;
+    let failed_tests = output::count(failed as u64, "test");
+    ensure!(failed == 0, "{failed_tests} failed");
     Ok(())
 }
 
 /// Removes everything from the project that would reach outside the temporary broker.
 fn keep_routing(mut project: Project) -> Project {
-    project
-        .resources
-        .retain(|key, _| ROUTING.contains(&key.kind.as_str()));
-    for resource in project.resources.values_mut() {
-        resource
-            .body
-            .as_object_mut()
-            .and_then(|it| it.remove("push"));
+    let resources = &mut project.resources;
+    resources.retain(|key, _| ROUTING.contains(&key.kind.as_str()));
+    for resource in resources.values_mut() {
+        if let Some(fields) = resource.body.as_object_mut() {
+            fields.remove("push");
+        }
     }
     project
 }
 
-fn check(changes: &[Change], refused: Refusals) -> Result<()> {
-    let mut errors = refused
-        .into_iter()
-        .map(|(at, error)| changes[at].failed(error));
-    errors.next().map_or(Ok(()), Err)
+fn fail_on_refusal(changes: &[Change], refused: Refusals) -> Result<()> {
+    match refused.into_iter().next() {
+        Some((index, error)) => Err(changes[index].failed(error)),
+        None => Ok(()),
+    }
 }
 
 /// Creates the resources, runs one test, and deletes them, so that the next one starts empty.
@@ -125,7 +117,7 @@ async fn run_case(
     creations: &[Change],
     case: &Case,
 ) -> Result<Outcome> {
-    check(creations, attempt(client, creations, &|| ()).await?)?;
+    fail_on_refusal(creations, attempt(client, creations, &|| ()).await?)?;
     let mut errors = Vec::new();
     for (number, input) in (1..).zip(&case.events) {
         let refusal = run::publish(client, input, number).await?;
@@ -144,36 +136,27 @@ async fn run_case(
     let fixture = Fixture::new(project);
     errors.extend(fixture.settle(client).await?);
     errors.extend(fixture.parked(client).await?);
-    let kinds = project
-        .resources
-        .iter()
-        .filter(|(key, _)| key.kind == "queues");
-    let kinds = BTreeMap::from_iter(kinds.map(|(key, it)| (key.full_name(), &it.body["kind"])));
-    let mut queues = Vec::new();
+    let resources = project.resources.iter();
+    let queues = resources.filter(|(key, _)| key.kind == "queues");
+    let queue_kinds =
+        BTreeMap::from_iter(queues.map(|(key, it)| (key.full_name(), &it.body["kind"])));
+    let mut mismatches = Vec::new();
     for (queue, actual) in fixture.messages(client).await? {
         let expected = case.expected.get(&queue).map_or(&[][..], Vec::as_slice);
-        queues.extend(Mismatch::find(
-            &queue,
-            expected,
-            &actual,
-            kinds[&queue] == "fifo",
-        ));
+        let is_fifo = queue_kinds[&queue] == "fifo";
+        mismatches.extend(Mismatch::find(&queue, expected, &actual, is_fifo));
     }
     // Accounts are kept, because they hold the uploaded plugins.
-    let created = creations
-        .iter()
-        .rev()
-        .map(Change::key)
-        .filter(|it: &Key| it.kind != ACCOUNTS);
-    let deletions = Vec::from_iter(created.map(|it| Change::new(&it, Verb::Delete)));
-    check(&deletions, attempt(client, &deletions, &|| ()).await?)?;
+    let deletable = creations.iter().rev().filter(|it| it.kind != ACCOUNTS);
+    let deletions = Vec::from_iter(deletable.map(|it| Change::new(&it.key(), Verb::Delete)));
+    fail_on_refusal(&deletions, attempt(client, &deletions, &|| ()).await?)?;
     Ok(Outcome {
         name: case.name.clone(),
         environment: None,
         at: project.place(case.at),
-        passed: errors.is_empty() && queues.is_empty(),
+        passed: errors.is_empty() && mismatches.is_empty(),
         errors,
-        queues,
+        queues: mismatches,
     })
 }
 
@@ -184,14 +167,10 @@ impl Outcome {
         if self.passed {
             return format!("ok      {name}\n");
         }
-        let lines = self
-            .errors
-            .iter()
-            .cloned()
-            .chain(self.queues.iter().flat_map(Mismatch::lines));
-        let details: String = lines
-            .flat_map(|it| ["    ".to_owned(), it, "\n".to_owned()])
-            .collect();
+        let mut lines = self.errors.clone();
+        lines.extend(self.queues.iter().flat_map(Mismatch::lines));
+        let details = lines.iter().map(|it| format!("    {it}\n"));
+        let details = Vec::from_iter(details).concat();
         format!("FAILED  {name} ({})\n{details}", self.at)
     }
 }

@@ -55,6 +55,14 @@ pub(super) struct Invalid {
     pub(super) message: String,
 }
 
+impl Invalid {
+    /// Formats the mistake as `FILE:LINE:COLUMN: MESSAGE`.
+    pub(super) fn describe(&self, file: &str) -> String {
+        let Position { line, column } = self.at;
+        format!("{file}:{line}:{column}: {}", self.message)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) at: Position,
@@ -76,6 +84,10 @@ pub(super) struct Entry {
 }
 
 impl Node {
+    pub(super) fn error(&self, message: impl Into<String>) -> Invalid {
+        self.at.error(message)
+    }
+
     pub(super) fn entry(&self, key: &str) -> Option<&Entry> {
         match &self.content {
             Content::Map(entries) => entries.iter().find(|it| it.key == key),
@@ -91,34 +103,35 @@ impl Node {
         let Content::Map(entries) = &mut self.content else {
             return None;
         };
-        let found = entries.iter_mut().find(|it| it.key == key);
-        found.map(|it| &mut it.value)
+        let entry = entries.iter_mut().find(|it| it.key == key);
+        entry.map(|it| &mut it.value)
     }
 
     pub(super) fn remove(&mut self, key: &str) -> Option<Self> {
         let Content::Map(entries) = &mut self.content else {
             return None;
         };
-        let at = entries.iter().position(|it| it.key == key)?;
-        Some(entries.remove(at).value)
+        let index = entries.iter().position(|it| it.key == key)?;
+        Some(entries.remove(index).value)
     }
 
     /// Returns the entries of a mapping. `description` names the node in the error.
     pub(super) fn entries(&self, description: &str) -> Result<&[Entry], Invalid> {
         match &self.content {
             Content::Map(entries) => Ok(entries),
-            _ => Err(self
-                .at
-                .error(format!("{description} must be a mapping, such as {{}}"))),
+            _ => Err(self.error(format!("{description} must be a mapping, such as {{}}"))),
         }
+    }
+
+    /// Like [`Self::entries`] for the member `key`, which may be absent.
+    pub(super) fn entries_of(&self, key: &str, description: &str) -> Result<&[Entry], Invalid> {
+        self.get(key).map_or(Ok(&[]), |it| it.entries(description))
     }
 
     pub(super) fn items(&self, description: &str) -> Result<&[Self], Invalid> {
         match &self.content {
             Content::List(items) => Ok(items),
-            _ => Err(self
-                .at
-                .error(format!("{description} must be a list, such as []"))),
+            _ => Err(self.error(format!("{description} must be a list, such as []"))),
         }
     }
 
@@ -128,9 +141,7 @@ impl Node {
                 value: Value::String(text),
                 ..
             } => Ok(text),
-            _ => Err(self
-                .at
-                .error(format!("{description} must be text: quote it"))),
+            _ => Err(self.error(format!("{description} must be text: quote it"))),
         }
     }
 
@@ -182,9 +193,9 @@ impl Copies {
         let Size { bytes, depth } = node.size();
         self.bytes += bytes;
         if self.bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX {
-            let most = COPIED_BYTES_MAX >> 20;
+            let mebibytes = COPIED_BYTES_MAX >> 20;
             return Err(at.error(format!(
-                "aliases and variables expand to more than {most} MiB or {DEPTH_MAX} levels"
+                "aliases and variables expand to more than {mebibytes} MiB or {DEPTH_MAX} levels"
             )));
         }
         Ok(node.clone())
@@ -195,21 +206,7 @@ impl Copies {
 pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
     let events = Parser::new_from_str(text).map(|next| match next {
         Ok((event, span)) => Ok((event, Position::from(&span.start))),
-        Err(error) => {
-            let mut at = Position::from(error.marker());
-            // The parser can report a tab at the end of the line before it.
-            let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
-            let mut lines = text.lines().skip(at.line.saturating_sub(1)).map(is_tabbed);
-            if error.info().contains("tab")
-                && (lines.next(), lines.next()) == (Some(false), Some(true))
-            {
-                (at.line, at.column) = (at.line + 1, 1);
-            }
-            let line = text.lines().nth(at.line.saturating_sub(1));
-            let advice = "; in place of ${NAME}, write {$env: NAME} or {$var: NAME}";
-            let advice = line.filter(|it| it.contains("${")).map_or("", |_| advice);
-            Err(at.error(format!("{}{advice}", error.info())))
-        }
+        Err(error) => Err(syntax_error(text, error.marker().into(), &error.info())),
     });
     let mut reader = Reader {
         events: Box::new(events),
@@ -218,13 +215,32 @@ pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
     };
     let mut root = None;
     while let Some((event, at)) = reader.events.next().transpose()? {
-        match root {
-            _ if !event.is_node() => {}
-            None => root = Some(reader.node(event, at, 0)?),
-            Some(_) => return Err(at.error("the file has a second document: remove the `---`")),
+        if !event.is_node() {
+            continue;
         }
+        if root.is_some() {
+            return Err(at.error("the file has a second document: remove the `---`"));
+        }
+        root = Some(reader.node(event, at, 0)?);
     }
     root.ok_or_else(|| Position::START.error("the file is empty"))
+}
+
+/// Corrects the position of a parser's error in `text`, and adds advice to its `message`.
+fn syntax_error(text: &str, mut at: Position, message: &str) -> Invalid {
+    let line = |number: usize| text.lines().nth(number.saturating_sub(1));
+    let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
+    // The parser can report a tab at the end of the line before it.
+    let is_tab_on_next_line =
+        line(at.line).is_some_and(|it| !is_tabbed(it)) && line(at.line + 1).is_some_and(is_tabbed);
+    if message.contains("tab") && is_tab_on_next_line {
+        (at.line, at.column) = (at.line + 1, 1);
+    }
+    if line(at.line).is_some_and(|it| it.contains("${")) {
+        let advice = "; in place of ${NAME}, write {$env: NAME} or {$var: NAME}";
+        return at.error(format!("{message}{advice}"));
+    }
+    at.error(message)
 }
 
 type Located<'t> = Result<(Event<'t>, Position), Invalid>;
@@ -254,10 +270,10 @@ impl<'t> Reader<'t> {
         let anchor = event.anchor_id();
         let content = match event {
             Event::Alias { anchor_id, .. } => {
-                let inside = || at.error("an alias cannot stand inside its own anchor");
-                return self
-                    .copies
-                    .copy(self.anchors.get(&anchor_id).ok_or_else(inside)?, at);
+                let Some(node) = self.anchors.get(&anchor_id) else {
+                    return Err(at.error("an alias cannot stand inside its own anchor"));
+                };
+                return self.copies.copy(node, at);
             }
             Event::Scalar { value, style, .. } => Content::Scalar {
                 is_quoted: !matches!(style, ScalarStyle::Plain { .. }),
@@ -282,6 +298,7 @@ impl<'t> Reader<'t> {
         Ok(node)
     }
 
+    /// Reads a mapping. Its own keys win over those that the merge key `<<` brings in.
     fn entries(&mut self, depth: usize) -> Result<Vec<Entry>, Invalid> {
         let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
         while let Some((event, at)) = self.child()? {
@@ -295,18 +312,12 @@ impl<'t> Reader<'t> {
                 .child()?
                 .ok_or_else(|| at.error("the key has no value"))?;
             let mut value = self.node(event, value_at, depth + 1)?;
-            if matches!(
-                value.content,
-                Content::Scalar {
-                    value: Value::Null,
-                    ..
-                }
-            ) {
+            if matches!(&value.content, Content::Scalar { value, .. } if value.is_null()) {
                 // The parser places an empty value at the next token, which may be lines away.
                 value.at = at;
             }
             match (key, style, &value.content) {
-                ("<<", ScalarStyle::Plain { .. }, Content::List(all)) => merged.clone_from(all),
+                ("<<", ScalarStyle::Plain { .. }, Content::List(list)) => merged.clone_from(list),
                 ("<<", ScalarStyle::Plain { .. }, _) => merged.push(value),
                 _ => entries.push(Entry {
                     key: key.to_owned(),
@@ -336,16 +347,15 @@ fn unquoted(text: &str) -> Result<Value, String> {
     if !is_number {
         return Ok(text.into());
     }
-    let exact = text
-        .parse()
-        .ok()
-        .filter(|_| output::inexact_number(text).is_none());
-    exact.ok_or_else(|| {
-        format!(
-            "the number {text} would be rounded: configuration stores 64-bit integers and \
-             doubles; quote it to make it text"
-        )
-    })
+    if output::inexact_number(text).is_none()
+        && let Ok(number) = text.parse()
+    {
+        return Ok(number);
+    }
+    Err(format!(
+        "the number {text} would be rounded: configuration stores 64-bit integers and doubles; \
+         quote it to make it text"
+    ))
 }
 
 #[cfg(test)]
@@ -395,19 +405,12 @@ mod tests {
 
     #[test]
     fn an_alias_bomb_is_refused() {
-        let level = |at: usize| {
-            format!(
-                "a{}: &a{} [{}]\n",
-                at + 1,
-                at + 1,
-                format!("*a{at},").repeat(9)
-            )
+        let level = |depth: usize| {
+            let (next, aliases) = (depth + 1, format!("*a{depth},").repeat(9));
+            format!("a{next}: &a{next} [{aliases}]\n")
         };
         let text = format!("a0: &a0 x\n{}", (0..12).map(level).collect::<String>());
-        assert!(
-            error(&text).contains("expand to more than"),
-            "{}",
-            error(&text)
-        );
+        let error = error(&text);
+        assert!(error.contains("expand to more than"), "{error}");
     }
 }

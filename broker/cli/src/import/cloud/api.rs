@@ -60,15 +60,16 @@ impl Api {
                 Ok(Err(error)) => error,
                 Err(_) => Unreachable(format!("no response in {RESPONSE_TIMEOUT:?}")).into(),
             };
-            let allowed = match error.downcast_ref::<Fault>() {
+            let attempts_max = match error.downcast_ref::<Fault>() {
                 Some(fault) if fault.is_transient() => ATTEMPTS,
                 None if error.is::<Unreachable>() => UNREACHABLE_ATTEMPTS,
                 _ => 1,
             };
+            // A random factor from 0.5 to 1.
             let jitter = 0.5 + f64::from(uuid::Uuid::new_v4().as_bytes()[0]) / 512.0;
             let wait = (BACKOFF * (1 << attempts)).mul_f64(jitter);
             attempts += 1;
-            if attempts >= allowed {
+            if attempts >= attempts_max {
                 return Err(error.context(format!("{action} at {}", self.url)));
             }
             if wait.as_secs() > 0 {
@@ -79,8 +80,8 @@ impl Api {
     }
 
     async fn attempt(&self, action: &str, input: &Value) -> Result<Value> {
-        let sent = self.http.request(self.request(action, input)?).await;
-        let (head, body) = sent.map_err(|it| Unreachable(cause(&it)))?.into_parts();
+        let response = self.http.request(self.request(action, input)?).await;
+        let (head, body) = response.map_err(|it| Unreachable(cause(&it)))?.into_parts();
         let body = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
             Ok(body) => body.to_bytes(),
             Err(error) if error.is::<LengthLimitError>() => {
@@ -130,55 +131,56 @@ impl Api {
         &self,
         action: &str,
         mut input: Value,
-        list: &str,
+        list_field: &str,
     ) -> Result<Vec<Value>> {
-        let (mut all, mut tokens, mut size) = (Vec::new(), BTreeSet::new(), ListingSize::default());
+        let (mut listed_items, mut tokens, mut size) =
+            (Vec::new(), BTreeSet::new(), ListingSize::default());
         loop {
             let page = self.call(action, &input).await?;
             size.add(action, &page)?;
-            all.extend_from_slice(items(&page[list]));
+            listed_items.extend_from_slice(items(&page[list_field]));
             let token = text(&page["NextToken"]);
             if token.is_empty() {
-                return Ok(all);
+                return Ok(listed_items);
             }
             ensure!(tokens.insert(token.to_owned()), "{action} repeats a page");
             input["NextToken"] = json!(token);
         }
     }
 
-    /// Returns all items of a TDMQ listing, indexed by their field `key`.
+    /// Returns the items in `list_field` of all pages of a TDMQ listing, by their `key_field`.
     pub(super) async fn list_by_offset(
         &self,
         action: &str,
         mut input: Value,
-        list: &str,
-        key: &str,
+        list_field: &str,
+        key_field: &str,
     ) -> Result<BTreeMap<String, Value>> {
-        let (mut all, mut first_total, mut size) = (BTreeMap::new(), None, ListingSize::default());
+        let (mut items_by_key, mut first_total, mut size) =
+            (BTreeMap::new(), None, ListingSize::default());
         input["Limit"] = json!(TDMQ_PAGE);
         loop {
-            let offset = all.len();
+            let offset = items_by_key.len();
             input["Offset"] = json!(offset);
             let page = self.call(action, &input).await?;
             size.add(action, &page)?;
             let total = page["TotalCount"].as_u64();
             let total = total.with_context(|| format!("{action} returned no TotalCount"))?;
-            let items = items(&page[list]);
-            all.extend(
-                items
-                    .iter()
-                    .map(|it| (text(&it[key]).to_owned(), it.clone())),
-            );
-            let is_complete = all.len() as u64 >= total;
+            let page_items = items(&page[list_field]);
+            for item in page_items {
+                items_by_key.insert(text(&item[key_field]).to_owned(), item.clone());
+            }
+            let is_complete = items_by_key.len() as u64 >= total;
             // A deletion shifts the later items, so one of them would be skipped.
+            let has_same_total = *first_total.get_or_insert(total) == total;
+            let has_no_repeats = items_by_key.len() == offset + page_items.len();
+            let ends_early = !is_complete && page_items.is_empty();
             ensure!(
-                *first_total.get_or_insert(total) == total
-                    && all.len() == offset + items.len()
-                    && (is_complete || !items.is_empty()),
+                has_same_total && has_no_repeats && !ends_early,
                 "the result of {action} changed between pages: run the command again"
             );
             if is_complete {
-                return Ok(all);
+                return Ok(items_by_key);
             }
         }
     }

@@ -70,16 +70,15 @@ pub(super) fn note_ineffective(resource: &str, attributes: &Value, findings: &mu
             _ if name.ends_with("FeedbackRoleArn") => "use `millrace explain`",
             _ => continue,
         };
-        findings.omit(
-            &format!("{resource}, {name}"),
-            format!("no effect; {remedy}"),
-        );
+        let attribute = format!("{resource}, {name}");
+        findings.omit(&attribute, format!("no effect; {remedy}"));
     }
     let policy: Value = serde_json::from_str(text(&attributes["Policy"])).unwrap_or_default();
     for statement in one_or_many(&policy["Statement"]) {
         for (kind, principals) in fields(&statement["Principal"]) {
             for name in one_or_many(principals).iter().map(text) {
-                if (kind == "Service" && !name.starts_with("sns.")) || name.contains(":role/") {
+                let is_other_service = kind == "Service" && !name.starts_with("sns.");
+                if is_other_service || name.contains(":role/") {
                     let why = format!("the principal {name} does not exist outside AWS");
                     findings.omit(&format!("{resource}, Policy"), why);
                 }

@@ -58,26 +58,31 @@ impl Resources {
         let queues = list("DescribeCmqQueues", "QueueList", "QueueName").await?;
         let mut topics = list("DescribeCmqTopics", "TopicList", "TopicName").await?;
         topics.retain(|name, _| name.starts_with(prefix));
-        let mut all = Self::default();
+        let mut resources = Self::default();
         for (name, topic) in topics {
-            let listed = source.list_by_offset(
+            let listing = source.list_by_offset(
                 "DescribeCmqSubscriptionDetail",
                 json!({ "TopicName": name }),
                 "SubscriptionSet",
                 "SubscriptionName",
             );
-            if let Some(listed) = findings.check_read(&format!("topic {name}"), listed.await)? {
-                all.subscriptions.insert(name.clone(), listed);
-                all.topics.insert(name, topic);
+            let listing = listing.await;
+            if let Some(subscriptions) = findings.check_read(&format!("topic {name}"), listing)? {
+                resources.subscriptions.insert(name.clone(), subscriptions);
+                resources.topics.insert(name, topic);
             }
         }
-        let subscriptions = all.subscriptions.values().flat_map(BTreeMap::values);
+        // Take the selected and the subscribed queues, and follow their dead-letter queues.
+        let subscriptions = resources.subscriptions.values().flat_map(BTreeMap::values);
         let mut names: Vec<_> = subscriptions.map(|it| text(&it["Endpoint"])).collect();
         let queue_names = queues.keys().map(String::as_str);
         names.extend(queue_names.filter(|name| name.starts_with(prefix)));
         while let Some(name) = names.pop() {
             if let Some(queue) = queues.get(name)
-                && all.queues.insert(name.to_owned(), queue.clone()).is_none()
+                && resources
+                    .queues
+                    .insert(name.to_owned(), queue.clone())
+                    .is_none()
             {
                 names.extend(dead_letter_queue(queue, &queues));
                 if !name.starts_with(prefix) {
@@ -85,7 +90,7 @@ impl Resources {
                 }
             }
         }
-        Ok(all)
+        Ok(resources)
     }
 
     /// Returns the link `remote` for each queue whose name starts with `prefix`.
@@ -97,11 +102,11 @@ impl Resources {
     }
 
     pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<()> {
-        for (kind, all) in [("Queue", &self.queues), ("Topic", &self.topics)] {
+        for (kind, descriptions) in [("Queue", &self.queues), ("Topic", &self.topics)] {
             let (key, action) = (format!("{kind}Name"), format!("CreateCmq{kind}"));
             // All queues must exist before dead-letter policies refer to them.
             let mut created = Vec::new();
-            for (name, description) in all {
+            for (name, description) in descriptions {
                 let resource = format!("{} {name}", kind.to_lowercase());
                 let input = pick(description, &[&key, "FilterType"]);
                 let result = target.call(&action, &input).await;
@@ -111,7 +116,9 @@ impl Resources {
             }
             let action = format!("ModifyCmq{kind}Attribute");
             for (resource, description) in created {
-                if let Some(seconds) = needed_retention(description).filter(|_| kind == "Queue") {
+                if kind == "Queue"
+                    && let Some(seconds) = needed_retention(description)
+                {
                     let why =
                         format!("its retention is raised to {seconds} s, the least that fits");
                     findings.omit(&format!("{resource}, MsgRetentionSeconds"), why);
@@ -140,12 +147,12 @@ impl Resources {
         if let Some(seconds) = needed_retention(&description) {
             description["MsgRetentionSeconds"] = seconds.into();
         }
-        let description = &description;
         for name in SETTINGS.into_iter().filter(|it| is_set(&description[it])) {
-            changes.push((name.to_owned(), pick(description, &[name])));
+            changes.push((name.to_owned(), pick(&description, &[name])));
         }
-        if let Some(queue) = dead_letter_queue(description, &self.queues) {
+        if let Some(queue) = dead_letter_queue(&description, &self.queues) {
             let policy = &description["DeadLetterPolicy"];
+            // Policy 1 dead-letters by age, and policy 0 by the number of receives.
             let limit = if policy["Policy"] == 1 {
                 "MaxTimeToLive"
             } else {
@@ -186,23 +193,24 @@ impl Resources {
     }
 }
 
-/// Returns a longer retention if the queue's own is invalid here. TDMQ allows a retention of 30
-/// seconds, or one below the rewind period.
+/// Returns a longer retention, in seconds, if Millrace would refuse the queue's own. Unlike
+/// Millrace, TDMQ allows a retention below a minute, or below the rewind period.
 fn needed_retention(queue: &Value) -> Option<u64> {
+    const DEFAULT_SECONDS: u64 = 4 * 86_400;
     let number = |name: &str| queue[name].as_u64().filter(|it| *it > 0);
     let minimum = number("RewindSeconds").unwrap_or(0).max(60);
-    let retention = number("MsgRetentionSeconds").unwrap_or(4 * 86_400);
+    let retention = number("MsgRetentionSeconds").unwrap_or(DEFAULT_SECONDS);
     (retention < minimum).then_some(minimum)
 }
 
 /// Returns the name of a queue's dead-letter queue. TDMQ does not document whether it returns a
 /// name or an id, so both are accepted.
-fn dead_letter_queue<'a>(queue: &'a Value, all: &'a Descriptions) -> Option<&'a str> {
-    let given = queue["DeadLetterPolicy"]["DeadLetterQueue"].as_str();
-    let given = given.filter(|it| !it.is_empty())?;
-    let by_id = || all.iter().find(|(_, it)| it["QueueId"] == given);
-    let found = all.get_key_value(given).or_else(by_id);
-    Some(found.map_or(given, |(name, _)| name))
+fn dead_letter_queue<'a>(queue: &'a Value, queues: &'a Descriptions) -> Option<&'a str> {
+    let name_or_id = queue["DeadLetterPolicy"]["DeadLetterQueue"].as_str();
+    let name_or_id = name_or_id.filter(|it| !it.is_empty())?;
+    let by_id = || queues.iter().find(|(_, it)| it["QueueId"] == name_or_id);
+    let entry = queues.get_key_value(name_or_id).or_else(by_id);
+    Some(entry.map_or(name_or_id, |(name, _)| name))
 }
 
 /// Copies the fields in `names` that are set.

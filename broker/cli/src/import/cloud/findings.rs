@@ -48,8 +48,8 @@ impl Findings {
         Ok(None)
     }
 
-    /// Records a change that the scratch broker has rejected, and returns `None` for it. Passes on
-    /// failures of the scratch broker itself.
+    /// Records a change that the temporary broker has rejected, and returns `None` for it. Passes
+    /// on failures of that broker itself.
     pub(super) fn check_write<T>(
         &mut self,
         resource: &str,

@@ -109,12 +109,12 @@ impl Options<'_> {
     pub(super) fn data_url(&self) -> Result<String, Usage> {
         let missing = "--from cmq requires --data-endpoint: the URL that your consumers use, \
                        such as https://cmq-gz.public.tencenttdmq.com";
-        let given = self.args.data_endpoint.as_deref();
-        let given = given.ok_or_else(|| Usage::new(missing))?;
-        if parse_url("--data-endpoint", given)?.path() != "/" {
+        let url = self.args.data_endpoint.as_deref();
+        let url = url.ok_or_else(|| Usage::new(missing))?;
+        if parse_url("--data-endpoint", url)?.path() != "/" {
             return Err(Usage::new("--data-endpoint must not have a path"));
         }
-        Ok(given.trim_end_matches('/').to_owned())
+        Ok(url.trim_end_matches('/').to_owned())
     }
 
     fn region(&self) -> Result<String, Usage> {
@@ -122,9 +122,9 @@ impl Options<'_> {
             Cloud::Cmq => (&["TENCENTCLOUD_REGION"], "ap-guangzhou"),
             _ => (&["AWS_REGION", "AWS_DEFAULT_REGION"], "us-east-1"),
         };
-        let inherited = || names.iter().copied().find_map(variable);
-        let given = self.args.region.clone().or_else(inherited);
-        let Some(region) = given.or_else(|| self.profile_setting("region")) else {
+        let from_variables = || names.iter().copied().find_map(variable);
+        let region = self.args.region.clone().or_else(from_variables);
+        let Some(region) = region.or_else(|| self.profile_setting("region")) else {
             let why = format!("no region: pass --region, or set {}", names[0]);
             return Err(Usage::new(why));
         };
@@ -154,18 +154,19 @@ impl Options<'_> {
 
     /// Returns `--from-ca`, or else the CA that the AWS tools would trust.
     fn ca(&self) -> Option<PathBuf> {
-        let aws_bundle = || variable("AWS_CA_BUNDLE").or_else(|| self.profile_setting("ca_bundle"));
-        let inherited = || {
-            aws_bundle()
-                .filter(|_| self.cloud != Cloud::Cmq)
-                .map(PathBuf::from)
-        };
-        self.ca.map(Path::to_owned).or_else(inherited)
+        if self.ca.is_some() || self.cloud == Cloud::Cmq {
+            return self.ca.map(Path::to_owned);
+        }
+        let bundle = variable("AWS_CA_BUNDLE").or_else(|| self.profile_setting("ca_bundle"));
+        bundle.map(PathBuf::from)
     }
 
+    /// Returns a setting of the AWS profile. CMQ has no such profile.
     fn profile_setting(&self, setting: &str) -> Option<String> {
-        let profile = (self.cloud != Cloud::Cmq).then(credentials::aws_profile)?;
-        profile.ok()?.remove(setting)
+        if self.cloud == Cloud::Cmq {
+            return None;
+        }
+        credentials::aws_profile().ok()?.remove(setting)
     }
 }
 
@@ -204,24 +205,18 @@ mod tests {
     #[test]
     fn public_endpoints_depend_on_the_region() {
         for (service, region, domain) in [
-            (Service::Sqs, "eu-west-1", "sqs.eu-west-1.amazonaws.com"),
-            (
-                Service::Sns,
-                "cn-north-1",
-                "sns.cn-north-1.amazonaws.com.cn",
-            ),
-            (
-                Service::Sqs,
-                "eusc-de-east-1",
-                "sqs.eusc-de-east-1.amazonaws.eu",
-            ),
-            (
-                Service::Tdmq,
-                "ap-seoul",
-                "tdmq.ap-seoul.tencentcloudapi.com",
-            ),
+            (Service::Sqs, "eu-west-1", "amazonaws.com"),
+            (Service::Sns, "cn-north-1", "amazonaws.com.cn"),
+            (Service::Sqs, "eusc-de-east-1", "amazonaws.eu"),
+            (Service::Tdmq, "ap-seoul", "tencentcloudapi.com"),
         ] {
-            assert_eq!(public_url(service, region), format!("https://{domain}"));
+            let prefix = match service {
+                Service::Sqs => "sqs",
+                Service::Sns => "sns",
+                Service::Tdmq => "tdmq",
+            };
+            let expected = format!("https://{prefix}.{region}.{domain}");
+            assert_eq!(public_url(service, region), expected);
         }
     }
 }

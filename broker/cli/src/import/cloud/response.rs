@@ -1,4 +1,5 @@
-//! Decodes the vendors' responses and errors.
+//! Decodes the responses and errors of SQS, SNS and TDMQ. The vendors omit empty strings, lists and
+//! maps, or send null, so [`text`], [`items`] and [`fields`] treat any other type as empty.
 
 use hyper::StatusCode;
 use roxmltree::{Document, Node};
@@ -24,11 +25,15 @@ pub(super) struct Fault {
 impl Fault {
     /// Extracts the error from a response, if there is one. TDMQ sends errors with status 200.
     pub(super) fn from_response(status: StatusCode, document: &Value) -> Option<Self> {
-        let nested = ["/Response/Error", "/ErrorResponse/Error"];
-        let nested = nested.iter().find_map(|it| document.pointer(it));
-        let error = nested.filter(|it| it.is_object());
-        let error = error.or((!status.is_success()).then_some(document))?;
+        let mut pointers = ["/Response/Error", "/ErrorResponse/Error"].into_iter();
+        let error = match pointers.find_map(|it| document.pointer(it)) {
+            // TDMQ and SNS nest the error. The error of SQS is the whole body.
+            Some(nested_error) if nested_error.is_object() => nested_error,
+            _ if status.is_success() => return None,
+            _ => document,
+        };
         let field = |names: [&str; 2]| names.iter().find_map(|it| error[it].as_str());
+        // SQS prefixes its codes with a namespace, as in `com.amazonaws.sqs#QueueDoesNotExist`.
         let code = field(["Code", "__type"]).and_then(|it| it.rsplit('#').next());
         let message = field(["Message", "message"]).or(status.canonical_reason());
         Some(Self {
@@ -87,13 +92,14 @@ pub(super) fn parse(body: &[u8]) -> Value {
 
 /// Converts XML of the query protocol, in which `member` elements form a list and `entry` elements
 /// a map.
-fn from_xml(node: Node<'_, '_>, depth: usize) -> Value {
-    let Some(first) = node.first_element_child().filter(|_| depth > 0) else {
-        return json!(node.text().unwrap_or_default());
+fn from_xml(node: Node<'_, '_>, levels_left: usize) -> Value {
+    let first_child = match node.first_element_child() {
+        Some(child) if levels_left > 0 => child,
+        _ => return json!(node.text().unwrap_or_default()),
     };
     let children = node.children().filter(Node::is_element);
-    let children = children.map(|it| (it.tag_name().name(), from_xml(it, depth - 1)));
-    match first.tag_name().name() {
+    let children = children.map(|it| (it.tag_name().name(), from_xml(it, levels_left - 1)));
+    match first_child.tag_name().name() {
         "member" => children.map(|(_, item)| item).collect(),
         "entry" => children
             .map(|(_, it)| (text(&it["key"]).to_owned(), it["value"].clone()))
@@ -102,7 +108,6 @@ fn from_xml(node: Node<'_, '_>, depth: usize) -> Value {
     }
 }
 
-/// Returns a string, or `""`. The vendors omit empty strings, lists and maps, or send null.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

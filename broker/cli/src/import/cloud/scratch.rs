@@ -1,4 +1,4 @@
-//! A temporary broker that translates definitions.
+//! A temporary broker that translates the resources of SQS, SNS and CMQ into Millrace's own.
 //!
 //! The broker never contacts an endpoint, because it gets no messages to push and no SNS
 //! subscriptions to confirm.

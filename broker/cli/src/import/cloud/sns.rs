@@ -54,7 +54,7 @@ struct Subscription {
     attributes: Value,
 }
 
-/// Maps the scratch broker's subscription ids to the source's.
+/// Maps the subscription ids of the temporary ("scratch") broker to those of the source.
 pub(super) type Ids = BTreeMap<String, String>;
 
 /// Topics by name.
@@ -68,11 +68,11 @@ impl Topics {
         prefix: &str,
         findings: &mut Findings,
     ) -> Result<()> {
-        let listed = source.list_by_token("ListTopics", json!({}), "Topics");
-        let mut listed = listed.await?;
-        listed.retain(|it| Arn::parse(&it["TopicArn"]).name.starts_with(prefix));
-        let progress = output::progress(listed.len() as u64, "topics", "reading topics");
-        for item in progress.wrap_iter(listed.iter()) {
+        let listing = source.list_by_token("ListTopics", json!({}), "Topics");
+        let mut topics = listing.await?;
+        topics.retain(|it| Arn::parse(&it["TopicArn"]).name.starts_with(prefix));
+        let progress = output::progress(topics.len() as u64, "topics", "reading topics");
+        for item in progress.wrap_iter(topics.iter()) {
             let name = Arn::parse(&item["TopicArn"]).name;
             let topic = Topic::read(source, &item["TopicArn"], findings).await;
             if let Some(topic) = findings.check_read(&format!("topic {name}"), topic)? {
@@ -108,10 +108,10 @@ impl Topics {
             }
             topic.configure(target, &resource, findings).await?;
             for subscription in &topic.subscriptions {
-                let created = subscription.create(target, &topic.arn, findings).await?;
-                let id = Arn::parse(&subscription.arn).id;
-                if let (Some(created), Ok(id)) = (created, Uuid::try_parse(id)) {
-                    ids.insert(created, id.to_string());
+                let scratch_id = subscription.create(target, &topic.arn, findings).await?;
+                let source_id = Uuid::try_parse(Arn::parse(&subscription.arn).id);
+                if let (Some(scratch_id), Ok(source_id)) = (scratch_id, source_id) {
+                    ids.insert(scratch_id, source_id.to_string());
                 }
             }
         }
@@ -123,22 +123,19 @@ impl Topic {
     async fn read(source: &Api, arn: &Value, findings: &mut Findings) -> Result<Self> {
         let (topic, input) = (Arn::parse(arn), json!({ "TopicArn": arn }));
         let attributes = read_attributes(source, "GetTopicAttributes", &input).await?;
-        let listed = source.list_by_token("ListSubscriptionsByTopic", input, "Subscriptions");
+        let listing = source.list_by_token("ListSubscriptionsByTopic", input, "Subscriptions");
         let mut subscriptions = Vec::new();
-        for item in listed.await? {
+        for item in listing.await? {
             let (arn, endpoint) = (item["SubscriptionArn"].clone(), item["Endpoint"].clone());
-            let resource = format!(
-                "subscription of {} to {}",
-                without_query(&endpoint),
-                topic.name
-            );
+            let receiver = without_query(&endpoint);
+            let resource = format!("subscription of {receiver} to {}", topic.name);
             if let Some(why) = skip_reason(&topic, &item) {
                 findings.omit(&resource, why);
                 continue;
             }
             let input = json!({ "SubscriptionArn": arn });
-            let found = read_attributes(source, "GetSubscriptionAttributes", &input).await;
-            if let Some(attributes) = findings.check_read(&resource, found)? {
+            let result = read_attributes(source, "GetSubscriptionAttributes", &input).await;
+            if let Some(attributes) = findings.check_read(&resource, result)? {
                 subscriptions.push(Subscription {
                     resource,
                     arn,
@@ -220,8 +217,8 @@ async fn read_attributes(api: &Api, action: &str, input: &Value) -> Result<Value
 
 /// Adds the attributes whose names start with `prefix` to a request.
 fn add_attributes(input: &mut Value, attributes: &Value, prefix: &str) {
-    let chosen = aws::settings(attributes, &[]).filter(|(name, _)| name.starts_with(prefix));
-    for (number, (name, value)) in (1..).zip(chosen) {
+    let settings = aws::settings(attributes, &[]).filter(|(name, _)| name.starts_with(prefix));
+    for (number, (name, value)) in (1..).zip(settings) {
         input[format!("Attributes.entry.{number}.key")] = json!(name);
         input[format!("Attributes.entry.{number}.value")] = value.clone();
     }
@@ -252,17 +249,18 @@ fn without_query(endpoint: &Value) -> &str {
 pub(super) fn relocate(file: &mut Resources, ids: &Ids, scratch_url: &str, broker_url: &str) {
     let subscriptions = file.entry("subscriptions".to_owned()).or_default();
     for (key, mut config) in std::mem::take(subscriptions) {
-        let old = key.rsplit('/').next().unwrap_or_default();
-        let new = ids.get(old).map_or(old, String::as_str);
+        let scratch_id = key.rsplit('/').next().unwrap_or_default();
+        let source_id = ids.get(scratch_id).map_or(scratch_id, String::as_str);
         for field in ["signing_cert_url", "unsubscribe_url"] {
             let pointer = format!("/notification/{field}");
             if let Some(Value::String(url)) = config.pointer_mut(&pointer) {
                 *url = (url.split("&Token=").next().unwrap_or_default())
                     .replacen(scratch_url, broker_url, 1)
-                    .replace(old, new)
-                    .replace(&old.replace('-', ""), &new.replace('-', ""));
+                    .replace(scratch_id, source_id)
+                    // A URL can also have the id without its dashes.
+                    .replace(&scratch_id.replace('-', ""), &source_id.replace('-', ""));
             }
         }
-        subscriptions.insert(key.replace(old, new), config);
+        subscriptions.insert(key.replace(scratch_id, source_id), config);
     }
 }

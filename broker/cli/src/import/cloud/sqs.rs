@@ -71,9 +71,9 @@ impl Queues {
                 continue;
             }
             let input = json!({ "QueueName": name });
-            let found = source.call("GetQueueUrl", &input).await;
-            if let Some(found) = findings.check_read(&format!("queue {name}"), found)? {
-                let url = text(&found["QueueUrl"]);
+            let result = source.call("GetQueueUrl", &input).await;
+            if let Some(output) = findings.check_read(&format!("queue {name}"), result)? {
+                let url = text(&output["QueueUrl"]);
                 self.read_one(source, url, findings).await?;
             }
             if let Some(queue) = self.0.get(&name) {
@@ -87,11 +87,11 @@ impl Queues {
     async fn read_one(&mut self, source: &Api, url: &str, findings: &mut Findings) -> Result<()> {
         let name = url.rsplit('/').next().unwrap_or_default();
         let input = json!({ "QueueUrl": url, "AttributeNames": ["All"] });
-        let found = source.call("GetQueueAttributes", &input).await;
-        let Some(found) = findings.check_read(&format!("queue {name}"), found)? else {
+        let result = source.call("GetQueueAttributes", &input).await;
+        let Some(output) = findings.check_read(&format!("queue {name}"), result)? else {
             return Ok(());
         };
-        let attributes = found["Attributes"].clone();
+        let attributes = output["Attributes"].clone();
         ensure!(attributes.is_object(), "queue {name:?} has no attributes");
         let input = json!({ "QueueUrl": url });
         let tags = source.call("ListQueueTags", &input).await;
@@ -114,19 +114,23 @@ impl Queues {
         let endpoint = source.url.to_string();
         let remote = |queue: &Queue| {
             let mut remote = json!({ "urls": [queue.url], "region": source.region });
+            // A link needs the endpoint only if it cannot be derived from the queue's URL.
             if source.url.path() != "/" || !queue.url.starts_with(&endpoint) {
                 remote["endpoint"] = json!(endpoint);
             }
             remote
         };
-        let all = self.0.iter();
-        all.map(|(name, it)| (name.clone(), remote(it))).collect()
+        let queues = self.0.iter();
+        queues
+            .map(|(name, it)| (name.clone(), remote(it)))
+            .collect()
     }
 
     pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<()> {
+        // Each queue takes two steps: its creation, and its attributes.
         let progress = output::progress(2 * self.0.len() as u64, "steps", "converting queues");
         // All queues must exist before attributes refer to them.
-        let mut created = Vec::new();
+        let mut created_queues = Vec::new();
         for (name, queue) in &self.0 {
             progress.inc(1);
             let mut input = json!({ "QueueName": name });
@@ -136,19 +140,19 @@ impl Queues {
             let resource = format!("queue {name}");
             let result = target.call("CreateQueue", &input).await;
             if let Some(output) = findings.check_write(&resource, result)? {
-                created.push((resource, output["QueueUrl"].clone(), queue));
+                created_queues.push((resource, output["QueueUrl"].clone(), queue));
             }
         }
         let set = async |url: &Value, attributes: Value| {
             let input = json!({ "QueueUrl": url, "Attributes": attributes });
             target.call("SetQueueAttributes", &input).await
         };
-        for (resource, url, queue) in &created {
+        for (resource, url, queue) in &created_queues {
             progress.inc(1);
             aws::note_ineffective(resource, &queue.attributes, findings);
             let settings = || aws::settings(&queue.attributes, &SKIPPED);
-            let all = settings().map(|(name, value)| (name, value.clone()));
-            if set(url, all.collect()).await.is_err() {
+            let attributes = settings().map(|(name, value)| (name, value.clone()));
+            if set(url, attributes.collect()).await.is_err() {
                 // Retry each attribute alone, so that a rejected one does not fail the others.
                 for (name, value) in settings() {
                     let result = set(url, json!({ name: value })).await;
@@ -161,7 +165,7 @@ impl Queues {
                 findings.check_write(&aws::tag_name(resource, key), result)?;
             }
         }
-        for (resource, url, queue) in &created {
+        for (resource, url, queue) in &created_queues {
             if let Some(policy) = queue.attributes[ALLOW].as_str() {
                 let result = set(url, json!({ ALLOW: policy })).await;
                 findings.check_write(&format!("{resource}, {ALLOW}"), result)?;

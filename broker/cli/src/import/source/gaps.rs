@@ -45,16 +45,15 @@ struct Cluster {
 
 impl Source {
     /// Finds the stored data that the target cannot import.
-    pub(super) async fn gaps(&mut self, shown: &Resources) -> Result<Vec<Gap>> {
+    pub(super) async fn gaps(&mut self, responses: &Resources) -> Result<Vec<Gap>> {
         let mut gaps = Vec::new();
-        for (name, queue) in &shown["queues"] {
+        for (name, queue) in &responses["queues"] {
             let rewinds = queue["rewind_seconds"].as_u64().is_some_and(|it| it > 0);
             if !rewinds && queue["transactions"].is_null() {
                 continue;
             }
-            let status: Status = self
-                .get_or_default(&Endpoint::of(["v1", "queues", name]))
-                .await?;
+            let endpoint = Endpoint::of(["v1", "queues", name]);
+            let status: Status = self.get_or_default(&endpoint).await?;
             if let Some(acked @ 1..) = status.counters.and_then(|it| it.rewindable) {
                 let acked = count(acked, "acked message");
                 gaps.push(Gap::new("queues", name, format!("{acked} to rewind to")));
@@ -67,7 +66,8 @@ impl Source {
                 gaps.push(Gap::new("queues", name, detail).failure());
             }
         }
-        for (name, _) in (shown["topics"].iter()).filter(|(_, it)| it["retention_seconds"] != 0) {
+        let topics = responses["topics"].iter();
+        for (name, _) in topics.filter(|(_, it)| it["retention_seconds"] != 0) {
             let topic = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
             let status: Status = self.get_or_default(&topic).await?;
             if let Some(kept @ 1..) = status.counters.and_then(|it| it.kept) {
@@ -75,28 +75,25 @@ impl Source {
                 gaps.push(Gap::new("topics", name, detail));
             }
         }
-        let subscriptions = shown["subscriptions"].iter();
+        let subscriptions = responses["subscriptions"].iter();
         for (name, _) in subscriptions.filter(|(_, it)| it["run"] == "from_events") {
             gaps.extend(self.cursor_gaps(name).await?);
         }
-        for (name, subscription) in outbound_links(shown) {
-            let link: Link = self
-                .get_or_default(&Endpoint::of(["v1", "links", name]))
-                .await?;
+        for (name, subscription) in outbound_links(responses) {
+            let endpoint = Endpoint::of(["v1", "links", name]);
+            let link: Link = self.get_or_default(&endpoint).await?;
             if let Some(lag @ 1..) = link.counters.lag {
-                let detail = format!(
-                    "{} not yet sent: let it drain in the source",
-                    count(lag, "event")
-                );
+                let events = count(lag, "event");
+                let detail = format!("{events} not yet sent: let it drain in the source");
                 gaps.push(Gap::new("links", name, detail).failure());
             }
             gaps.extend(self.state_gap(&subscription).await?);
         }
-        gaps.extend(self.default_gaps(shown).await?);
-        for name in shown["users"].keys() {
-            let keys = Endpoint::of(["v1", "users", name, "keys"]);
-            let keys: Option<Page<IgnoredAny>> = self.get_or_default(&keys).await?;
-            if let Some(keys @ 1..) = keys.map(|it| it.items.len()) {
+        gaps.extend(self.default_gaps(responses).await?);
+        for name in responses["users"].keys() {
+            let endpoint = Endpoint::of(["v1", "users", name, "keys"]);
+            let page: Option<Page<IgnoredAny>> = self.get_or_default(&endpoint).await?;
+            if let Some(keys @ 1..) = page.map(|it| it.items.len()) {
                 let noun = if keys == 1 { "key" } else { "keys" };
                 let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
                 gaps.push(Gap::new("users", name, detail));
@@ -107,39 +104,44 @@ impl Source {
 
     /// Finds the resources that rely on a default from before format 3, which the target no longer
     /// has.
-    async fn default_gaps(&mut self, shown: &Resources) -> Result<Vec<Gap>> {
+    async fn default_gaps(&mut self, responses: &Resources) -> Result<Vec<Gap>> {
         let detail = "its `exists: false` also matches events without message attributes: \
                       update it in the target with `--absence lenient`";
         let mut gaps = Vec::new();
         for kind in ["subscriptions", "links"] {
-            let affected = shown.get(kind).into_iter().flatten().filter(|(_, it)| {
+            let affected = responses.get(kind).into_iter().flatten().filter(|(_, it)| {
                 let filter = &it["filter"];
                 filter["scope"] == "message"
                     && filter["match"].to_string().contains(r#""exists":false"#)
             });
             gaps.extend(affected.map(|(name, _)| Gap::new(kind, name, detail)));
         }
-        let dropping = shown.get("links").into_iter().flatten().filter(|(_, it)| {
-            let queue = it["local"]["queue"].as_str();
-            let queue = queue.and_then(|name| shown["queues"].get(name));
-            queue.is_some_and(|it| it["overflow"] == "drop_oldest")
-        });
+        let dropping = responses
+            .get("links")
+            .into_iter()
+            .flatten()
+            .filter(|(_, it)| {
+                let queue = it["local"]["queue"].as_str();
+                let queue = queue.and_then(|name| responses["queues"].get(name));
+                queue.is_some_and(|it| it["overflow"] == "drop_oldest")
+            });
         let detail = "it lets its full queue drop: update it in the target with `--drop-oldest`";
         gaps.extend(dropping.map(|(name, _)| Gap::new("links", name, detail)));
         if !gaps.is_empty() {
-            let cluster: Cluster = self
-                .get_or_default(&Endpoint::of(["v1", "cluster"]))
-                .await?;
-            gaps.retain(|_| cluster.format_version.is_some_and(|it| it < 3));
+            let endpoint = Endpoint::of(["v1", "cluster"]);
+            let cluster: Cluster = self.get_or_default(&endpoint).await?;
+            if cluster.format_version.is_none_or(|it| it >= 3) {
+                gaps.clear();
+            }
         }
         Ok(gaps)
     }
 
+    /// Finds the backlog, timers and plugin state of a subscription that runs from retained events.
     async fn cursor_gaps(&mut self, name: &str) -> Result<Vec<Gap>> {
         let (subscription, mut gaps) = (subscription(name), Vec::new());
-        let cursor: Size = self
-            .get_or_default(&subscription.endpoint("cursor"))
-            .await?;
+        let endpoint = subscription.endpoint("cursor");
+        let cursor: Size = self.get_or_default(&endpoint).await?;
         if let Some(lag @ 1..) = cursor.lag {
             let lag = count(lag, "event");
             let detail = format!("{lag} not yet processed: let the source catch up");
@@ -167,18 +169,13 @@ impl Source {
     }
 
     async fn has_parked_timer(&mut self, subscription: &Subscription) -> Result<bool> {
-        let list = subscription
-            .endpoint("parked")
-            .query("limit", Some(PAGE_ITEMS));
+        let list = subscription.endpoint("parked");
+        let list = list.query("limit", Some(PAGE_ITEMS));
         let mut after = None;
         loop {
-            let page = list.clone().query("after", after);
-            let Some(page) = self
-                .get_or_default::<Option<Page<ParkedEvent>>>(&page)
-                .await?
-            else {
-                return Ok(false);
-            };
+            let endpoint = list.clone().query("after", after);
+            let page: Option<Page<ParkedEvent>> = self.get_or_default(&endpoint).await?;
+            let Some(page) = page else { return Ok(false) };
             let mut events = page.items.iter().filter_map(|it| it.event.as_ref());
             let has_timer = events.any(|it| it.r#type == "millrace.timer");
             if has_timer || page.next.is_none() {
@@ -189,14 +186,13 @@ impl Source {
     }
 
     async fn state_gap(&mut self, name: &str) -> Result<Option<Gap>> {
-        let state = subscription(name).endpoint("state").query("limit", Some(1));
-        let keys = self
-            .get_or_default::<Size>(&state)
-            .await?
-            .keys
-            .filter(|it| *it > 0);
-        let detail = keys.map(|keys| format!("the state of its plugin (keys: {keys})"));
-        Ok(detail.map(|detail| Gap::new("subscriptions", name, detail)))
+        let endpoint = subscription(name).endpoint("state").query("limit", Some(1));
+        let state: Size = self.get_or_default(&endpoint).await?;
+        let Some(keys @ 1..) = state.keys else {
+            return Ok(None);
+        };
+        let detail = format!("the state of its plugin (keys: {keys})");
+        Ok(Some(Gap::new("subscriptions", name, detail)))
     }
 
     /// Fetches a document that is only needed for the report. Returns the default if the source

@@ -41,8 +41,8 @@ pub(super) fn read(
         directory,
         is_declared,
     };
-    let numbered = (1..).zip(tests.items("`tests`")?);
-    numbered
+    let tests = (1..).zip(tests.items("`tests`")?);
+    tests
         .map(|(number, test)| reader.case(number, test))
         .collect()
 }
@@ -57,17 +57,13 @@ impl Reader<'_> {
         const KEYS: [&str; 4] = ["name", "publish", "expect", "refused"];
         let mut entries = test.entries("a test")?.iter();
         if let Some(other) = entries.find(|it| !KEYS.contains(&it.key.as_str())) {
-            let message = format!(
-                "unknown key {:?}; a test has {}",
-                other.key,
-                KEYS.join(", ")
-            );
+            let (key, known_keys) = (&other.key, KEYS.join(", "));
+            let message = format!("unknown key {key:?}; a test has {known_keys}");
             return Err(other.at.error(message));
         }
-        let text = |key| {
-            test.get(key)
-                .map(|it| it.text(key).map(str::to_owned))
-                .transpose()
+        let text = |key| match test.get(key) {
+            Some(node) => node.text(key).map(|it| Some(it.to_owned())),
+            None => Ok(None),
         };
         let refused = text("refused")?;
         let publish = test
@@ -76,10 +72,7 @@ impl Reader<'_> {
         let events = publish.items("`publish`")?.iter();
         let events = events.map(|it| self.input(it.clone(), refused.clone()));
         let mut expected = BTreeMap::new();
-        for entry in test
-            .get("expect")
-            .map_or(Ok(&[][..]), |it| it.entries("`expect`"))?
-        {
+        for entry in test.entries_of("expect", "`expect`")? {
             self.check_declared("queues", &entry.key, entry.at)?;
             let messages = entry.value.items("the messages of a queue")?.iter();
             let messages: Result<_, _> = messages.map(|it| self.message(it)).collect();
@@ -93,7 +86,8 @@ impl Reader<'_> {
         })
     }
 
-    fn input(&self, mut node: Node, refused: Option<String>) -> Result<Input, Invalid> {
+    /// Reads an event. `refused` is the test's error code, which the event's own overrides.
+    fn input(&self, mut node: Node, mut refused: Option<String>) -> Result<Input, Invalid> {
         let (kind, target) = match (node.remove("topic"), node.remove("queue")) {
             (Some(topic), None) => ("topics", topic),
             (None, Some(queue)) => ("queues", queue),
@@ -101,13 +95,13 @@ impl Reader<'_> {
         };
         let name = target.text("a name")?;
         self.check_declared(kind, name, target.at)?;
-        let own = node
-            .remove("refused")
-            .map(|it| it.text("`refused`").map(str::to_owned));
+        if let Some(code) = node.remove("refused") {
+            refused = Some(code.text("`refused`")?.to_owned());
+        }
         Ok(Input {
             kind,
             target: name.to_owned(),
-            refused: own.transpose()?.or(refused),
+            refused,
             event: self.message(&node)?,
         })
     }
@@ -115,9 +109,7 @@ impl Reader<'_> {
     fn message(&self, node: &Node) -> Result<Message, Invalid> {
         match self.directory.value("", node)? {
             Value::Object(members) => Ok(members),
-            _ => Err(node
-                .at
-                .error("a message must be a mapping, such as {data: 1}")),
+            _ => Err(node.error("a message must be a mapping, such as {data: 1}")),
         }
     }
 

@@ -30,21 +30,26 @@ pub(super) struct Variables<'f> {
 }
 
 impl<'f> Variables<'f> {
-    /// Selects an environment from `all`, which is the member `environments` or an empty mapping.
-    pub(super) fn new(all: &'f Node, chosen: Option<&'f str>) -> Result<Self, Invalid> {
+    /// Selects the environment `chosen`. `environments` is empty if the file lacks that member.
+    pub(super) fn new(environments: &'f Node, chosen: Option<&'f str>) -> Result<Self, Invalid> {
         let mut names = Vec::new();
-        for entry in all.entries("`environments`")? {
+        for entry in environments.entries("`environments`")? {
             entry.value.entries("an environment")?;
             names.push(entry.key.clone());
         }
         let find = |name| {
-            let known = if names.is_empty() {
+            let choices = if names.is_empty() {
                 "none".to_owned()
             } else {
                 names.join(", ")
             };
-            let unknown = format!("there is no environment {name:?}; the file has {known}");
-            Ok((name, all.get(name).ok_or_else(|| all.at.error(unknown))?))
+            let message = format!("there is no environment {name:?}; the file has {choices}");
+            Ok((
+                name,
+                environments
+                    .get(name)
+                    .ok_or_else(|| environments.at.error(message))?,
+            ))
         };
         Ok(Self {
             chosen: chosen.map(find).transpose()?,
@@ -63,7 +68,7 @@ impl<'f> Variables<'f> {
         match &mut node.content {
             Content::Scalar { .. } => Ok(()),
             Content::List(items) => items.iter_mut().try_for_each(|it| self.substitute(it)),
-            Content::Map(all) => all
+            Content::Map(entries) => entries
                 .iter_mut()
                 .try_for_each(|it| self.substitute(&mut it.value)),
         }
@@ -80,9 +85,7 @@ impl<'f> Variables<'f> {
                 self.names.join(", ")
             ),
         };
-        Err(reference
-            .at
-            .error(format!("the variable {name:?} has no value: {why}")))
+        Err(reference.error(format!("the variable {name:?} has no value: {why}")))
     }
 }
 
@@ -108,8 +111,8 @@ impl Directory {
     /// the member that holds `node`.
     pub(super) fn value(&self, key: &str, node: &Node) -> Result<Value, Invalid> {
         if let Some(path) = argument(node, FILE) {
-            let read = load(&self.inside(path)?, key == "schema");
-            return read.map_err(|why| path.at.error(why));
+            let content = load(&self.inside(path)?, key == "schema");
+            return content.map_err(|why| path.at.error(why));
         }
         if argument(node, ENV).is_some() {
             let message = "`$env` is only for secrets, which are never shown: use `$var` here";
@@ -131,18 +134,17 @@ impl Directory {
     }
 }
 
-/// Loads a JSON or YAML file as its value, and any other file as text.
-fn load(path: &Path, is_document: bool) -> Result<Value, String> {
+/// Loads a JSON or YAML file as its value, and any other file as text. With `is_schema`, a file
+/// that is not YAML is JSON, whatever its extension.
+fn load(path: &Path, is_schema: bool) -> Result<Value, String> {
     let text = text::read(path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match path.extension().and_then(|it| it.to_str()) {
-        Some("yaml" | "yml") => yaml::parse(&text).map(|it| it.value()).map_err(|error| {
-            format!(
-                "{name}:{}:{}: {}",
-                error.at.line, error.at.column, error.message
-            )
-        }),
-        extension if is_document || extension == Some("json") => {
+        Some("yaml" | "yml") => match yaml::parse(&text) {
+            Ok(root) => Ok(root.value()),
+            Err(error) => Err(error.describe(&name)),
+        },
+        extension if is_schema || extension == Some("json") => {
             document::parse_exact_json(&text).map_err(|why| format!("{name}: {why}"))
         }
         // Line endings differ between checkouts, and must not make a new version.

@@ -21,6 +21,7 @@ use crate::config::project::yaml::{Content, Invalid, Node, Position};
 const PLACEHOLDER: &str = "whsec_U3RhbmRzSW5Gb3JBU2VjcmV0SW5BUGxhbg==";
 const PLACEHOLDER_URL: &str = "https://stand-in.invalid/";
 
+/// The form of a write-only member: one secret URL, a list of secrets, or secrets by name.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Shape {
     Url,
@@ -44,7 +45,7 @@ struct SecretMember {
 
 impl SecretMember {
     /// Returns the name of the member's outline among the [`Fields`].
-    fn outline(&self) -> String {
+    fn outline_field(&self) -> String {
         format!("{}.{}", self.field, self.member)
     }
 }
@@ -94,9 +95,9 @@ impl std::fmt::Debug for Hidden {
 /// The secrets of a resource in the file.
 #[derive(Clone, Debug)]
 pub(in crate::config::project) struct Secrets {
-    /// The write-only members of the resource's kind, each with its references if the file names
-    /// it.
-    places: Vec<(SecretMember, Option<Vec<Reference>>)>,
+    /// The write-only members of the resource's kind. The references are `None` for a member that
+    /// the file does not name.
+    members: Vec<(SecretMember, Option<Vec<Reference>>)>,
 }
 
 /// Removes the write-only members from a resource.
@@ -105,30 +106,30 @@ pub(super) fn take(
     resource: &mut Node,
     directory: &Directory,
 ) -> Result<Secrets, Invalid> {
-    let mut places = Vec::new();
-    for place in SECRET_MEMBERS.into_iter().filter(|it| it.kind == kind) {
-        let node = resource.get_mut(place.field);
-        let node = node.and_then(|it| it.remove(place.member));
-        let found = node.map(|it| references(&place, &it, directory));
-        places.push((place, found.transpose()?));
+    let mut members = Vec::new();
+    for secret in SECRET_MEMBERS.into_iter().filter(|it| it.kind == kind) {
+        let field = resource.get_mut(secret.field);
+        let node = field.and_then(|it| it.remove(secret.member));
+        let references = node.map(|it| references(&secret, &it, directory));
+        members.push((secret, references.transpose()?));
     }
-    Ok(Secrets { places })
+    Ok(Secrets { members })
 }
 
 fn references(
-    place: &SecretMember,
+    secret: &SecretMember,
     node: &Node,
     directory: &Directory,
 ) -> Result<Vec<Reference>, Invalid> {
     let parse = |name: &str, node: &Node| reference(name, node, directory);
     let is_single = argument(node, ENV).or(argument(node, FILE)).is_some();
-    match (place.shape, &node.content) {
+    match (secret.shape, &node.content) {
         (Shape::List, Content::List(items)) => items.iter().map(|it| parse("", it)).collect(),
-        (Shape::Map, Content::Map(all)) if !is_single => {
-            all.iter().map(|it| parse(&it.key, &it.value)).collect()
+        (Shape::Map, Content::Map(entries)) if !is_single => {
+            entries.iter().map(|it| parse(&it.key, &it.value)).collect()
         }
         (Shape::Map, _) => {
-            let message = format!("`{}` must map names to secrets", place.member);
+            let message = format!("`{}` must map names to secrets", secret.member);
             Err(node.at.error(message))
         }
         _ => parse("", node).map(|it| vec![it]),
@@ -154,22 +155,19 @@ fn reference(name: &str, node: &Node, directory: &Directory) -> Result<Reference
 
 impl Secrets {
     pub(in crate::config::project) fn is_empty(&self) -> bool {
-        self.places.iter().all(|(_, declared)| declared.is_none())
+        self.members.iter().all(|(_, declared)| declared.is_none())
     }
 
     /// Returns whether the file has secrets in this field.
     pub(in crate::config::project) fn are_in(&self, field: &str) -> bool {
-        let mut places = self.places.iter();
-        places.any(|(place, declared)| place.field == field && declared.is_some())
+        let mut members = self.members.iter();
+        members.any(|(secret, declared)| secret.field == field && declared.is_some())
     }
 
     /// Reads the values from the environment and from files.
     pub(super) fn read(&mut self) -> Result<(), Invalid> {
-        let members = self
-            .places
-            .iter_mut()
-            .flat_map(|(_, references)| references);
-        for reference in members.flatten() {
+        let declared = self.members.iter_mut().filter_map(|(_, it)| it.as_mut());
+        for reference in declared.flatten() {
             let value = reference.source.read();
             reference.value = Some(Hidden(value.map_err(|why| reference.at.error(why))?));
         }
@@ -178,33 +176,39 @@ impl Secrets {
 
     /// Adds the outlines of the file's secrets to `fields`.
     pub(in crate::config::project) fn outlined(&self, mut fields: Fields) -> Fields {
-        for (place, declared) in self.places.iter().filter(|(it, _)| it.optional) {
+        for (secret, declared) in self.members.iter().filter(|(it, _)| it.optional) {
             let names = declared.iter().flatten().map(|it| &it.name);
-            fields.set(&place.outline(), outline(place, names).as_ref());
+            fields.set(&secret.outline_field(), outline(secret, names).as_ref());
         }
         fields
     }
 
-    /// Adds the outlines of a resource that the broker has `shown` to its fields.
-    pub(in crate::config::project) fn outline_stored(&self, shown: &Value, fields: &mut Fields) {
-        let recorded = Record::from_response(shown).unwrap_or_default().fields;
-        let places = self.places.iter().filter(|(it, _)| it.optional);
-        for (place, declared) in places.filter(|(it, _)| shown[it.field].is_object()) {
-            let is_recorded = recorded.contains_key(&place.outline());
-            let value = match place.shape {
+    /// Adds to `fields` the outlines of the secrets that the broker stores, from its `response`.
+    pub(in crate::config::project) fn add_stored_outlines(
+        &self,
+        response: &Value,
+        fields: &mut Fields,
+    ) {
+        let recorded_fields = Record::from_response(response).unwrap_or_default().fields;
+        for (secret, declared) in &self.members {
+            if !secret.optional || !response[secret.field].is_object() {
+                continue;
+            }
+            let is_recorded = recorded_fields.contains_key(&secret.outline_field());
+            let value = match secret.shape {
                 Shape::Map if is_recorded || declared.is_some() => {
-                    let stored = shown[place.field][place.member].as_object();
-                    outline(place, stored.into_iter().flat_map(|it| it.keys()))
+                    let stored = response[secret.field][secret.member].as_object();
+                    outline(secret, stored.into_iter().flat_map(|it| it.keys()))
                 }
                 _ => is_recorded.then(|| HIDDEN.into()),
             };
-            fields.set(&place.outline(), value.as_ref());
+            fields.set(&secret.outline_field(), value.as_ref());
         }
     }
 
-    /// Adds the secrets to the `body` of a change from the outlines in `before` to those in
-    /// `after`. Values that have not been read get placeholders. The `drifted` fields get no
-    /// values, because a secret must not be sent to an endpoint that was set outside the project.
+    /// Replaces the outlines in the `body` of a `PUT` with the secrets. `before` and `after` have
+    /// the old and the new outlines. Values that have not been read get placeholders. The `drifted`
+    /// fields get no values: a secret must not go to an endpoint that was set outside the project.
     pub(in crate::config::project) fn add_to(
         &self,
         body: &mut Value,
@@ -212,45 +216,55 @@ impl Secrets {
         after: &Fields,
         drifted: &[String],
     ) {
-        for (place, declared) in &self.places {
-            let name = place.outline();
-            body.as_object_mut().and_then(|it| it.remove(&name));
-            let is_named = declared.is_some() || !before.get(&name).is_null();
-            let is_drifted = drifted.iter().any(|it| it == place.field);
-            let declared = declared.as_deref().filter(|_| !is_drifted);
-            let member = match (place.shape, declared) {
-                // `null` keeps the stored value.
-                (Shape::Map, _) if is_named => {
-                    let names = after.get(&name).as_array().into_iter().flatten();
-                    let entry = |name: &str| {
-                        let declared = declared.into_iter().flatten().find(|it| it.name == name);
-                        (
-                            name.to_owned(),
-                            declared.map_or(Value::Null, |it| it.value_or(PLACEHOLDER)),
-                        )
+        for (secret, declared) in &self.members {
+            let outline_field = secret.outline_field();
+            body.as_object_mut()
+                .and_then(|it| it.remove(&outline_field));
+            let had_secrets = !before.get(&outline_field).is_null();
+            let new_outline = after.get(&outline_field);
+            let is_drifted = drifted.iter().any(|it| it == secret.field);
+            let references = if is_drifted {
+                None
+            } else {
+                declared.as_deref()
+            };
+            let member = match (secret.shape, references) {
+                (Shape::Map, _) if declared.is_some() || had_secrets => {
+                    // `null` keeps the stored value.
+                    let value_of = |name: &str| {
+                        let reference = references.into_iter().flatten().find(|it| it.name == name);
+                        reference.map_or(Value::Null, |it| it.value_or(PLACEHOLDER))
                     };
-                    names.filter_map(Value::as_str).map(entry).collect()
+                    let names = new_outline.as_array().into_iter().flatten();
+                    names
+                        .filter_map(Value::as_str)
+                        .map(|name| (name, value_of(name)))
+                        .collect()
                 }
                 (Shape::Url, Some([url])) => url.value_or(PLACEHOLDER_URL),
-                (Shape::List, Some(all)) => all.iter().map(|it| it.value_or(PLACEHOLDER)).collect(),
-                (Shape::List, None)
-                    if !before.get(&name).is_null() && after.get(&name).is_null() =>
-                {
+                (Shape::List, Some(list)) => {
+                    list.iter().map(|it| it.value_or(PLACEHOLDER)).collect()
+                }
+                // An empty list removes the stored secrets.
+                (Shape::List, None) if had_secrets && new_outline.is_null() => {
                     Value::Array(Vec::new())
                 }
                 _ => continue,
             };
-            if let Some(Value::Object(field)) = body.get_mut(place.field) {
-                field.insert(place.member.to_owned(), member);
+            if let Some(Value::Object(field)) = body.get_mut(secret.field) {
+                field.insert(secret.member.to_owned(), member);
             }
         }
     }
 }
 
 /// Returns the outline of the secrets with these names, unless there are none.
-fn outline<'n>(place: &SecretMember, names: impl Iterator<Item = &'n String>) -> Option<Value> {
-    let names = Some(BTreeSet::from_iter(names)).filter(|it| !it.is_empty())?;
-    Some(match place.shape {
+fn outline<'n>(secret: &SecretMember, names: impl Iterator<Item = &'n String>) -> Option<Value> {
+    let names = BTreeSet::from_iter(names);
+    if names.is_empty() {
+        return None;
+    }
+    Some(match secret.shape {
         Shape::Map => names.into_iter().map(String::as_str).collect(),
         _ => HIDDEN.into(),
     })

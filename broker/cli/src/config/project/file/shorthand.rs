@@ -1,4 +1,5 @@
-//! Expands the short forms of a project file: `jq`, `wasm` and `destinations`.
+//! Expands the short forms of a project file (`jq`, `wasm` and `destinations`) to the API's form.
+//! A *stage* is one plugin of a pipeline.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,32 +29,39 @@ pub(in crate::config::project) struct Component {
 pub(super) struct Expander<'d> {
     pub(super) directory: &'d Directory,
     /// The components that have been read, by their paths.
-    pub(super) read: BTreeMap<PathBuf, Component>,
+    cache: BTreeMap<PathBuf, Component>,
     /// The components that the current resource uses.
-    pub(super) used: Vec<Component>,
+    pub(super) used_components: Vec<Component>,
 }
 
-impl Expander<'_> {
+impl<'d> Expander<'d> {
+    pub(super) fn new(directory: &'d Directory) -> Self {
+        Self {
+            directory,
+            cache: BTreeMap::new(),
+            used_components: Vec::new(),
+        }
+    }
+
     pub(super) fn body(&mut self, kind: &str, mut resource: Node) -> Result<Value, Invalid> {
         let mut expanded = Vec::new();
         if kind == SUBSCRIPTIONS {
             check_exclusive(&resource, &["jq", "wasm", "plugin", "plugins"])?;
             check_exclusive(&resource, &["to", "destinations"])?;
-            expanded.extend(
-                self.take_short_stage(&mut resource)?
-                    .map(|it| ("plugin", it)),
-            );
+            if let Some(stage) = self.take_short_stage(&mut resource)? {
+                expanded.push(("plugin", stage));
+            }
             if let Some(stage) = resource.remove("plugin") {
                 expanded.push(("plugin", self.stage(stage)?));
             }
-            if let Some(all) = resource.remove("destinations") {
-                expanded.push(("to", self.destinations(&all)?));
+            if let Some(node) = resource.remove("destinations") {
+                expanded.push(("to", self.destinations(&node)?));
             }
         }
         if [SUBSCRIPTIONS, "links"].contains(&kind)
-            && let Some(all) = resource.remove("plugins")
+            && let Some(node) = resource.remove("plugins")
         {
-            expanded.push(("plugins", self.stages(&all, "`plugins`")?.into()));
+            expanded.push(("plugins", self.stages(&node, "`plugins`")?.into()));
         }
         if kind == TOPICS
             && let Some(admission) = resource.remove("admission")
@@ -62,9 +70,7 @@ impl Expander<'_> {
         }
         let mut body = self.directory.value("", &resource)?;
         if !body.is_object() {
-            return Err(resource
-                .at
-                .error("a resource must be a mapping, such as {}"));
+            return Err(resource.error("a resource must be a mapping, such as {}"));
         }
         for (field, value) in expanded {
             body[field] = value;
@@ -75,8 +81,8 @@ impl Expander<'_> {
     /// Expands an admission, which may be one stage, a list of stages, or the API's form.
     fn admission(&mut self, mut node: Node) -> Result<Value, Invalid> {
         if matches!(node.content, Content::List(_)) {
-            let all = self.stages(&node, "`admission`")?;
-            return Ok(stages::admission(&all, &Value::Null));
+            let pipeline = self.stages(&node, "`admission`")?;
+            return Ok(stages::admission(&pipeline, &Value::Null));
         }
         let Some(first) = node.remove("plugin") else {
             return Ok(match self.stage(node)? {
@@ -84,35 +90,36 @@ impl Expander<'_> {
                 stage => json!({ "plugin": stage }),
             });
         };
-        let mut all = vec![self.stage(first)?];
+        let mut pipeline = vec![self.stage(first)?];
         if let Some(later) = node.remove("then") {
-            all.extend(self.stages(&later, "`then`")?);
+            pipeline.extend(self.stages(&later, "`then`")?);
         }
-        Ok(stages::admission(&all, &self.directory.value("", &node)?))
+        Ok(stages::admission(
+            &pipeline,
+            &self.directory.value("", &node)?,
+        ))
     }
 
     fn stages(&mut self, list: &Node, description: &str) -> Result<Vec<Value>, Invalid> {
-        list.items(description)?
-            .iter()
-            .map(|it| self.stage(it.clone()))
-            .collect()
+        let nodes = list.items(description)?;
+        nodes.iter().map(|it| self.stage(it.clone())).collect()
     }
 
     fn stage(&mut self, mut node: Node) -> Result<Value, Invalid> {
         check_exclusive(&node, &["jq", "wasm", "name"])?;
         let Some(stage) = self.take_short_stage(&mut node)? else {
+            let is_jq = node.get("name").is_some_and(|it| it.value() == stages::JQ);
             let expression = node.get("config").and_then(|it| it.get("expression"));
-            if node.get("name").is_some_and(|it| it.value() == stages::JQ) {
-                expression.map_or(Ok(()), check_quoted)?;
+            if is_jq && let Some(expression) = expression {
+                check_quoted(expression)?;
             }
             return self.directory.value("", &node);
         };
-        match node.entries("a stage")? {
-            [] => Ok(stage),
-            [other, ..] => Err(other
-                .at
-                .error(format!("this stage cannot have `{}`", other.key))),
+        if let [other, ..] = node.entries("a stage")? {
+            let message = format!("this stage cannot have `{}`", other.key);
+            return Err(other.at.error(message));
         }
+        Ok(stage)
     }
 
     /// Removes `jq`, or `wasm` and `config`, from a mapping.
@@ -126,13 +133,13 @@ impl Expander<'_> {
         let Some(path) = node.remove("wasm") else {
             return Ok(None);
         };
-        let config = node
-            .remove("config")
-            .map(|it| self.directory.value("", &it));
-        let config = config.transpose()?.unwrap_or_else(|| json!({}));
+        let config = match node.remove("config") {
+            Some(config) => self.directory.value("", &config)?,
+            None => json!({}),
+        };
         let component = self.component(&path)?;
         let stage = json!({"name": component.name, "version": component.version, "config": config});
-        self.used.push(component);
+        self.used_components.push(component);
         Ok(Some(stage))
     }
 
@@ -143,34 +150,32 @@ impl Expander<'_> {
             }
             error
         })?;
-        if let Some(known) = self.read.get(&path) {
-            return Ok(known.clone());
+        if let Some(component) = self.cache.get(&path) {
+            return Ok(component.clone());
         }
         let bytes = text::read_bytes(&path).map_err(|error| node.at.error(error))?;
         if !bytes.starts_with(b"\0asm") {
-            return Err(node
-                .at
-                .error("this is not a WebAssembly file: build the plugin first"));
+            return Err(node.error("this is not a WebAssembly file: build the plugin first"));
         }
         let component = Component {
             name: plugin_name(Path::new(node.text("a path")?)),
             version: digest_of_bytes(&bytes),
             bytes: bytes.into(),
         };
-        self.read.insert(path, component.clone());
+        self.cache.insert(path, component.clone());
         Ok(component)
     }
 
     fn destinations(&self, node: &Node) -> Result<Value, Invalid> {
-        let mut all = serde_json::Map::new();
+        let mut destinations = serde_json::Map::new();
         for entry in node.entries("`destinations`")? {
             let to = match self.directory.value("", &entry.value)? {
                 Value::String(queue) => json!({ "queue": queue }),
                 other => other,
             };
-            all.insert(entry.key.clone(), to);
+            destinations.insert(entry.key.clone(), to);
         }
-        Ok(json!({ "destinations": all }))
+        Ok(json!({ "destinations": destinations }))
     }
 }
 
@@ -178,15 +183,17 @@ impl Expander<'_> {
 /// for those the directory's name is used.
 fn plugin_name(path: &Path) -> String {
     let stem = path.file_stem().unwrap_or_default();
-    let folder = path.parent().and_then(Path::file_name);
-    let name = folder.filter(|_| stem == "plugin").unwrap_or(stem);
+    let name = match path.parent().and_then(Path::file_name) {
+        Some(folder) if stem == "plugin" => folder,
+        _ => stem,
+    };
     name.to_string_lossy().into_owned()
 }
 
 /// Fails if `node` has more than one of `keys`.
 fn check_exclusive(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
-    let current = Vec::from_iter(keys.iter().filter_map(|it| node.entry(it)));
-    let [first, second, ..] = current[..] else {
+    let entries = Vec::from_iter(keys.iter().filter_map(|it| node.entry(it)));
+    let [first, second, ..] = entries[..] else {
         return Ok(());
     };
     let message = format!("`{}` cannot be combined with `{}`", second.key, first.key);
@@ -194,10 +201,10 @@ fn check_exclusive(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
 }
 
 fn check_quoted(expression: &Node) -> Result<(), Invalid> {
+    let message =
+        "put the expression in single quotes, or in a block after `|`: YAML would cut it at ` #`";
     match expression.content {
-        Content::Scalar { is_quoted: false, .. } => Err(expression.at.error(
-            "put the expression in single quotes, or in a block after `|`: YAML would cut it at ` #`",
-        )),
+        Content::Scalar { is_quoted, .. } if !is_quoted => Err(expression.error(message)),
         _ => Ok(()),
     }
 }

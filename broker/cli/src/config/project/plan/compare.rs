@@ -1,4 +1,5 @@
-//! Decides what to write to one resource.
+//! Decides what to write to one resource. Its *record* holds the digests of the fields that the
+//! project last applied. *Drift* is a change that was made in the broker since then.
 
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ use crate::config::listing::RESOURCE_POLICIES;
 use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
 use crate::config::project::merge::{Baseline, Merge, VersionState};
-use crate::config::project::record::{Record, digest, digests};
+use crate::config::project::record::{Digests, Record, digest, digests};
 
 /// The fields that connect the broker to another system.
 const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
@@ -19,10 +20,7 @@ const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
 impl Planner<'_> {
     /// Returns the project's own record of a resource.
     fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p Record> {
-        current
-            .record
-            .as_ref()
-            .filter(|it| it.project == self.project.name)
+        current.record_of(&self.project.name)
     }
 
     fn overwrites(&self, key: &Key) -> bool {
@@ -42,12 +40,9 @@ impl Planner<'_> {
 
     /// Returns whether neither the file nor the broker has changed a resource since the last apply.
     pub(super) fn is_in_sync(&self, key: &Key, resource: &Resource) -> bool {
-        let is_as_applied = |it: &StoredResource| {
-            it.fields.trial.is_none()
-                && it
-                    .record
-                    .as_ref()
-                    .is_some_and(|own| own.fields == digests(&it.fields))
+        let is_as_applied = |current: &StoredResource| {
+            let matches_fields = |record: &Record| record.fields == digests(&current.fields);
+            current.fields.trial.is_none() && current.record.as_ref().is_some_and(matches_fields)
         };
         self.has_same_source(key, resource)
             && self.state.resources.get(key).is_some_and(is_as_applied)
@@ -61,11 +56,11 @@ impl Planner<'_> {
         let mut item = Item::new(key, Action::Create, current.cloned());
         item.record = Record {
             project: self.project.name.clone(),
-            fields: wanted
-                .as_ref()
-                .map(digests)
-                .or_else(|| Some(own_record?.fields.clone()))
-                .unwrap_or_default(),
+            fields: match (&wanted, own_record) {
+                (Some(wanted), _) => digests(wanted),
+                (None, Some(record)) => record.fields.clone(),
+                (None, None) => Digests::new(),
+            },
             source: Some(resource.digest()),
             previous: own_record.and_then(|it| it.previous.clone()),
             environment: self.project.environment.as_deref().map(Record::encode_name),
@@ -80,8 +75,11 @@ impl Planner<'_> {
             return item;
         };
         item.action = Action::Keep;
-        let owner = current.record.as_ref().filter(|_| own_record.is_none());
-        if let Some(other) = owner.filter(|_| !self.options.overwritten.contains(&key.id())) {
+        let takes_over = self.options.overwritten.contains(&key.id());
+        if own_record.is_none()
+            && !takes_over
+            && let Some(other) = &current.record
+        {
             let detail = format!(
                 "it belongs to project {}: remove it from this file, or take it over with \
                  `millrace apply --overwrite {}`",
@@ -92,11 +90,8 @@ impl Planner<'_> {
             item.action = Action::Change;
             return item;
         }
-        item.merge = Merge::compare(
-            &item.record.fields,
-            &current.fields,
-            self.baseline(key, resource, own_record),
-        );
+        let baseline = self.baseline(key, resource, own_record);
+        item.merge = Merge::compare(&item.record.fields, &current.fields, baseline);
         if self.options.overwrites_all
             && item.merge.version_state.take() == Some(VersionState::OnTrial)
         {
@@ -105,7 +100,9 @@ impl Planner<'_> {
             item.merge.written.push(VERSION.to_owned());
         }
         derive_result(&mut item, current);
-        if let Some(own_record) = own_record.filter(|_| item.action == Action::Change) {
+        if item.action == Action::Change
+            && let Some(own_record) = own_record
+        {
             note_likely_mistakes(&mut item, current, own_record);
         }
         item
@@ -114,9 +111,9 @@ impl Planner<'_> {
     /// Notes a change to a resource that was last applied in another environment. Blocks the change
     /// if it would replace that environment's endpoints or secrets.
     pub(super) fn check_environment(&self, item: &mut Item) {
-        let last = item.current.as_ref().and_then(|it| self.record(it));
-        let last = last.and_then(|it| it.environment.as_ref());
-        let Some((old, new)) = last.zip(item.record.environment.as_ref()) else {
+        let last_record = item.current.as_ref().and_then(|it| self.record(it));
+        let last_environment = last_record.and_then(|it| it.environment.as_ref());
+        let (Some(old), Some(new)) = (last_environment, &item.record.environment) else {
             return;
         };
         if old == new || item.action != Action::Change {
@@ -138,15 +135,13 @@ impl Planner<'_> {
     /// Notes the trial, pause and policy that a deletion also removes. Blocks the deletion if that
     /// policy belongs to another project.
     pub(super) fn note_side_effects(&self, item: &mut Item) {
-        let trial = item.current.as_ref().and_then(|it| it.fields.trial_name());
-        item.notes
-            .extend(trial.map(|it| format!("the open trial ends: {it}")));
-        if item
-            .current
-            .as_ref()
-            .is_some_and(|it| it.fields.is_paused())
-        {
-            item.notes.push("it is paused".to_owned());
+        if let Some(current) = &item.current {
+            if let Some(trial) = current.fields.trial_name() {
+                item.notes.push(format!("the open trial ends: {trial}"));
+            }
+            if current.fields.is_paused() {
+                item.notes.push("it is paused".to_owned());
+            }
         }
         let mut policies = RESOURCE_POLICIES.iter();
         let Some((kind, _)) = policies.find(|(_, owner)| *owner == item.key.kind) else {
@@ -170,10 +165,10 @@ impl Planner<'_> {
         resource: &Resource,
         own_record: Option<&'r Record>,
     ) -> Baseline<'r> {
-        let names_pause = |it: &Value| it.get("paused").is_some();
-        let names_pause = names_pause(&resource.body) || names_pause(&resource.body["push"]);
+        let has_paused = |it: &Value| it.get("paused").is_some();
+        let names_pause = has_paused(&resource.body) || has_paused(&resource.body["push"]);
         match own_record {
-            _ if self.options.overwrites_all && !names_pause => Baseline::OverwrittenButPauses,
+            _ if self.options.overwrites_all && !names_pause => Baseline::OverwrittenExceptPauses,
             _ if self.overwrites(key) => Baseline::Overwritten,
             Some(record) => Baseline::Applied(record),
             None => Baseline::Adopted,
@@ -182,14 +177,18 @@ impl Planner<'_> {
 
     /// Turns the comparison and the rollout of an item into its requests.
     pub(super) fn add_writes(&self, item: &mut Item) {
-        let resource = self.project.resources.get(&item.key);
-        let Some(resource) = resource.filter(|_| item.blockers.is_empty()) else {
+        let Some(resource) = self.project.resources.get(&item.key) else {
             return;
         };
+        if !item.blockers.is_empty() {
+            return;
+        }
         let (mut settings, mut record) = (item.result.clone(), item.record.clone());
         let mut needs_put = item.action != Action::Keep;
         let options = item.strategy.as_ref().and_then(|it| it.options.clone());
-        if let Some((options, current)) = options.zip(item.current.as_ref()) {
+        if let Some(options) = options
+            && let Some(current) = &item.current
+        {
             let mut body = item.result.get(VERSION).clone();
             if let Some(fields) = body.as_object_mut() {
                 fields.extend(options);
@@ -198,20 +197,16 @@ impl Planner<'_> {
                 body,
                 record: record.clone(),
             });
-            // Until the deployment has started, the record must not claim its version.
+            // The `PUT` precedes the deployment, so it keeps and records the old version.
             settings.set(VERSION, current.fields.version());
-            record.fields.extend(
-                current
-                    .fields
-                    .version()
-                    .map(|it| (VERSION.to_owned(), digest(it))),
-            );
+            if let Some(version) = current.fields.version() {
+                record.fields.insert(VERSION.to_owned(), digest(version));
+            }
             record.source = None;
             needs_put = settings != current.fields;
         } else if let Some(current) = &item.current {
-            needs_put |= self
-                .record(current)
-                .is_none_or(|it| it.fields != record.fields);
+            let stored_record = self.record(current);
+            needs_put |= stored_record.is_none_or(|it| it.fields != record.fields);
         }
         let mut body = settings.body(&item.key.kind);
         let before = item.current.as_ref().map_or(&settings, |it| &it.fields);
@@ -220,10 +215,11 @@ impl Planner<'_> {
             let (declared, stored) = (&resource.body[field], settings.get(field));
             declared["url"].is_string() && ["url", "ca"].iter().all(|it| declared[it] == stored[it])
         };
-        let mut moved = item.merge.drifted.clone();
-        moved.retain(|it| secrets.are_in(it) && !is_at_same_url(it));
-        secrets.add_to(&mut body, before, &settings, &moved);
-        item.notes.extend(moved.iter().map(|field| {
+        // A field whose endpoint was changed by hand must not get the file's secrets.
+        let mut redirected_fields = item.merge.drifted.clone();
+        redirected_fields.retain(|it| secrets.are_in(it) && !is_at_same_url(it));
+        secrets.add_to(&mut body, before, &settings, &redirected_fields);
+        item.notes.extend(redirected_fields.iter().map(|field| {
             format!(
                 "its secrets are NOT written while `{field}` has drift: take that into the file, \
                  or use `--overwrite {}`",
@@ -241,9 +237,11 @@ fn derive_result(item: &mut Item, current: &StoredResource) {
     for field in &item.merge.written {
         result.set(field, item.wanted.values.get(field));
     }
-    result.trial.take_if(|_| item.merge.ends_trial);
-    item.notes = result.ended(&current.fields);
-    if item.merge.writes(VERSION) || item.merge.version_state == Some(VersionState::OnTrial) {
+    if item.merge.ends_trial {
+        result.trial = None;
+    }
+    item.notes = result.ending_notes(&current.fields);
+    if item.merge.writes(VERSION) || item.merge.is_on_trial() {
         item.record.previous = current.fields.version().map(digest);
     }
     if !item.merge.conflicting.is_empty() {
@@ -259,21 +257,23 @@ fn derive_result(item: &mut Item, current: &StoredResource) {
         item.action = Action::Change;
     }
     item.differences = difference::between(&item.key.kind, &current.fields, &result);
-    if let Some(tried) = current.fields.tried().filter(|_| item.merge.ends_trial)
+    // If only the trial ends, show how its version differs from the one that stays.
+    if item.merge.ends_trial
         && !item.merge.writes(VERSION)
+        && let Some(trial) = current.fields.trial_version()
     {
-        let kind = &item.key.kind;
-        let ended = difference::in_field(kind, VERSION, Some(&tried), result.version());
-        item.differences.extend(ended);
+        let differences =
+            difference::in_field(&item.key.kind, VERSION, Some(&trial), result.version());
+        item.differences.extend(differences);
     }
     item.result = result;
 }
 
 /// Notes changes that are probably unintended.
-fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last: &Record) {
-    let version = current.fields.version().map(digest);
-    let is_same = item.record.fields.get(VERSION) == last.fields.get(VERSION);
-    if item.merge.writes(VERSION) && is_same && version == last.previous {
+fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last_record: &Record) {
+    let is_rolled_back = current.fields.version().map(digest) == last_record.previous;
+    let is_same_version = item.record.fields.get(VERSION) == last_record.fields.get(VERSION);
+    if item.merge.writes(VERSION) && is_same_version && is_rolled_back {
         let note = "this version was rolled back, and is deployed again";
         item.notes.push(note.to_owned());
     }
@@ -287,11 +287,7 @@ fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last: &Record
 /// Handles the `PUT` of an item in which only the secrets can differ. `is_changed` is the result of
 /// its dry run.
 pub(super) fn note_secrets(item: &mut Item, is_changed: bool) {
-    let Some(current) = item
-        .current
-        .as_ref()
-        .filter(|_| item.action == Action::Keep)
-    else {
+    let (Action::Keep, Some(current)) = (item.action, &item.current) else {
         return;
     };
     let is_recorded =

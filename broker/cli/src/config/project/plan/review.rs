@@ -1,4 +1,5 @@
-//! Reviews the changes of a plan against the broker's data.
+//! Reviews the changes of a plan against the broker's data. A *backtest* runs a changed version on
+//! retained events, and its result decides how the version is rolled out.
 
 use std::collections::BTreeSet;
 
@@ -29,9 +30,11 @@ const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_mes
 /// The kinds that a version can need as its destinations.
 const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
 
-/// The number of recent events whose partition keys are counted. If there are at most 50 keys, a
-/// canary of 10 % may select none of them.
+/// The number of recent events whose partition keys are counted.
 const KEY_SAMPLE: u64 = 200;
+
+/// With this many events per key, the sample has at most 50 keys. A canary of 10 % may select none.
+const EVENTS_PER_KEY_MIN: usize = 4;
 
 #[derive(Deserialize)]
 struct RetainedEvent {
@@ -52,15 +55,15 @@ impl Planner<'_> {
                 && it.blockers.is_empty()
                 && DESTINATIONS.contains(&it.key.kind.as_str())
         };
-        let created = items.iter().filter(is_destination).filter_map(|it| {
+        let new_destinations = items.iter().filter(is_destination).filter_map(|it| {
             let mut body = self.as_declared(&it.key, self.project.resources.get(&it.key)?);
             // A dead-letter setting may depend on another change, and has no effect on a backtest.
             body.as_object_mut()?.remove("dead_letter");
             Some(Change::new(&it.key, Verb::Create(body)))
         });
-        let created = Vec::from_iter(created);
-        let known = self.vocabulary(items);
-        let with_new_readers = Upstream::new(self.project).needed_by(&*items);
+        let creations = Vec::from_iter(new_destinations);
+        let vocabulary = self.vocabulary(items);
+        let upstream_of_new_readers = Upstream::new(self.project).needed_by(&*items);
         for item in items.iter_mut().filter(|it| it.blockers.is_empty()) {
             let Some(current) = item.current.clone() else {
                 continue;
@@ -69,13 +72,14 @@ impl Planner<'_> {
                 item.key.kind == TOPICS && ACCEPTANCE.iter().any(|it| item.merge.writes(it));
             if (item.merge.writes(VERSION) || changes_acceptance)
                 && let Some(resource) = self.project.resources.get(&item.key)
-                && let Some(on) = item.key.deployable()
+                && let Some(target) = item.key.deployable()
             {
-                let backtest = self.backtest(client, item, &on, resource, &created, &known);
+                let backtest =
+                    self.backtest(client, item, &target, resource, &creations, &vocabulary);
                 let facts = backtest.await?;
-                let has_new_readers = with_new_readers.contains(&item.key);
+                let has_new_readers = upstream_of_new_readers.contains(&item.key);
                 choose_rollout(item, &resource.rollout, &facts, has_new_readers);
-                add_caveats(client, item, &on, &current.fields).await;
+                add_caveats(client, item, &target, &current.fields).await;
             }
             let cause = match item.action {
                 Action::Delete => Some(loss::DELETION.to_owned()),
@@ -100,65 +104,60 @@ impl Planner<'_> {
         Vocabulary::from_settings(bodies.chain(replaced))
     }
 
-    /// Sets the impact of an item. `created` are the new resources that its version may need.
+    /// Sets the impact of an item. `creations` add the resources that its version may need.
     async fn backtest(
         &self,
         client: &mut Client,
         item: &mut Item,
-        on: &Subscription,
+        target: &Subscription,
         resource: &Resource,
-        created: &[Change],
-        known: &Vocabulary,
+        creations: &[Change],
+        vocabulary: &Vocabulary,
     ) -> Result<VersionFacts> {
         if self.lacks_component(&item.key, resource) {
             let why = "the broker lacks the component; `millrace plan --upload` stores it";
             item.impact = Some(Impact::not_checked(why));
             return Ok(VersionFacts::default());
         }
-        let settled = Fields {
-            trial: None,
-            ..item.result.clone()
-        };
-        let mut body = settled.body(&item.key.kind);
-        resource.secrets.add_to(&mut body, &settled, &settled, &[]);
+        let mut fields = item.result.clone();
+        fields.trial = None;
+        let mut body = fields.body(&item.key.kind);
+        resource.secrets.add_to(&mut body, &fields, &fields, &[]);
         let change = Change::new(&item.key, Verb::Change(body));
-        let mut wanted = json!({"topic": on.topic, "last": self.options.last});
-        if !on.is_admission() {
-            wanted["subscription"] = json!(on.name);
+        let mut request = json!({"topic": target.topic, "last": self.options.backtest_events});
+        if !target.is_admission() {
+            request["subscription"] = json!(target.name);
         }
-        let account = item.key.account.clone();
-        let started = dry_run::impact(client, created, &change, &wanted).await?;
-        let started = match started {
-            Ok(started) => started,
-            Err(refusal) => {
-                item.blockers.push(self.refusal(&item.key, &refusal));
-                return Ok(VersionFacts::default());
-            }
+        let mut facts: VersionFacts =
+            match dry_run::impact(client, creations, &change, &request).await? {
+                Ok(response) => decode(&response)?,
+                Err(refusal) => {
+                    item.blockers.push(self.refusal(&item.key, &refusal));
+                    return Ok(VersionFacts::default());
+                }
+            };
+        let wait = async |client: &mut Client| {
+            let impact = Impact::wait_for_backtest(client, target, &facts, vocabulary).await?;
+            facts.few_keys = few_keys(client, target, &impact).await;
+            anyhow::Ok(impact)
         };
-        let mut facts: VersionFacts = decode(&started)?;
-        let awaited = async |client: &mut Client| {
-            let impact = Impact::wait_for_backtest(client, on, &facts, known).await?;
-            let keys = few_keys(client, on, &impact).await;
-            anyhow::Ok((impact, keys))
-        };
-        let (impact, keys) = in_account(client, account.as_ref(), awaited).await?;
-        (item.impact, facts.few_keys) = (Some(impact), keys);
+        item.impact = Some(in_account(client, item.key.account.as_ref(), wait).await?);
         Ok(facts)
     }
 }
 
 /// Returns the number of partition keys in the latest events, if the first step of a canary may
 /// select none.
-async fn few_keys(client: &mut Client, on: &Subscription, impact: &Impact) -> Option<usize> {
-    let from = impact.counts()?.last_sequence.checked_sub(KEY_SAMPLE - 1)?;
-    let events = Endpoint::of(["v1", TOPICS, &on.topic, "events"]);
-    let events = events.query("from_sequence", Some(from.max(1)));
+async fn few_keys(client: &mut Client, target: &Subscription, impact: &Impact) -> Option<usize> {
+    let first_sequence = impact.counts()?.last_sequence.checked_sub(KEY_SAMPLE - 1)?;
+    let events = Endpoint::of(["v1", TOPICS, &target.topic, "events"]);
+    let events = events.query("from_sequence", Some(first_sequence.max(1)));
     let page = client.get_events(events.query("limit", Some(KEY_SAMPLE)));
     let page: Page<RetainedEvent> = decode(&page.await.ok()?.view()).ok()?;
     let sample = page.items;
     let keys = sample.iter().map(|it| it.event.partitionkey.as_deref());
-    let keys = keys.collect::<Option<BTreeSet<_>>>()?.len();
-    (keys > 0 && keys * 4 <= sample.len()).then_some(keys)
+    let key_count = keys.collect::<Option<BTreeSet<_>>>()?.len();
+    (key_count > 0 && key_count * EVENTS_PER_KEY_MIN <= sample.len()).then_some(key_count)
 }
 
 /// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
@@ -167,9 +166,11 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
         return;
     }
     let counts = item.impact.as_ref().and_then(Impact::counts);
-    let field = COUPLED.into_iter().find(|it| item.merge.writes(it));
-    let readers = has_new_readers.then(|| "the subscriptions or links after it".to_owned());
-    let coupled = field.map(|it| format!("`{it}`")).or(readers);
+    let coupled = match COUPLED.into_iter().find(|it| item.merge.writes(it)) {
+        Some(field) => Some(format!("`{field}`")),
+        None if has_new_readers => Some("the subscriptions or links after it".to_owned()),
+        None => None,
+    };
     let situation = Situation {
         facts,
         counts,
@@ -181,24 +182,23 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
         "chosen once the broker has the component".clone_into(&mut strategy.text);
     }
     item.notes.extend(strategy.long_wait(&situation));
-    let exceeded = counts.and_then(|it| strategy::exceeded_guard(rollout, it));
-    let handles_state =
-        matches!(rollout, Rollout::Options(it) if it.get("state").is_some_and(|it| it != "keep"));
-    if let Some(field) = situation.coupled.filter(|_| handles_state) {
+    let guard_failure = counts.and_then(|it| strategy::exceeded_guard(rollout, it));
+    let changes_state = matches!(rollout, Rollout::Options(it) if strategy::changes_state(it));
+    if changes_state && let Some(field) = situation.coupled {
         let detail = format!(
             "`rollout.state` cannot apply together with {field}: apply one after the other"
         );
         item.block(Exit::Refused, "conflicting_settings", detail);
     }
-    if let Some(detail) = exceeded {
+    if let Some(detail) = guard_failure {
         item.block(Exit::Unsafe, "guard_exceeded", detail);
     }
-    let added = strategy::unaccepted(rollout, facts);
-    if !added.is_empty() {
+    let permissions = strategy::unaccepted(rollout, facts);
+    if !permissions.is_empty() {
         let detail = format!(
             "the new version has more permissions than the one in force: allow them with \
              `rollout: {{accept: {}}}`",
-            json!(added)
+            json!(permissions)
         );
         item.block(Exit::Unsafe, "consent_needed", detail);
     }
@@ -206,9 +206,14 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
 }
 
 /// Notes what a backtest cannot show.
-async fn add_caveats(client: &mut Client, item: &mut Item, on: &Subscription, current: &Fields) {
+async fn add_caveats(
+    client: &mut Client,
+    item: &mut Item,
+    target: &Subscription,
+    current: &Fields,
+) {
     let has_stages = !stages::listed_in(current.get(VERSION)).is_empty();
-    if on.is_admission() && has_stages && item.merge.writes(VERSION) {
+    if target.is_admission() && has_stages && item.merge.writes(VERSION) {
         let note = "retained events have passed the old admission, so the impact does not show \
                     what that has removed or refused";
         item.notes.push(note.to_owned());
@@ -221,8 +226,8 @@ async fn add_caveats(client: &mut Client, item: &mut Item, on: &Subscription, cu
         item.notes.push(note.to_owned());
     }
     if current.get("run") == "from_events" {
-        let before = async |client: &mut Client| timers::before_change(client, on).await;
-        item.notes
-            .extend(in_account(client, item.key.account.as_ref(), before).await);
+        let describe = async |client: &mut Client| timers::before_change(client, target).await;
+        let note = in_account(client, item.key.account.as_ref(), describe).await;
+        item.notes.extend(note);
     }
 }

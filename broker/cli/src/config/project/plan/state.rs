@@ -25,133 +25,131 @@ struct Metadata {
     updated_at: Option<String>,
 }
 
-pub(super) struct State {
+/// The part of a broker's catalog that concerns a project.
+pub(super) struct BrokerState {
     pub(super) resources: BTreeMap<Key, StoredResource>,
-    pub(super) missing: Vec<Upload>,
+    /// The project's plugin components that the broker lacks.
+    pub(super) missing_components: Vec<Upload>,
     read_only: ReadOnly,
 }
 
-impl State {
+impl BrokerState {
     pub(super) async fn read(client: &mut Client, project: &Project) -> Result<Self> {
         let mut state = Self {
             resources: BTreeMap::new(),
-            missing: missing(client, project).await?,
+            missing_components: find_missing_components(client, project).await?,
             read_only: ReadOnly::fetch(client).await,
         };
-        state.add_account(client, project, None).await?;
-        // An account can have lost its section, and still hold resources of the project.
-        let owned = state
-            .resources
-            .iter()
-            .filter(|(key, it)| key.kind == ACCOUNTS && belongs_to(it, project));
-        let sections = project.accounts.iter().cloned();
-        for account in BTreeSet::from_iter(owned.map(|(key, _)| key.name.clone()).chain(sections)) {
-            match state.add_account(client, project, Some(&account)).await {
+        state.load_resources(client, project, None).await?;
+        // Also read the project's accounts that the file no longer has a section for, because the
+        // project's resources in them have to be deleted.
+        let mut accounts = BTreeSet::from_iter(project.accounts.iter().cloned());
+        let account_keys = state.owned_by(project).filter(|it| it.kind == ACCOUNTS);
+        accounts.extend(account_keys.map(|it| it.name.clone()));
+        for account in accounts {
+            match state.load_resources(client, project, Some(&account)).await {
                 Err(error) if failure::has_code(&error, "account_not_found") => {}
-                read => read.with_context(|| format!("account {account}"))?,
+                result => result.with_context(|| format!("account {account}"))?,
             }
         }
         Ok(state)
     }
 
-    async fn add_account(
+    /// Loads the resources of `account`, or of the client's own account for `None`.
+    async fn load_resources(
         &mut self,
         client: &mut Client,
         project: &Project,
         account: Option<&String>,
     ) -> Result<()> {
-        let keys = project
-            .resources
-            .keys()
-            .filter(|it| it.account.as_ref() == account);
-        let mut declared = BTreeSet::from_iter(keys.map(|it| it.kind.as_str()));
-        for (kind, owner) in RESOURCE_POLICIES
-            .into_iter()
-            .chain([(SUBSCRIPTIONS, TOPICS)])
-        {
-            if declared.contains(kind) {
-                declared.insert(owner);
-            }
-        }
-        // A key that only deploys queues need not be allowed to list users.
+        let required_kinds = required_kinds(project, account);
+        // Credentials that only deploy queues need no permission to list users.
         let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-            !declared.contains(kind) && (kind == ACCOUNTS || failure::has_code(error, "forbidden"))
+            let may_skip = kind == ACCOUNTS || failure::has_code(error, "forbidden");
+            may_skip && !required_kinds.contains(kind)
         };
-        let listed = async |client: &mut Client| listing::shown(client, &mut is_optional).await;
-        for (kind, all) in in_account(client, account, listed).await? {
-            // Operators see the list of accounts in each of them.
-            for (name, shown) in all.iter().filter(|_| account.is_none() || kind != ACCOUNTS) {
-                let key = Key::new(account.map(String::as_str), &kind, name);
-                let mut fields = self.fields(&kind, shown);
+        let list =
+            async |client: &mut Client| listing::read_resources(client, &mut is_optional).await;
+        let mut listing = in_account(client, account, list).await?;
+        if account.is_some() {
+            // An operator can list the accounts from any account, but they belong to none.
+            listing.remove(ACCOUNTS);
+        }
+        for (kind, responses) in &listing {
+            for (name, response) in responses {
+                let key = Key::new(account.map(String::as_str), kind, name);
+                let mut fields = self.fields(kind, response);
                 if let Some(resource) = project.resources.get(&key) {
-                    resource.secrets.outline_stored(shown, &mut fields);
+                    resource.secrets.add_stored_outlines(response, &mut fields);
                 }
-                let Metadata {
-                    version,
-                    updated_at,
-                } = decode(shown)?;
-                let current = StoredResource {
+                let metadata: Metadata = decode(response)?;
+                let stored = StoredResource {
                     fields,
-                    record: Record::from_response(shown),
-                    tag: format!("\"{version}\""),
-                    updated_at,
+                    record: Record::from_response(response),
+                    tag: format!("\"{}\"", metadata.version),
+                    updated_at: metadata.updated_at,
                 };
-                self.resources.insert(key, current);
+                self.resources.insert(key, stored);
             }
         }
         Ok(())
     }
 
     /// Returns the settings in a response.
-    pub(super) fn fields(&self, kind: &str, shown: &Value) -> Fields {
-        Fields::from_config(kind, &listing::settings_of(kind, shown, &self.read_only))
+    pub(super) fn fields(&self, kind: &str, response: &Value) -> Fields {
+        Fields::from_config(kind, &listing::settings_of(kind, response, &self.read_only))
     }
 
     /// Returns the project's resources that have left its file.
     pub(super) fn removed<'s>(&'s self, project: &'s Project) -> impl Iterator<Item = &'s Key> {
-        let owned = self
-            .resources
-            .iter()
-            .filter(|(_, it)| belongs_to(it, project));
-        owned
-            .map(|(key, _)| key)
+        self.owned_by(project)
             .filter(|key| !project.resources.contains_key(key))
+    }
+
+    fn owned_by<'s>(&'s self, project: &'s Project) -> impl Iterator<Item = &'s Key> {
+        let resources = self.resources.iter();
+        resources.filter_map(|(key, it)| it.record_of(&project.name).map(|_| key))
     }
 }
 
-fn belongs_to(current: &StoredResource, project: &Project) -> bool {
-    current
-        .record
-        .as_ref()
-        .is_some_and(|it| it.project == project.name)
+/// Returns the kinds that a plan must be able to list in an account: those in the file, and their
+/// parents, through which policies and subscriptions are found.
+fn required_kinds<'p>(project: &'p Project, account: Option<&String>) -> BTreeSet<&'p str> {
+    let keys = project.resources.keys();
+    let keys_in_account = keys.filter(|it| it.account.as_ref() == account);
+    let mut kinds = BTreeSet::from_iter(keys_in_account.map(|it| it.kind.as_str()));
+    let kinds_with_parents = RESOURCE_POLICIES
+        .into_iter()
+        .chain([(SUBSCRIPTIONS, TOPICS)]);
+    for (kind, parent_kind) in kinds_with_parents {
+        if kinds.contains(kind) {
+            kinds.insert(parent_kind);
+        }
+    }
+    kinds
 }
 
-/// Finds the project's components that the broker lacks.
-async fn missing(client: &mut Client, project: &Project) -> Result<Vec<Upload>> {
-    let (mut checked, mut missing) = (BTreeSet::new(), Vec::new());
+async fn find_missing_components(client: &mut Client, project: &Project) -> Result<Vec<Upload>> {
+    let (mut checked_versions, mut uploads) = (BTreeSet::new(), Vec::new());
     for (key, resource) in &project.resources {
         for component in &resource.components {
-            if !checked.insert((&key.account, &component.name, &component.version)) {
+            let (name, version) = (&component.name, &component.version);
+            if !checked_versions.insert((&key.account, name, version)) {
                 continue;
             }
-            let endpoint = Endpoint::of([
-                "v1",
-                "plugins",
-                &component.name,
-                "versions",
-                &component.version,
-            ]);
+            let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
             let get = async |client: &mut Client| client.get(endpoint).await;
             match in_account(client, key.account.as_ref(), get).await {
                 Err(error) if failure::code(&error).ends_with("_not_found") => {
-                    missing.push(Upload {
+                    uploads.push(Upload {
                         account: key.account.clone(),
                         component: component.clone(),
                     });
                 }
-                found => drop(found.with_context(|| format!("{key}: plugin {}", component.name))?),
+                Err(error) => return Err(error.context(format!("{key}: plugin {name}"))),
+                Ok(_) => {}
             }
         }
     }
-    Ok(missing)
+    Ok(uploads)
 }

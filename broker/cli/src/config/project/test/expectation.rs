@@ -26,47 +26,45 @@ impl Mismatch {
         actual: &[Message],
         is_fifo: bool,
     ) -> Option<Self> {
-        let is_met = expected.len() == actual.len()
-            && if is_fifo {
+        let has_same_messages = || {
+            if is_fifo {
                 expected
                     .iter()
                     .zip(actual)
                     .all(|(wanted, it)| matches(wanted, it))
             } else {
                 can_pair(expected, actual)
-            };
-        let named =
-            BTreeSet::from_iter(expected.iter().flat_map(Message::keys).map(String::as_str));
-        let shown = |message: &Message| {
-            let mut message = message.clone();
-            message.retain(|name, _| {
-                name.starts_with("data") && name != "datacontenttype"
-                    || named.contains(name.as_str())
-            });
-            message
+            }
         };
-        (!is_met).then(|| Self {
+        if expected.len() == actual.len() && has_same_messages() {
+            return None;
+        }
+        let mut actual = actual.to_vec();
+        for message in &mut actual {
+            message.retain(|name, _| {
+                let is_data = name.starts_with("data") && name != "datacontenttype";
+                is_data || expected.iter().any(|it| it.contains_key(name))
+            });
+        }
+        Some(Self {
             queue: queue.to_owned(),
             expected: expected.to_vec(),
-            actual: actual.iter().map(shown).collect(),
+            actual,
         })
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = vec![format!("queue {}", self.queue)];
         for (title, messages) in [("expected", &self.expected), ("actual", &self.actual)] {
-            lines.push(format!(
-                "  {title}:{}",
-                if messages.is_empty() {
-                    " no messages"
-                } else {
-                    ""
-                }
-            ));
-            let texts = messages
-                .iter()
-                .map(|it| one_line(&Value::from(it.clone()).to_string()));
-            lines.extend(texts.map(|it| format!("    {it}")));
+            if messages.is_empty() {
+                lines.push(format!("  {title}: no messages"));
+            } else {
+                lines.push(format!("  {title}:"));
+            }
+            for message in messages {
+                let json = Value::from(message.clone()).to_string();
+                lines.push(format!("    {}", one_line(&json)));
+            }
         }
         lines
     }
@@ -75,22 +73,22 @@ impl Mismatch {
 /// Returns whether each expected message can be paired with a distinct actual one. This is a
 /// bipartite matching with augmenting paths, because a vague expectation fits several messages.
 fn can_pair(expected: &[Message], actual: &[Message]) -> bool {
+    /// Finds a message for `expectation`, and reassigns other expectations if needed. `fits[e]` has
+    /// the messages that expectation `e` matches; `owners[m]` is the expectation of message `m`.
     fn assign(
         expectation: usize,
         fits: &[Vec<usize>],
         owners: &mut [Option<usize>],
-        tried: &mut BTreeSet<usize>,
+        visited: &mut BTreeSet<usize>,
     ) -> bool {
-        if let Some(&free) = fits[expectation]
-            .iter()
-            .find(|message| owners[**message].is_none())
-        {
+        let is_free = |message: &&usize| owners[**message].is_none();
+        if let Some(&free) = fits[expectation].iter().find(is_free) {
             owners[free] = Some(expectation);
             return true;
         }
         for &message in &fits[expectation] {
-            if tried.insert(message)
-                && owners[message].is_some_and(|other| assign(other, fits, owners, tried))
+            if visited.insert(message)
+                && owners[message].is_some_and(|other| assign(other, fits, owners, visited))
             {
                 owners[message] = Some(expectation);
                 return true;

@@ -38,31 +38,34 @@ struct Timer {
     due_at: Option<String>,
 }
 
-/// The resources of a project in the temporary broker, with the prefixes of their accounts.
+/// The resources of a project in the temporary broker. Names in other accounts have a prefix.
 pub(super) struct Fixture {
     queues: Vec<String>,
     subscriptions: Vec<Subscription>,
+    /// The running subscriptions that process events after the publish has returned.
     asynchronous: Vec<Subscription>,
 }
 
 impl Fixture {
     pub(super) fn new(project: &Project) -> Self {
-        let of_kind = |kind: &'static str| {
-            project
-                .resources
-                .iter()
-                .filter(move |(key, _)| key.kind == kind)
-        };
-        let subscriptions = |is_wanted: fn(&Value) -> bool| {
-            let wanted = of_kind(SUBSCRIPTIONS).filter(|(_, it)| is_wanted(&it.body));
-            wanted
-                .filter_map(|(key, _)| key.full_name().parse().ok())
-                .collect()
-        };
+        let (mut queues, mut subscriptions, mut asynchronous) =
+            (Vec::new(), Vec::new(), Vec::new());
+        for (key, resource) in &project.resources {
+            if key.kind == "queues" {
+                queues.push(key.full_name());
+            } else if key.kind == SUBSCRIPTIONS
+                && let Ok(subscription) = key.full_name().parse::<Subscription>()
+            {
+                if resource.body["run"] == "from_events" && resource.body["paused"] != true {
+                    asynchronous.push(subscription.clone());
+                }
+                subscriptions.push(subscription);
+            }
+        }
         Self {
-            queues: of_kind("queues").map(|(key, _)| key.full_name()).collect(),
-            subscriptions: subscriptions(|_| true),
-            asynchronous: subscriptions(|it| it["run"] == "from_events" && it["paused"] != true),
+            queues,
+            subscriptions,
+            asynchronous,
         }
     }
 
@@ -74,41 +77,45 @@ impl Fixture {
             return Ok(obstacles);
         }
         let mut last_due = None;
-        for on in &self.asynchronous {
-            last_due = last_due.max(make_timers_due(client, on).await?);
+        for subscription in &self.asynchronous {
+            last_due = last_due.max(make_timers_due(client, subscription).await?);
         }
         self.catch_up(client, last_due).await
     }
 
-    /// Waits until no subscription has an event left, or a timer that is due by `due`.
+    /// Waits until no subscription has an event left, or a timer that is due by `due`. Returns the
+    /// failures at which subscriptions have stopped.
     async fn catch_up(&self, client: &mut Client, due: Option<Timestamp>) -> Result<Vec<String>> {
-        let (began, mut before) = (Instant::now(), None);
+        let (began, mut idle_cursors) = (Instant::now(), None);
         loop {
             let (mut cursors, mut obstacles, mut is_busy) = (Vec::new(), Vec::new(), false);
-            for on in &self.asynchronous {
-                let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
+            for subscription in &self.asynchronous {
+                let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
                 let next_due = cursor.timers.and_then(|it| parse_time(it.next_due_at));
-                let has_timer = next_due.zip(due).is_some_and(|(next, due)| next <= due);
+                let has_timer = matches!((next_due, due), (Some(next), Some(due)) if next <= due);
                 match cursor.obstacle {
                     // An obstacle that names no plugin is temporary, such as a pending compilation.
                     Some(Obstacle {
                         plugin: Some(_),
                         detail,
                         ..
-                    }) => obstacles.push(format!("{on} has stopped: {}", one_line(&detail))),
+                    }) => {
+                        obstacles
+                            .push(format!("{subscription} has stopped: {}", one_line(&detail)));
+                    }
                     _ => is_busy |= cursor.lag != 0 || has_timer,
                 }
                 cursors.push(cursor.last);
             }
             // Two polls must agree, because a subscription can feed one that was read before it.
-            if !is_busy && before.as_ref() == Some(&cursors) {
+            if !is_busy && idle_cursors.as_ref() == Some(&cursors) {
                 return Ok(obstacles);
             }
             ensure!(
                 began.elapsed() < SETTLE_MAX,
                 "the subscriptions did not finish within {SETTLE_MAX:?}"
             );
-            before = Some(cursors).filter(|_| !is_busy);
+            idle_cursors = if is_busy { None } else { Some(cursors) };
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -116,13 +123,13 @@ impl Fixture {
     /// Returns a line for each subscription that has parked events.
     pub(super) async fn parked(&self, client: &mut Client) -> Result<Vec<String>> {
         let mut lines = Vec::new();
-        for on in &self.subscriptions {
-            let parked = items(client, on.endpoint("parked")).await?;
+        for subscription in &self.subscriptions {
+            let parked = items(client, subscription.endpoint("parked")).await?;
             if let Some(first) = parked.first() {
                 let ParkedEvent { code, reason } = decode(first)?;
                 let events = count(parked.len() as u64, "event");
                 let cause = one_line(&format!("{reason} ({code})"));
-                lines.push(format!("{on} has parked {events}: {cause}"));
+                lines.push(format!("{subscription} has parked {events}: {cause}"));
             }
         }
         Ok(lines)
@@ -133,16 +140,14 @@ impl Fixture {
         &self,
         client: &mut Client,
     ) -> Result<BTreeMap<String, Vec<Message>>> {
-        let mut all = BTreeMap::new();
+        let mut messages = BTreeMap::new();
         for queue in &self.queues {
             let entries = items(client, Endpoint::of(["v1", "queues", queue, "messages"])).await?;
             let entries: Vec<QueueEntry> = decode(&entries.into())?;
-            all.insert(
-                queue.clone(),
-                entries.into_iter().map(|it| it.event).collect(),
-            );
+            let events = entries.into_iter().map(|it| it.event);
+            messages.insert(queue.clone(), events.collect());
         }
-        Ok(all)
+        Ok(messages)
     }
 }
 
@@ -150,12 +155,13 @@ fn parse_time(text: Option<String>) -> Option<Timestamp> {
     text?.parse().ok()
 }
 
+/// Reads all pages of a list.
 async fn items(client: &mut Client, list: Endpoint) -> Result<Vec<Value>> {
-    let (mut pages, mut all) = (Pages::new(list), Vec::new());
-    while let Some(items) = pages.next(client).await? {
-        all.extend(items);
+    let (mut pages, mut items) = (Pages::new(list), Vec::new());
+    while let Some(page) = pages.next(client).await? {
+        items.extend(page);
     }
-    Ok(all)
+    Ok(items)
 }
 
 /// Publishes or sends the event with this number. Returns the broker's refusal, if any.
@@ -171,36 +177,41 @@ pub(super) async fn publish(
     }
     let endpoint = Endpoint::of(["v1", input.kind, &input.target, "messages"]);
     let headers = [("content-type", "application/cloudevents+json")];
-    match client
-        .send(Method::POST, endpoint, &headers, Payload::json(&event))
-        .await
-    {
+    let request = client.send(Method::POST, endpoint, &headers, Payload::json(&event));
+    match request.await {
         Ok(_) => Ok(None),
         Err(error) => error.downcast().map(Some),
     }
 }
 
 /// Moves the pending timers of a subscription to now, in their order. Returns the last due time.
-async fn make_timers_due(client: &mut Client, on: &Subscription) -> Result<Option<Timestamp>> {
-    let cursor: Cursor = client.get_as(on.endpoint("cursor")).await?;
+async fn make_timers_due(
+    client: &mut Client,
+    subscription: &Subscription,
+) -> Result<Option<Timestamp>> {
+    let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
     if cursor.timers.is_none() {
         return Ok(None);
     }
     // Without the pause, a timer could fire after it was read, and would then be set again.
-    let mut config = client.get(on.path()).await?;
+    let mut config = client.get(subscription.path()).await?;
     config["paused"] = json!(true);
-    client.put(on.path(), &config, None).await?;
-    let mut timers = items(client, on.endpoint("state").query("timers", Some(true))).await?;
+    client.put(subscription.path(), &config, None).await?;
+    let mut timers = items(
+        client,
+        subscription.endpoint("state").query("timers", Some(true)),
+    )
+    .await?;
     timers.sort_by_cached_key(|it| parse_time(decode::<Timer>(it).ok()?.due_at));
     let mut due = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
     for timer in &mut timers {
         due += SignedDuration::from_millis(1);
         timer["due_at"] = json!(due.to_string());
         client
-            .post(on.endpoint("state"), &json!({ "items": [timer] }))
+            .post(subscription.endpoint("state"), &json!({ "items": [timer] }))
             .await?;
     }
     config["paused"] = json!(false);
-    client.put(on.path(), &config, None).await?;
+    client.put(subscription.path(), &config, None).await?;
     Ok(Some(due))
 }

@@ -12,12 +12,10 @@ const TYPED_WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off
 
 /// Formats one member of the top-level mapping.
 pub(in crate::config::project) fn text(key: &str, value: &Value) -> String {
-    member(key, value)
-        .into_iter()
-        .map(|line| line + "\n")
-        .collect()
+    member(key, value).join("\n") + "\n"
 }
 
+/// Returns the lines of one member of a mapping.
 fn member(key: &str, value: &Value) -> Vec<String> {
     let name = string(key, false);
     match inline(key, value) {
@@ -30,6 +28,7 @@ fn member(key: &str, value: &Value) -> Vec<String> {
     }
 }
 
+/// Returns the lines of a collection, or of a text that has several, without indentation.
 fn block(value: &Value) -> Vec<String> {
     let item = |item: &Value| {
         let lines = match inline("", item) {
@@ -45,20 +44,20 @@ fn block(value: &Value) -> Vec<String> {
             .flat_map(|(key, it)| member(key, it))
             .collect(),
         Value::Array(items) => items.iter().flat_map(item).collect(),
-        text => text
-            .as_str()
-            .unwrap_or_default()
-            .split('\n')
-            .map(str::to_owned)
-            .collect(),
+        text => {
+            let lines = text.as_str().unwrap_or_default().split('\n');
+            lines.map(str::to_owned).collect()
+        }
     }
 }
 
 /// Formats the value of the member `key` on one line. Returns `None` if it needs a block.
 fn inline(key: &str, value: &Value) -> Option<String> {
     let is_expression = ["jq", "expression"].contains(&key);
-    let scalar =
-        |key: &str, it: &Value| inline(key, it).filter(|_| !it.is_object() && !it.is_array());
+    let scalar = |key: &str, value: &Value| match value {
+        Value::Object(_) | Value::Array(_) => None,
+        _ => inline(key, value),
+    };
     let text = match value {
         Value::String(text) if is_expression && fits_block(text) => return None,
         Value::String(text) => return Some(string(text, is_expression)),
@@ -87,11 +86,11 @@ fn fits_block(text: &str) -> bool {
     text.contains('\n') && text.trim() == text && text.split('\n').all(is_printable)
 }
 
+/// Formats a string on one line, in quotes unless it is a word that YAML reads as text.
 fn string(text: &str, needs_quotes: bool) -> String {
+    let is_word_char = |it: char| it.is_ascii_alphanumeric() || "_-./".contains(it);
     let is_word = text.starts_with(|it: char| it.is_ascii_alphabetic())
-        && text
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))
+        && text.chars().all(is_word_char)
         && !TYPED_WORDS.contains(&text.to_ascii_lowercase().as_str());
     if is_word && !needs_quotes {
         text.to_owned()
@@ -116,15 +115,9 @@ mod tests {
             "<<": {"12": null, "nested": [[1, 2.5], [], {}, {"a": [{"b": true}]}]},
             "plugins": [{"jq": "# one\n\n  .a\n| .b"}, {"jq": "length"}, {"expression": " .a\n"}],
         });
-        let written = text("all", &value);
-        assert_eq!(
-            parse(&written).expect(&written).value()["all"],
-            value,
-            "{written}"
-        );
-        assert!(
-            written.contains("jq: 'length'") && written.contains("- jq: |-"),
-            "{written}"
-        );
+        let yaml = text("all", &value);
+        assert_eq!(parse(&yaml).expect(&yaml).value()["all"], value, "{yaml}");
+        assert!(yaml.contains("jq: 'length'"), "{yaml}");
+        assert!(yaml.contains("- jq: |-"), "{yaml}");
     }
 }
