@@ -78,10 +78,8 @@ impl Problem {
         let mut problem: Self = serde_json::from_slice(body).unwrap_or_default();
         problem.status = status;
         if problem.detail.is_empty() {
-            let quoted: String = String::from_utf8_lossy(body)
-                .chars()
-                .take(QUOTED_CHARS_MAX)
-                .collect();
+            let text = String::from_utf8_lossy(body);
+            let quoted: String = text.chars().take(QUOTED_CHARS_MAX).collect();
             problem.detail = if quoted.is_empty() {
                 "the server gave no reason".to_owned()
             } else {
@@ -126,7 +124,7 @@ impl std::fmt::Display for Problem {
 pub(crate) fn with_advice(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
-            problem.advice = Some(advice).filter(|_| problem.code == code);
+            problem.advice = (problem.code == code).then_some(advice);
             problem.into()
         }
         Err(other) => other,
@@ -145,16 +143,20 @@ pub fn report(error: &anyhow::Error, fix: fn(&str) -> Option<&'static str>) -> E
         return ExitCode::from(2);
     }
     output::eprint_line(&format!("millrace: {error:#}"));
-    let problem = error.downcast_ref::<Problem>();
-    let problem = problem.filter(|problem| problem.advice.is_none());
-    if let Some(fix) = problem.and_then(|problem| fix(&problem.code)) {
+    if let Some(problem) = error.downcast_ref::<Problem>()
+        && problem.advice.is_none()
+        && let Some(fix) = fix(&problem.code)
+    {
         let advice = without_field_references(fix);
         if !advice.is_empty() {
             output::eprint_line(&output::wrapped(&advice, "  "));
         }
     }
-    let verdict = error.downcast_ref::<Verdict>().map(|verdict| verdict.code);
-    ExitCode::from(verdict.unwrap_or(if error.is::<Usage>() { 2 } else { 1 }))
+    match error.downcast_ref::<Verdict>() {
+        Some(verdict) => ExitCode::from(verdict.code),
+        None if error.is::<Usage>() => ExitCode::from(2),
+        None => ExitCode::FAILURE,
+    }
 }
 
 /// Removes the clauses from `fix` that refer to fields of the JSON response, because the command

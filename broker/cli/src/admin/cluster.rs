@@ -167,7 +167,9 @@ async fn add_member(client: &mut Client, member: &Member) -> Result<()> {
 async fn wait_until_voter(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     let poll = async || {
         let cluster: Cluster = decode(&fetch(client).await?)?;
-        let (mut progress, mut is_member, mut is_learner) = (Progress::default(), false, false);
+        // Progress compares the node's log positions with the leaders', summed over all groups.
+        let mut progress = Progress::default();
+        let (mut is_member, mut is_learner) = (false, false);
         for group in &cluster.groups {
             for member in &group.members {
                 let index = member.match_index.unwrap_or(0);

@@ -1,6 +1,6 @@
 //! `millrace doctor`: diagnoses a cluster, and suggests fixes.
 //!
-//! The broker diagnoses its own resources. The command adds the checks that need a view from
+//! The broker diagnoses its own resources. The CLI adds the checks that need a view from
 //! outside, such as clock offsets, or that older releases lack.
 
 mod broker;
@@ -65,60 +65,65 @@ const CLUSTER_CODES: [&str; 6] = [
     "node_away",
 ];
 
-/// Merges the broker's findings with those of the command's own checks, and prints them.
+/// Merges the broker's findings with those of the CLI's own checks, and prints them.
 async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Result<()> {
-    let own = cluster::check(&mut client).await;
+    let cluster_check = cluster::check(&mut client).await;
     // Without a quorum, a node cannot confirm that a permission is missing.
-    let is_forbidden = own
+    let is_forbidden = cluster_check
         .as_ref()
         .is_err_and(|it| ["forbidden", "no_quorum"].contains(&failure::code(it)));
-    let mut own = if is_forbidden { Vec::new() } else { own? };
+    let mut cli_findings = if is_forbidden {
+        Vec::new()
+    } else {
+        cluster_check?
+    };
     let mut findings = broker::check(&mut client).await;
     if is_forbidden {
         let text = "the nodes were not checked: that needs `cluster:get`";
-        findings.push(Finding::new(Severity::Info, "partial", text, ""));
+        findings.push(Finding::without_fix(Severity::Info, "partial", text));
         return report(out, findings);
     }
     let has_code = |code: &str| findings.iter().any(|it| it.code == code);
     let is_down = has_code("no_leader") || has_code("group_halted");
     // These checks would only time out on the missing nodes.
     if !has_code("node_away") && !is_down {
-        own.extend(placement::check(&mut client).await);
+        cli_findings.extend(placement::check(&mut client).await);
     }
     if !is_down {
-        own.extend(plugins::check(&mut client).await);
+        cli_findings.extend(plugins::check(&mut client).await);
     }
     nodes.insert(0, client);
     let mut reports = Vec::new();
     for node in &mut nodes {
         match node::fetch(node).await {
             Ok(report) => reports.push(report),
-            Err(error) => own.push(node::silent(node, &error)),
+            Err(error) => cli_findings.push(node::silent(node, &error)),
         }
     }
-    own.extend(node::evaluate(&reports, &nodes[0].hints));
-    // Drop the findings that the broker has already reported.
-    own.retain(|finding| {
-        let is_listed = has_code(&finding.code);
-        match finding.code.as_str() {
-            "push_fails" | "disk_slow" => !is_listed,
-            "placement" | "too_few_replicas" => !(is_listed && finding.needs_action()),
-            "versions_differ" => !(is_listed && finding.text.starts_with("some nodes")),
+    cli_findings.extend(node::evaluate(&reports, &nodes[0].hints));
+    // Drop the CLI's findings that repeat a finding of the broker.
+    cli_findings.retain(|finding| {
+        let broker_has_code = has_code(&finding.code);
+        let is_duplicate = match finding.code.as_str() {
+            "push_fails" | "disk_slow" => broker_has_code,
+            "placement" | "too_few_replicas" => broker_has_code && finding.needs_action(),
+            "versions_differ" => broker_has_code && finding.text.starts_with("some nodes"),
             "disk_full" | "certificate_ends" => {
-                !(is_listed && finding.text.starts_with(nodes[0].authority()))
+                broker_has_code && finding.text.starts_with(nodes[0].authority())
             }
             // Scripts may depend on this code, so JSON output keeps it.
-            "not_ready" => out.is_json() || !(is_down && finding.text.contains("group ")),
-            _ => true,
-        }
+            "not_ready" => !out.is_json() && is_down && finding.text.contains("group "),
+            _ => false,
+        };
+        !is_duplicate
     });
     // The problems of nodes go before those of queues, which they may have caused.
     let is_about_cluster = |it: &&Finding| CLUSTER_CODES.contains(&it.code.as_str());
     let after_cluster = findings.iter().take_while(is_about_cluster).count();
-    findings.splice(after_cluster..after_cluster, own);
+    findings.splice(after_cluster..after_cluster, cli_findings);
     if is_down && out.is_json() {
         let text = "cannot check the queues of a group without a leader";
-        findings.push(Finding::new(Severity::Bad, "queues_unseen", text, ""));
+        findings.push(Finding::without_fix(Severity::Bad, "queues_unseen", text));
     }
     report(out, findings)
 }
@@ -132,11 +137,7 @@ fn report(out: Output, mut findings: Vec<Finding>) -> Result<()> {
         lines => lines.join("\n"),
     };
     out.done(&text, &json!({ "findings": findings }))?;
-    match findings
-        .iter()
-        .filter(|finding| finding.needs_action())
-        .count()
-    {
+    match findings.iter().filter(|it| it.needs_action()).count() {
         0 => Ok(()),
         1 => Err(Verdict::new(1, "1 problem needs attention".to_owned()).into()),
         count => Err(Verdict::new(1, format!("{count} problems need attention")).into()),

@@ -51,8 +51,10 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
     }
     let endpoint = Endpoint::of(["v1", "audit"]).query("limit", args.limit);
     let mut response = client.get(endpoint.query("after", args.after)).await?;
-    let rows = response["items"].as_array_mut().into_iter().flatten();
-    for row in rows.filter(|_| !out.is_json()) {
+    if out.is_json() {
+        return out.object(&response);
+    }
+    for row in response["items"].as_array_mut().into_iter().flatten() {
         let record: Record = decode(row)?;
         // An operator is not a user, and has no name.
         if record.operator {
@@ -70,33 +72,35 @@ const COLUMNS: [&str; 5] = ["at", "user", "from", "action", "resource"];
 /// writing if the broker does not have the last record of the file, or has a different one.
 async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
-    let last =
+    let last_saved =
         read_last_record(file).with_context(|| format!("cannot read the last record of {name}"))?;
-    let last_sequence = decode::<Position>(&last).map_or(0, |it| it.sequence);
+    let last_sequence = decode::<Position>(&last_saved).map_or(0, |it| it.sequence);
     let mut pages = Pages::new(Endpoint::of(["v1", "audit"]));
-    let (mut lines, mut known) = (Vec::new(), Value::Null);
-    while known.is_null()
+    let mut lines = Vec::new();
+    // The broker lists the newest record first. Read until one that the file should already have.
+    let mut brokers_copy = Value::Null;
+    while brokers_copy.is_null()
         && let Some(records) = pages.next(client).await?
     {
         for record in records {
             if decode::<Position>(&record)?.sequence <= last_sequence {
-                known = record;
+                brokers_copy = record;
                 break;
             }
             lines.push(format!("{record}\n"));
         }
     }
     ensure!(
-        known == last,
+        brokers_copy == last_saved,
         "change {last_sequence} in {name} does not match the broker's audit log: it was \
          modified, or is too old. Save to another file and compare"
     );
-    let saved = lines.len();
+    let count = lines.len();
     lines.reverse();
     let mut file = OpenOptions::new().create(true).append(true).open(file)?;
     file.write_all(lines.concat().as_bytes())?;
     file.sync_all()?;
-    Ok(saved)
+    Ok(count)
 }
 
 /// Reads the last record of a file. Returns `null` if the file is missing or empty.

@@ -30,7 +30,11 @@ impl RequestLimits {
             .with("bytes_per_second", self.bytes_per_second)
             .with("requests_in_flight", self.requests_in_flight)
             .with("connections", self.connections);
-        let kept = current["limits"].as_object().cloned().unwrap_or_default();
-        (!given.is_empty()).then(|| kept.into_iter().chain(given).collect())
+        if given.is_empty() {
+            return None;
+        }
+        let mut limits = current["limits"].as_object().cloned().unwrap_or_default();
+        limits.extend(given);
+        Some(limits)
     }
 }

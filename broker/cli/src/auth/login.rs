@@ -37,9 +37,11 @@ pub(crate) async fn login(args: LoginArgs) -> Result<()> {
     let (args, name) = (&args.client, args.client.profile_name());
     let mut profiles = Profiles::read()?;
     // A new token for a known broker needs no other flags.
-    let known = profiles.0.get(name).filter(|it| args.is_for(it));
-    let known = known.cloned().map(|it| Profile { token: None, ..it });
-    let mut profile = args.merge_with(known)?;
+    let saved_profile = profiles.0.get(name).filter(|it| args.is_for(it));
+    let saved_profile = saved_profile
+        .cloned()
+        .map(|it| Profile { token: None, ..it });
+    let mut profile = args.merge_with(saved_profile)?;
     let me = authenticate(&mut profile).await?;
     profile.ca = absolute(profile.ca)?;
     profile.cert = absolute(profile.cert)?;
@@ -122,8 +124,10 @@ fn describe(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String
         (_, Some(subject)) => format!("you are {}", harmless(&subject.name)),
         _ => "you have full access".to_owned(),
     };
-    let named = name.filter(|name| *name != profile::DEFAULT);
-    let named = named.map_or_else(String::new, |name| format!(" (profile {name})"));
+    let suffix = match name {
+        None | Some(profile::DEFAULT) => String::new(),
+        Some(name) => format!(" (profile {name})"),
+    };
     let json = json!({ "server": profile.server, "profile": name, "me": me });
-    Ok((format!("{identity} at {}{named}", profile.server), json))
+    Ok((format!("{identity} at {}{suffix}", profile.server), json))
 }

@@ -89,8 +89,11 @@ impl Statement {
     /// [`Usage`] when the actions are missing.
     pub(crate) fn given(&self) -> Result<Option<Value>, Usage> {
         let Some(mut statement) = statement(&self.allow, &self.deny, &self.from) else {
-            let missing = Usage::new("--on requires actions, such as --allow queue:receive");
-            return self.on.is_empty().then_some(None).ok_or(missing);
+            if self.on.is_empty() {
+                return Ok(None);
+            }
+            let why = "--on requires actions, such as --allow queue:receive";
+            return Err(Usage::new(why));
         };
         statement["resources"] = json!(trimmed(&self.on));
         Ok(Some(statement))
@@ -139,11 +142,8 @@ impl Resource for PolicyConfig {
 
     fn fields(&self, _: &Value) -> Result<Fields, Usage> {
         let from_options = self.statement.given()?.map(|it| json!([it]));
-        let statements = self
-            .statements
-            .as_ref()
-            .map(|it| it.0.clone())
-            .or(from_options);
+        let from_json = self.statements.as_ref().map(|it| it.0.clone());
+        let statements = from_json.or(from_options);
         if statements.is_none() {
             let why = "a statement is required, such as --allow queue:receive --on queue/orders";
             return Err(Usage::new(why));

@@ -113,7 +113,8 @@ impl Verbs for UserVerb {
                     .query("action", Some(&action))
                     .query("resource", Some(&resource))
                     .query("from", from);
-                let (json, out) = (users.client.get(endpoint).await?, users.out);
+                let json = users.client.get(endpoint).await?;
+                let out = users.out;
                 if decode::<Access>(&json)?.allowed {
                     return out.done(&format!("{name} may {action} on {resource}"), &json);
                 }

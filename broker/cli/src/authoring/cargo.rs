@@ -63,17 +63,17 @@ fn wanted_target(dir: &Path) -> Result<&'static str> {
     let workspace: Workspace = serde_json::from_slice(&output.stdout).context("cargo's output")?;
     let manifest = dir.canonicalize()?.join("Cargo.toml");
     let mut packages = workspace.packages.iter();
-    let own = packages.find(|package| package.manifest_path == manifest);
-    named_target(own.map_or(&Value::Null, |package| &package.metadata))
+    let plugin = packages.find(|package| package.manifest_path == manifest);
+    named_target(plugin.map_or(&Value::Null, |package| &package.metadata))
 }
 
 fn named_target(metadata: &Value) -> Result<&'static str> {
-    let Some(named) = metadata.pointer("/millrace/target") else {
+    let Some(name) = metadata.pointer("/millrace/target") else {
         return Ok(BARE);
     };
-    let known = [WASI, BARE].into_iter().find(|target| named == target);
-    known.with_context(|| {
-        format!("package.metadata.millrace.target is {named}; use \"{WASI}\" or \"{BARE}\"")
+    let target = [WASI, BARE].into_iter().find(|target| name == target);
+    target.with_context(|| {
+        format!("package.metadata.millrace.target is {name}; use \"{WASI}\" or \"{BARE}\"")
     })
 }
 
@@ -149,8 +149,8 @@ fn cargo_build(dir: &Path, target: &str, tools: &Path) -> Result<Command> {
     if target == BARE && std::env::var_os(LINKER_VARIABLE).is_none() {
         // The component linker calls `wasm-ld`.
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let more = [tools.to_owned(), tools.join("gcc-ld")];
-        let path = std::env::join_paths(std::env::split_paths(&path).chain(more));
+        let tool_folders = [tools.to_owned(), tools.join("gcc-ld")];
+        let path = std::env::join_paths(std::env::split_paths(&path).chain(tool_folders));
         let path = path.context("PATH cannot be extended")?;
         cargo.env(LINKER_VARIABLE, LINKER).env("PATH", path);
     }
@@ -198,17 +198,11 @@ mod tests {
     #[test]
     fn a_missing_tool_comes_with_its_install_command() {
         let missing = Missing::Target("/toolchain".to_owned(), BARE);
-        assert!(
-            missing
-                .to_string()
-                .contains("/toolchain lacks the target wasm32-unknown-unknown")
-        );
+        let expected = "/toolchain lacks the target wasm32-unknown-unknown";
+        assert!(missing.to_string().contains(expected));
         assert!(missing.remedy().ends_with(BARE));
-        assert!(
-            Missing::Target(String::new(), WASI)
-                .remedy()
-                .ends_with(WASI)
-        );
+        let missing = Missing::Target(String::new(), WASI);
+        assert!(missing.remedy().ends_with(WASI));
         let missing = Missing::Linker("/bin".to_owned());
         assert!(missing.remedy().ends_with(LINKER));
     }

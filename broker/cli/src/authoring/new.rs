@@ -51,19 +51,19 @@ const PYTHON_TOOLS: &str =
 pub(crate) fn run(args: &NewArgs) -> Result<()> {
     write(Path::new("."), args)?;
     let (name, source) = (&args.name, args.language.source());
-    let mut next = format!("Created {name}/. The plugin is {name}/{source}");
+    let mut text = format!("Created {name}/. The plugin is {name}/{source}");
     if args.sdk.is_none() {
-        next.push_str(&format!(", and the guide is {name}/{SDK}/README.md"));
+        text.push_str(&format!(", and the guide is {name}/{SDK}/README.md"));
     }
-    next.push_str(".\n\nNext:\n");
-    next.push_str(&format!("  cd {name}\n"));
+    text.push_str(".\n\nNext:\n");
+    text.push_str(&format!("  cd {name}\n"));
     if let Some(tools) = missing_tools(args.language) {
-        next.push_str(&format!("  {tools}\n"));
+        text.push_str(&format!("  {tools}\n"));
     }
-    next.push_str(&format!(
+    text.push_str(&format!(
         "  millrace plugin test\n  millrace plugin push {name}@0.1.0\n"
     ));
-    output::write(next.as_bytes())
+    output::write(text.as_bytes())
 }
 
 /// Returns the command that installs what the language needs.

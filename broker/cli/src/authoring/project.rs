@@ -78,10 +78,8 @@ pub(crate) fn test(dir: &Path, arguments: &[String]) -> Result<()> {
 }
 
 fn build_system(dir: &Path) -> Result<BuildSystem> {
-    let found = MARKERS
-        .iter()
-        .find(|(marker, _)| dir.join(marker).is_file());
-    let Some((_, build_system)) = found else {
+    let is_present = |(marker, _): &&(&str, _)| dir.join(marker).is_file();
+    let Some((_, build_system)) = MARKERS.iter().find(is_present) else {
         let markers = MARKERS.map(|(marker, _)| marker).join(", ");
         bail!(
             "{} has none of {markers}; create a plugin with `millrace plugin new NAME`",

@@ -51,9 +51,11 @@ impl Conditions {
     }
 }
 
+/// The progress that a page reports, or the sum over all pages so far.
 #[derive(Default, Deserialize)]
 struct Progress {
     scanned: u64,
+    /// The events on which the filter exceeded its work limit.
     undecided: u64,
     remaining: u64,
     next: Option<String>,
@@ -143,18 +145,19 @@ impl SearchArgs {
         kind: &str,
         columns: fn(&Verbatim) -> &'static [&'static str],
     ) -> Result<()> {
-        let mut scan = Scan::new(
-            Endpoint::of(["v1", kind, &self.name, "search"]),
-            self.after,
-            "searching",
-        );
+        let endpoint = Endpoint::of(["v1", kind, &self.name, "search"]);
+        let mut scan = Scan::new(endpoint, self.after, "searching");
         let mut items = Vec::new();
         let searching = async {
-            while let left @ 1.. = usize::from(self.limit).saturating_sub(items.len())
-                && let Some(page) = scan
-                    .next(client, self.conditions.fields().with("limit", Some(left)))
-                    .await?
-            {
+            let limit = usize::from(self.limit);
+            while items.len() < limit {
+                let body = self
+                    .conditions
+                    .fields()
+                    .with("limit", Some(limit - items.len()));
+                let Some(page) = scan.next(client, body).await? else {
+                    break;
+                };
                 items.extend(page.into_items("items"));
             }
             anyhow::Ok(())
@@ -171,13 +174,10 @@ impl SearchArgs {
                 ("scanned", Verbatim::Other(json!(scanned))),
                 ("next", Verbatim::Other(json!(next))),
             ];
-            let found = Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into());
-            let empty = format!(
-                "no match among {} of {}",
-                output::count(scanned, "event"),
-                self.name
-            );
-            out.event_rows(&found, "items", columns(&found), &empty)?;
+            let page = Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into());
+            let events = output::count(scanned, "event");
+            let empty = format!("no match among {events} of {}", self.name);
+            out.event_rows(&page, "items", columns(&page), &empty)?;
         }
         result
     }

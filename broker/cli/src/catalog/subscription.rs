@@ -154,7 +154,7 @@ impl FilterArgs {
             return Err(Usage::new(sentence));
         };
         let mut filter = filter_with(current, "match", policy.clone()).with("scope", self.scope);
-        // `absence` applies to the stored filter, so a changed filter gets the default.
+        // A stored `absence` holds only for the stored policy, so a changed filter loses it.
         if current.as_object() != Some(&filter.0) {
             filter.0.remove("absence");
         }
@@ -179,7 +179,8 @@ pub(crate) fn becomes_strict(current: &Value, wanted: &Value) -> bool {
         && wanted["match"] != current["match"]
 }
 
-/// Sets the field `form` of a filter. Keeps the rest of `current`, unless that has another form.
+/// Sets the field `form` of a filter: `tags`, `keys` or `match`. Keeps the other fields of
+/// `current` only if it has the same form.
 fn filter_with(current: &Value, form: &str, value: Value) -> Fields {
     let kept = current.get(form).map(|_| Fields::from_stored(current));
     kept.unwrap_or_default().with(form, Some(value))
@@ -275,18 +276,18 @@ impl Resource for SubscriptionConfig {
     }
 
     async fn note(&self, client: &mut Client, topic: Option<&String>, name: &str) {
-        let on = Subscription::new(topic.cloned().unwrap_or_default(), name.to_owned());
+        let subscription = Subscription::new(topic.cloned().unwrap_or_default(), name.to_owned());
         if self.paused == Some(false) {
-            parked::note_remaining(client, &on).await;
+            parked::note_remaining(client, &subscription).await;
         }
         if self.filter.is_given() || self.plugins.is_given() {
-            timers::warn(client, &on).await;
+            timers::warn(client, &subscription).await;
         }
-        let named = self.destination.iter().map(|(_, to)| to);
-        let mut destinations = self.to.iter().chain(named);
+        let named_destinations = self.destination.iter().map(|(_, to)| to);
+        let mut destinations = self.to.iter().chain(named_destinations);
         let goes_to_topic = destinations.any(|it| matches!(it, Destination::Topic(_)));
         if self.to_topic.is_some() || goes_to_topic {
-            bypass::note(client, &format!("{}/{name}", on.topic)).await;
+            bypass::note(client, &format!("{}/{name}", subscription.topic)).await;
         }
     }
 
@@ -296,15 +297,10 @@ impl Resource for SubscriptionConfig {
                        router plugin";
         ensure!(fields.0.contains_key("to"), Usage::new(missing));
         let created = subscriptions.create(name, fields).await;
-        created.map_err(|error| {
-            let codes = ["topic_not_found", "queue_not_found"];
-            match codes
-                .into_iter()
-                .find(|code| failure::has_code(&error, code))
-            {
-                Some(code) => failure::with_advice(error, code, CREATE_MISSING),
-                None => error,
-            }
+        created.map_err(|error| match failure::code(&error) {
+            "topic_not_found" => failure::with_advice(error, "topic_not_found", CREATE_MISSING),
+            "queue_not_found" => failure::with_advice(error, "queue_not_found", CREATE_MISSING),
+            _ => error,
         })
     }
 }
@@ -324,15 +320,14 @@ impl SubscriptionConfig {
     fn to(&self) -> Result<Option<Value>, Usage> {
         let queue = self.queue.clone().map(Destination::Queue);
         let topic = self.to_topic.clone().map(Destination::Topic);
-        destination::field(
-            self.to.clone().or(queue).or(topic).as_ref(),
-            &self.destination,
-        )
+        let single = self.to.clone().or(queue).or(topic);
+        destination::field(single.as_ref(), &self.destination)
     }
 }
 
 impl Verbs for SubscriptionVerb {
     async fn run(self, subscriptions: &mut Collection) -> Result<()> {
+        let out = subscriptions.out;
         match self {
             Self::List { topic, list } => {
                 let Some(topic) = topic else {
@@ -342,29 +337,16 @@ impl Verbs for SubscriptionVerb {
                     "{topic} has no subscriptions; create one with `millrace subscription create \
                      {topic} NAME --to QUEUE`"
                 );
-                let (endpoint, columns) = (
-                    subscriptions.topic_endpoint(&topic),
-                    &SubscriptionConfig::KIND.columns[1..],
-                );
-                list.run(
-                    &mut subscriptions.client,
-                    subscriptions.out,
-                    endpoint,
-                    columns,
-                    &empty,
-                )
-                .await
+                let endpoint = subscriptions.topic_endpoint(&topic);
+                // The first column is the topic.
+                let columns = &SubscriptionConfig::KIND.columns[1..];
+                let client = &mut subscriptions.client;
+                list.run(client, out, endpoint, columns, &empty).await
             }
             Self::Pause(name) => pause::set(subscriptions, &name, true).await,
             Self::Resume(name) => pause::set(subscriptions, &name, false).await,
-            Self::Cursor(name) => {
-                cursor::show(&mut subscriptions.client, subscriptions.out, &name).await
-            }
-            Self::Replay(replay) => {
-                replay
-                    .run(&mut subscriptions.client, subscriptions.out)
-                    .await
-            }
+            Self::Cursor(name) => cursor::show(&mut subscriptions.client, out, &name).await,
+            Self::Replay(replay) => replay.run(&mut subscriptions.client, out).await,
         }
     }
 }

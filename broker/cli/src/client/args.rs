@@ -85,14 +85,14 @@ impl ClientArgs {
     /// the environment.
     fn hints(&self) -> Hints {
         let path = |file: &Option<PathBuf>| file.as_ref().map(|it| it.display().to_string());
-        let inherited = [
+        let options = [
             ("--server", "MILLRACE_SERVER", self.server.clone()),
             ("--profile", "MILLRACE_PROFILE", self.profile.clone()),
             ("--ca", "MILLRACE_CA", path(&self.ca)),
             ("--cert", "MILLRACE_CERT", path(&self.cert)),
             ("--account", "MILLRACE_ACCOUNT", self.account.clone()),
         ];
-        let flags = inherited.into_iter().filter_map(|(flag, variable, value)| {
+        let flags = options.into_iter().filter_map(|(flag, variable, value)| {
             let value = value.filter(|it| std::env::var(variable).as_ref() != Ok(it))?;
             Some((flag, value))
         });
@@ -145,18 +145,20 @@ impl ClientArgs {
 
     /// Merges these arguments with the `saved` profile. The arguments take precedence.
     pub(crate) fn merge_with(&self, saved: Option<Profile>) -> Result<Profile> {
-        let server = saved
-            .as_ref()
-            .map_or(DEFAULT_SERVER, |it| &it.server)
-            .to_owned();
+        let saved_server = saved.as_ref().map_or(DEFAULT_SERVER, |it| &it.server);
+        let server = self.server.as_deref().unwrap_or(saved_server).to_owned();
         let saved = saved.unwrap_or_default();
         // Drop the saved token: it would take precedence over the certificate of `--cert`.
-        let token = saved.token.filter(|_| self.cert.is_none());
+        let saved_token = if self.cert.is_some() {
+            None
+        } else {
+            saved.token
+        };
         Ok(Profile {
-            server: self.server.clone().unwrap_or(server),
+            server,
             ca: self.ca.clone().or(saved.ca),
             cert: self.cert.clone().or(saved.cert),
-            token: self.token()?.or(token),
+            token: self.token()?.or(saved_token),
             account: self.account.clone().or(saved.account),
         })
     }

@@ -33,7 +33,10 @@ pub(super) fn may_compile(method: &Method, endpoint: &Endpoint, body: &[u8]) -> 
         return false;
     }
     let path = endpoint.as_str().split('?').next().unwrap_or_default();
-    let names_plugin = || body.windows(7).any(|bytes| bytes == b"\"plugin");
+    // Matches the JSON keys `plugin` and `plugins`.
+    let key = b"\"plugin";
+    let names_plugin = || body.windows(key.len()).any(|bytes| bytes == key);
+    // The path starts with `/v1/`.
     match Vec::from_iter(path.split('/').skip(2)).as_slice() {
         ["plugins", ..] => true,
         ["dry-run"] => names_plugin(),

@@ -35,7 +35,9 @@ impl Client {
             self.select_node().await?;
             // An idempotency key protects only within the deduplication window, so its deadline
             // starts with the first attempt.
-            deadline = deadline.or(has_key.then(|| Instant::now() + RETRY_MAX));
+            if has_key && deadline.is_none() {
+                deadline = Some(Instant::now() + RETRY_MAX);
+            }
             let result = self
                 .exchange_once(method.clone(), endpoint.clone(), headers, body)
                 .await;
@@ -48,9 +50,8 @@ impl Client {
                 }
                 Err(_) => true,
             };
-            if !may_retry
-                || Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + RETRY_MAX)
-            {
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + RETRY_MAX);
+            if !may_retry || Instant::now() >= deadline {
                 return result;
             }
             self.rotate();
@@ -62,22 +63,21 @@ impl Client {
     /// Unless a connection is open, selects the first node that is ready, or else the first that
     /// responds: it can still report the cluster's status.
     pub(super) async fn select_node(&mut self) -> Result<()> {
-        if self.alternatives.is_empty()
-            || self.connection.as_ref().is_some_and(|it| !it.is_closed())
-        {
+        let is_connected = self.connection.as_ref().is_some_and(|it| !it.is_closed());
+        if self.alternatives.is_empty() || is_connected {
             return Ok(());
         }
-        let (mut unready, mut failures) = (None, Vec::new());
+        let (mut first_unready, mut failures) = (None, Vec::new());
         for position in 0..=self.alternatives.len() {
             let probe = self.readiness_request()?;
             match self.round_trip(probe, PROBE_TIMEOUT).await {
                 Ok(response) if response.status.is_success() => return Ok(()),
-                Ok(_) => unready = unready.or(Some(position)),
+                Ok(_) => first_unready = first_unready.or(Some(position)),
                 Err(error) => failures.extend(error.to_string().lines().next().map(str::to_owned)),
             }
             self.rotate();
         }
-        let Some(position) = unready else {
+        let Some(position) = first_unready else {
             bail!("no node responds:\n  {}", failures.join("\n  "))
         };
         (0..position).for_each(|_| self.rotate());
@@ -103,11 +103,8 @@ impl Client {
             return Ok(Some(self.authority.clone()));
         }
         let mut probes = JoinSet::new();
-        for (position, authority) in [&self.authority]
-            .into_iter()
-            .chain(&self.alternatives)
-            .enumerate()
-        {
+        let authorities = std::iter::once(&self.authority).chain(&self.alternatives);
+        for (position, authority) in authorities.enumerate() {
             let mut node = Self {
                 tls: self.tls.clone(),
                 proxy: self.proxy.clone(),
@@ -117,6 +114,7 @@ impl Client {
             probes.spawn(async move {
                 let response = node.round_trip(probe, PROBE_TIMEOUT).await.ok()?;
                 let is_unready = !response.status.is_success();
+                // The least of these tuples is the best node.
                 Some((is_unready, position, node.authority))
             });
         }
@@ -124,6 +122,7 @@ impl Client {
         while let Ok(Some(response)) = timeout_at(deadline, probes.join_next()).await {
             if let Ok(Some(response)) = response {
                 responses.push(response);
+                // Once a node has responded, wait only briefly for a better one.
                 deadline = deadline.min(Instant::now() + RETRY_INTERVAL);
             }
         }

@@ -49,13 +49,16 @@ pub async fn wait_for_job<T>(
 ) -> Result<T> {
     let bar = wait.label.map(|label| output::progress(0, "items", label));
     let bar = bar.unwrap_or_else(ProgressBar::hidden);
-    let (bar, began) = (bar.with_finish(ProgressFinish::AndClear), Instant::now());
+    let bar = bar.with_finish(ProgressFinish::AndClear);
+    let began = Instant::now();
     loop {
         let (status, progress) = poll().await?;
-        let is_overdue = wait.deadline.is_some_and(|it| Instant::now() >= it);
-        let Some(Progress { done, total }) = progress.filter(|_| !is_overdue) else {
+        let Some(Progress { done, total }) = progress else {
             return Ok(status);
         };
+        if wait.deadline.is_some_and(|it| Instant::now() >= it) {
+            return Ok(status);
+        }
         bar.set_length(total);
         bar.set_position(done);
         if let Some(hint) = wait.hint.take_if(|_| began.elapsed() > HINT_AFTER) {

@@ -292,6 +292,7 @@ impl Client {
         Box::pin(self.exchange_with_failover(method, endpoint, headers, body)).await
     }
 
+    /// Like [`Client::exchange`], but only with the current node.
     async fn exchange_once(
         &mut self,
         method: Method,
@@ -337,13 +338,9 @@ impl Client {
             let (head, body) = response.into_parts();
             Ok::<_, hyper::Error>(HttpResponse::new(&head, body.collect().await?.to_bytes()))
         };
-        let response = timeout(limit, exchange).await.with_context(|| {
-            format!(
-                "{} did not respond within {} seconds",
-                self.url(),
-                limit.as_secs()
-            )
-        })?;
+        let seconds = limit.as_secs();
+        let timed_out = || format!("{} did not respond within {seconds} seconds", self.url());
+        let response = timeout(limit, exchange).await.with_context(timed_out)?;
         self.connection = Some(connection);
         response.with_context(|| {
             let advice = match self.tls {
@@ -474,26 +471,22 @@ mod tests {
             ":7440",
             "",
             "http://",
+            "localhost:74400",
+            "http://a:744o",
+            "a:",
+            "[::1]:74400",
         ] {
             assert!(Client::new(url).is_err(), "{url}");
         }
         for (url, authority) in [
             ("http://a", "a:80"),
             ("https://a", "a:443"),
+            ("http://[::1]", "[::1]:80"),
             ("localhost:7440", "localhost:7440"),
             ("http://[::1]:7440/", "[::1]:7440"),
         ] {
             let client = Client::new(url).expect(url);
             assert_eq!(client.authority, authority);
         }
-    }
-
-    #[test]
-    fn a_mistyped_port_is_refused() {
-        for url in ["localhost:74400", "http://a:744o", "a:", "[::1]:74400"] {
-            assert!(Client::new(url).is_err(), "{url}");
-        }
-        let client = Client::new("http://[::1]").expect("no port");
-        assert_eq!(client.authority, "[::1]:80");
     }
 }

@@ -48,8 +48,13 @@ impl Process {
     /// Like [`Process::broker`], with further flags of `serve`.
     pub(crate) async fn broker_with(data: &Path, flags: &[&str]) -> Result<Self> {
         let flags = Vec::from_iter(flags.iter().map(OsStr::new));
-        let free = OsStr::new("127.0.0.1:0");
-        let ports = ["--listen".as_ref(), free, "--peer-listen".as_ref(), free];
+        let free_port = OsStr::new("127.0.0.1:0");
+        let ports = [
+            "--listen".as_ref(),
+            free_port,
+            "--peer-listen".as_ref(),
+            free_port,
+        ];
         let data = ["--data".as_ref(), data.as_os_str()];
         Self::start(&[&["serve".as_ref()], &ports[..], &data, &flags].concat()).await
     }

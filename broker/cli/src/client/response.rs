@@ -1,9 +1,8 @@
 //! Typed views of the broker's responses.
 //!
 //! A command keeps the response as JSON, which `--output json` prints unchanged, and uses
-//! [`decode`]
-//! for the fields that it acts on. Unknown fields are ignored, and a field that release 0.1.0 may
-//! omit is optional. Shared types are in this module; the others are next to their command.
+//! [`decode`] for the fields that it acts on. Unknown fields are ignored, and a field that release
+//! 0.1.0 may omit is optional. Shared types are here; the others are next to their command.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +29,7 @@ pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T> {
     T::deserialize(json).context("unexpected response from the broker")
 }
 
-/// Returns the label of a version for use in a sentence, where `none` would be misread.
+/// Formats a version's label, such as `jq@1.1.0`, for a sentence, where `none` would be misread.
 pub(crate) fn version_name(label: &str) -> &str {
     match label {
         "none" => "the version without a plugin",

@@ -54,7 +54,7 @@ fn parse_one(server: &str) -> Result<Server, &'static str> {
         format!("http://{server}")
     };
     let uri: Uri = url.parse().map_err(|_| "not a valid URL")?;
-    let (has_tls, port) = match uri.scheme_str() {
+    let (has_tls, default_port) = match uri.scheme_str() {
         Some("https") => (true, 443),
         Some("http") => (false, 80),
         _ => return Err("the scheme must be http or https"),
@@ -66,6 +66,7 @@ fn parse_one(server: &str) -> Result<Server, &'static str> {
         .host()
         .filter(|it| !it.is_empty())
         .ok_or("the host is missing")?;
+    // The authority is `[USER@]HOST[:PORT]`. `Uri` does not tell an invalid port from none.
     let has_port = uri
         .authority()
         .is_some_and(|it| it.as_str().rsplit('@').next() != Some(host));
@@ -73,7 +74,7 @@ fn parse_one(server: &str) -> Result<Server, &'static str> {
     if has_port && uri.port_u16().is_none() {
         return Err("the port must be a number up to 65535");
     }
-    let authority = format!("{host}:{}", uri.port_u16().unwrap_or(port));
+    let authority = format!("{host}:{}", uri.port_u16().unwrap_or(default_port));
     Ok(Server { has_tls, authority })
 }
 

@@ -26,8 +26,8 @@ struct PluginPage {
 /// Returns the versions in which this binary ships a plugin, the oldest first.
 pub(crate) fn versions(name: &str) -> Vec<String> {
     let entries: Vec<ShippedPlugin> = serde_json::from_str(MANIFEST).expect("a test generates it");
-    let found = entries.into_iter().filter(|entry| entry.name == name);
-    found.map(|entry| entry.version).collect()
+    let same_name = entries.into_iter().filter(|entry| entry.name == name);
+    same_name.map(|entry| entry.version).collect()
 }
 
 /// Returns the shipped versions in a page of plugins. Brokers of release 0.1.0 list none.
@@ -39,27 +39,21 @@ pub(crate) fn listed(page: &Value) -> Vec<ShippedPlugin> {
 /// newest, so that the request that uses it fails with the broker's own error.
 pub(crate) async fn newest(client: &mut Client, name: &str) -> String {
     let plugins = Endpoint::of(["v1", "plugins"]);
-    let page = client
-        .get(plugins.clone().query("prefix", Some(name)))
-        .await;
-    let shipped = listed(&page.unwrap_or_default());
-    let listed = shipped.iter().filter(|it| it.name == name);
-    let listed = Vec::from_iter(listed.map(|it| it.version.as_str()));
+    let search = plugins.clone().query("prefix", Some(name));
+    let shipped = listed(&client.get(search).await.unwrap_or_default());
+    let same_name = shipped.into_iter().filter(|it| it.name == name);
+    let listed_versions = Vec::from_iter(same_name.map(|it| it.version));
     let built_in = versions(name);
-    let mut all = Vec::from_iter(
-        built_in
-            .iter()
-            .map(String::as_str)
-            .chain(listed.iter().copied()),
-    );
-    all.sort_by_key(|it| Vec::from_iter(it.split('.').map(|part| part.parse::<u64>().ok())));
-    for version in all.into_iter().rev() {
+
+    let mut candidates = Vec::from_iter(built_in.iter().chain(&listed_versions));
+    candidates.sort_by_key(|it| Vec::from_iter(it.split('.').map(|part| part.parse::<u64>().ok())));
+    for version in candidates.into_iter().rev() {
         // An unlisted version may still exist: the list needs a permission, and omits versions that
         // the account has uploaded itself.
         let endpoint = plugins.clone().then(name).then("versions").then(version);
         let is_missing = |error| failure::code(&error).ends_with("not_found");
-        if listed.contains(&version) || !client.get(endpoint).await.is_err_and(is_missing) {
-            return version.to_owned();
+        if listed_versions.contains(version) || !client.get(endpoint).await.is_err_and(is_missing) {
+            return version.clone();
         }
     }
     built_in.last().cloned().unwrap_or_default()

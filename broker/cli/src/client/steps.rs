@@ -6,9 +6,9 @@ use indicatif::ProgressBar;
 use crate::{failure, output};
 
 /// Counts the items that a command has processed, and shows the count at a terminal.
-pub(crate) struct Steps(ProgressBar);
+pub(crate) struct StepCounter(ProgressBar);
 
-impl Steps {
+impl StepCounter {
     /// Creates a counter. `total` is `None` if it is not known in advance.
     pub(crate) fn new(verb: &'static str, total: Option<u64>) -> Self {
         Self(output::progress(total.unwrap_or(0), "items", verb))
@@ -16,8 +16,8 @@ impl Steps {
 
     pub(crate) fn advance(&self, count: u64) {
         self.0.inc(count);
-        if self.0.length() < Some(self.done()) {
-            self.0.set_length(self.done());
+        if self.0.length().is_none_or(|total| total < self.count()) {
+            self.0.set_length(self.count());
         }
     }
 
@@ -26,7 +26,7 @@ impl Steps {
         self.0.suspend(|| output::write(bytes))
     }
 
-    pub(crate) fn done(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.position()
     }
 
@@ -42,11 +42,13 @@ impl Steps {
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         };
         self.0.finish_and_clear();
-        let has_begun = |error: &anyhow::Error| {
-            failure::is_transient(error) || self.done() > 0 && !failure::is_closed_pipe(error)
-        };
-        if result.as_ref().is_err_and(has_begun) {
-            failure::note(&resume_advice(self.done()));
+        if let Err(error) = &result {
+            // After a transient error, the last request may have had an effect. A closed pipe, as
+            // with `| head`, is deliberate and needs no advice.
+            let stopped_halfway = self.count() > 0 && !failure::is_closed_pipe(error);
+            if failure::is_transient(error) || stopped_halfway {
+                failure::note(&resume_advice(self.count()));
+            }
         }
         result
     }

@@ -44,10 +44,13 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
         credentials.expiration = variable("AWS_CREDENTIAL_EXPIRATION");
         return credentials.check_expiry();
     }
-    let (name, profile) = (profile_name(), aws_profile()?);
-    let is_indirect = |it: &String| it == "role_arn" || it.starts_with("sso_");
+    let name = profile_name();
+    let profile = aws_profile()?;
+    let uses_role = profile
+        .keys()
+        .any(|it| it == "role_arn" || it.starts_with("sso_"));
     // In a profile with a role, the keys only serve to assume that role.
-    if profile.keys().any(is_indirect) && !profile.contains_key("credential_process") {
+    if uses_role && !profile.contains_key("credential_process") {
         return Err(Usage::new(format!(
             "AWS profile {name} uses SSO or a role: select a profile with `credential_process = \
              aws configure export-credentials --profile {name}`"
@@ -58,7 +61,7 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
         "aws_secret_access_key",
         "aws_session_token",
     ];
-    let has_keys = profile.contains_key(names[0]) && !profile.keys().any(is_indirect);
+    let has_keys = profile.contains_key(names[0]) && !uses_role;
     match profile.get("credential_process") {
         Some(command) if !has_keys => from_process(command)?.check_expiry(),
         _ => look_up(names, |it| profile.get(it).cloned(), missing)?.check_expiry(),
@@ -84,17 +87,15 @@ pub(crate) fn tencent() -> Result<Credentials, Usage> {
 /// Reads the selected AWS profile. The credentials file overrides the configuration file.
 pub(crate) fn aws_profile() -> Result<Settings, Usage> {
     let name = profile_name();
-    let titles = [&format!("profile {name}")[..], &name];
-    let titles = if name == "default" {
-        &titles[..]
-    } else {
-        &titles[..1]
-    };
-    let config = read_section(file("AWS_CONFIG_FILE", ".aws/config"), titles)?;
-    let keys = read_section(
-        file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
-        &[&name],
-    )?;
+    let prefixed_name = format!("profile {name}");
+    let mut titles = vec![prefixed_name.as_str()];
+    // Only the default profile may omit the prefix in the configuration file.
+    if name == "default" {
+        titles.push(&name);
+    }
+    let config = read_section(file("AWS_CONFIG_FILE", ".aws/config"), &titles)?;
+    let keys_file = file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
+    let keys = read_section(keys_file, &[&name])?;
     if config.is_none() && keys.is_none() && name != "default" {
         let why = format!("AWS profile {name} is in neither ~/.aws/config nor ~/.aws/credentials");
         return Err(Usage::new(why));
@@ -127,13 +128,12 @@ fn read_section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Setting
     // The parser's error could quote a secret.
     let invalid = |_| Usage::new(format!("{} is not an INI file", file.display()));
     let mut sections = ini.read(text).map_err(invalid)?;
-    let found = titles.iter().find_map(|it| sections.remove(*it));
-    Ok(found.map(|all| {
-        let set = all
-            .into_iter()
-            .filter_map(|(key, it)| Some((key.to_lowercase(), it?)));
-        set.filter(|(_, it)| !it.is_empty()).collect()
-    }))
+    let Some(section) = titles.iter().find_map(|it| sections.remove(*it)) else {
+        return Ok(None);
+    };
+    let entries = section.into_iter();
+    let settings = entries.filter_map(|(key, value)| Some((key.to_lowercase(), value?)));
+    Ok(Some(settings.filter(|(_, it)| !it.is_empty()).collect()))
 }
 
 /// Looks up the key id, secret and session token by their `names`. `missing` is the error if one of
@@ -145,13 +145,10 @@ fn look_up(
 ) -> Result<Credentials, Usage> {
     let values = names.map(get);
     for (name, value) in names.iter().zip(&values) {
-        if value
-            .as_ref()
-            .is_some_and(|it| !it.bytes().all(|it| it.is_ascii_graphic()))
-        {
-            return Err(Usage::new(format!(
-                "{name} must be printable ASCII without spaces"
-            )));
+        let value = value.as_deref().unwrap_or_default();
+        if !value.bytes().all(|it| it.is_ascii_graphic()) {
+            let why = format!("{name} must be printable ASCII without spaces");
+            return Err(Usage::new(why));
         }
     }
     let [Some(key_id), Some(secret), session_token] = values else {
@@ -183,8 +180,8 @@ fn from_process(line: &str) -> Result<Credentials, Usage> {
     if !output.status.success() {
         return Err(failed(&format!("has failed with {}", output.status)));
     }
-    let read = serde_json::from_slice(&output.stdout);
-    read.map_err(|_| failed("must print JSON with AccessKeyId and SecretAccessKey"))
+    let credentials = serde_json::from_slice(&output.stdout);
+    credentials.map_err(|_| failed("must print JSON with AccessKeyId and SecretAccessKey"))
 }
 
 impl Credentials {

@@ -68,12 +68,9 @@ pub(crate) fn text(to: &Value) -> String {
         (Some(queue), _) => queue.to_owned(),
         (_, topic) => format!("topic:{}", topic.unwrap_or_default()),
     };
-    match to["destinations"].as_object() {
-        Some(all) => Vec::from_iter(
-            all.iter()
-                .map(|(name, to)| format!("{name}={}", single(to))),
-        )
-        .join(", "),
-        None => single(to),
-    }
+    let Some(destinations) = to["destinations"].as_object() else {
+        return single(to);
+    };
+    let format = |(name, to): (&String, &Value)| format!("{name}={}", single(to));
+    Vec::from_iter(destinations.iter().map(format)).join(", ")
 }

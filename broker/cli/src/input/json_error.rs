@@ -12,28 +12,27 @@ fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
     if text.trim().is_empty() {
         return Some("it is empty");
     }
-    let line = text
-        .split('\n')
-        .nth(error.line().saturating_sub(1))
-        .unwrap_or_default();
-    let at = line.floor_char_boundary(error.column().saturating_sub(1));
-    let rest = Some(&line[at..]).filter(|_| error.is_syntax());
-    let first = text
-        .lines()
-        .map(str::trim)
-        .find(|it| !it.is_empty() && !it.starts_with('#'));
+    let mut lines = text.lines().map(str::trim);
+    let first = lines.find(|it| !it.is_empty() && !it.starts_with('#'));
     let first = first.unwrap_or_default();
     let is_json = first.starts_with(['{', '[', '/']);
-    let key = first.split_once(':').filter(|(key, value)| {
+    let has_yaml_key = first.split_once(':').is_some_and(|(key, value)| {
         !key.contains([',', '"']) && (value.is_empty() || value.starts_with(' '))
     });
-    if !is_json && (first == "---" || first.starts_with("- ") || key.is_some()) {
+    if !is_json && (first == "---" || first.starts_with("- ") || has_yaml_key) {
         return Some("it looks like YAML; convert it to JSON");
     }
     if !is_json && first.contains([',', ';', '\t']) && text.trim().contains('\n') {
         return Some("it looks like CSV; convert it to JSON Lines");
     }
-    Some(match rest?.chars().next()? {
+    if !error.is_syntax() {
+        return None;
+    }
+
+    // Look at the character at which the parser stopped.
+    let line = text.split('\n').nth(error.line().saturating_sub(1))?;
+    let column = line.floor_char_boundary(error.column().saturating_sub(1));
+    Some(match line[column..].chars().next()? {
         '/' | '#' => "JSON has no comments",
         '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{2018}' | '\u{2019}' => {
             "it has curly quotes, where JSON needs \""

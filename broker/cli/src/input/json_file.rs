@@ -19,7 +19,8 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
             // The parser notices an unterminated value only in a later line.
             let start = text.len() - text[end..].trim_start().len();
             let line = text[..start].matches('\n').count() + 1;
-            let (is_one_line, error) = (line == error.line(), json_error::explain(text, &error));
+            let is_one_line = line == error.line();
+            let error = json_error::explain(text, &error);
             if is_one_line {
                 return anyhow!("{name} is not JSON: {error}");
             }
@@ -39,17 +40,17 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
 /// own request.
 pub(crate) fn batches<T>(
     mut items: &[T],
-    count: usize,
-    bytes: usize,
+    count_max: usize,
+    bytes_max: usize,
     json: fn(&T) -> &RawValue,
 ) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
-        let mut sum = 0;
-        let fitting = items.iter().take(count).take_while(|item| {
-            sum += json(item).get().len() + 1;
-            sum <= bytes
+        let mut bytes = 0;
+        let fitting_items = items.iter().take(count_max).take_while(|item| {
+            bytes += json(item).get().len() + 1;
+            bytes <= bytes_max
         });
-        let length = fitting.count().max(1);
+        let length = fitting_items.count().max(1);
         items.split_off(..length)
     })
 }

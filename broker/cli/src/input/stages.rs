@@ -1,4 +1,7 @@
 //! Turns `--plugin` and `--jq` into the stages of a pipeline, in the order given.
+//!
+//! A *stage* is one plugin with its configuration, and a *binding* is its JSON form in the API. A
+//! *version* of a subscription or admission is its whole pipeline.
 
 pub(crate) mod bypass;
 mod options;
@@ -160,9 +163,8 @@ impl AdmissionOptions {
     /// Builds a topic's new `admission`. Configurations that are not given are kept from `current`.
     pub(crate) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let current_stages = Vec::from_iter(with_later(current).cloned());
-        Ok(self
-            .bindings(&current_stages)?
-            .map(|it| admission(&it, current)))
+        let bindings = self.bindings(&current_stages)?;
+        Ok(bindings.map(|it| admission(&it, current)))
     }
 }
 
@@ -223,20 +225,19 @@ fn binding(
     let Stage { plugin, config } = &stages[index];
     let name = &plugin.name;
     let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
-    let same = Vec::from_iter(current_stages.iter().filter(|it| it["name"] == *name));
-    let inherited = match &same[..] {
+    let same_plugin = Vec::from_iter(current_stages.iter().filter(|it| it["name"] == *name));
+    let has_same_config = |it: &&Value| it.get("config") == config.as_ref();
+    let inherited = match &same_plugin[..] {
         [] => None,
         [only] => Some(*only),
-        _ if same.len() == count(stages) => Some(same[count(&stages[..index])]),
-        _ if config.is_some() => same
-            .iter()
-            .find(|it| it.get("config") == config.as_ref())
-            .copied(),
+        // The plugin occurs as often as before, so its stages correspond in order.
+        _ if same_plugin.len() == count(stages) => Some(same_plugin[count(&stages[..index])]),
+        _ if config.is_some() => same_plugin.iter().copied().find(has_same_config),
         _ => {
             return Err(Usage::new(format!(
                 "the {} has {} stages of {name}: add --{} after stage {}",
                 flags.owner,
-                same.len(),
+                same_plugin.len(),
                 flags.config,
                 index + 1
             )));
@@ -298,16 +299,19 @@ pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
 /// for several stages.
 pub(crate) fn normalized(subscription: &Value) -> Value {
     let mut subscription = subscription.clone();
-    for (pointer, omits_empty) in [("", true), ("/canary", false), ("/admission_canary", false)] {
+    for pointer in ["", "/canary", "/admission_canary"] {
         let holder = subscription.pointer_mut(pointer);
         let Some(holder) = holder.and_then(Value::as_object_mut) else {
             continue;
         };
-        let has_plugin = holder.get("plugin").is_some_and(|it| !it.is_null());
+        if holder.get("plugin").is_some_and(|it| !it.is_null()) {
+            continue;
+        }
         let stages = holder.get("plugins").and_then(Value::as_array);
-        let plugin = match stages.filter(|_| !has_plugin).map(Vec::as_slice) {
+        let plugin = match stages.map(Vec::as_slice) {
             Some([only]) => only.clone(),
-            Some([]) if omits_empty => Value::Null,
+            // A canary keeps its empty list.
+            Some([]) if pointer.is_empty() => Value::Null,
             _ => continue,
         };
         // With `null`, a comparison also fails if the broker has a pipeline.
@@ -386,9 +390,7 @@ mod tests {
         assert!(fields(&["--plugin-config", "{}"], &current).is_err());
         assert!(fields(&[], &current).unwrap().is_empty());
         let unset = json!({ "plugins": stages });
-        assert_eq!(
-            json!(fields(&[], &unset).unwrap()),
-            json!({"plugins": null})
-        );
+        let changes = fields(&[], &unset).unwrap();
+        assert_eq!(json!(changes), json!({"plugins": null}));
     }
 }

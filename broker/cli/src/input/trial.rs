@@ -1,5 +1,7 @@
 //! Recognizes and ends the open trial in the configuration of a subscription or topic.
 //!
+//! In a *trial*, a new version runs while the stored one is kept. A *guarded switch* gives the new
+//! version all events, and rolls it back if it exceeds the limits of its guard.
 //! The broker stores a guarded switch as the previous version with a canary of 100 %.
 
 use serde_json::Value;
@@ -38,9 +40,12 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
     let Some(fields) = config.as_object_mut() else {
         return;
     };
-    let Some(canary) = fields.remove(field).filter(|_| promotes) else {
+    let Some(canary) = fields.remove(field) else {
         return;
     };
+    if !promotes {
+        return;
+    }
     let stages = stages::listed_in(&canary);
     if field == "admission_canary" {
         let current = fields.remove("admission").unwrap_or_default();
@@ -48,11 +53,9 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
         return;
     }
     for part in ["filter", "to"] {
-        fields.extend(
-            canary
-                .get(part)
-                .map(|value| (part.to_owned(), value.clone())),
-        );
+        if let Some(value) = canary.get(part) {
+            fields.insert(part.to_owned(), value.clone());
+        }
     }
     fields.remove("plugins");
     fields.insert("plugin".to_owned(), Value::Null);

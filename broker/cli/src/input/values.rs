@@ -84,13 +84,15 @@ impl FromStr for Start {
     type Err = Infallible;
 
     fn from_str(text: &str) -> Result<Self, Infallible> {
-        let sequence = text.parse().map(Self::Sequence);
-        Ok(sequence.unwrap_or_else(|_| Self::Time(ago(text).unwrap_or_else(|| full_time(text)))))
+        Ok(match text.parse() {
+            Ok(sequence) => Self::Sequence(sequence),
+            Err(_) => Self::Time(time_ago(text).unwrap_or_else(|| full_time(text))),
+        })
     }
 }
 
 /// Converts an age such as `90s`, `15m`, `2h` or `3d` to a time.
-fn ago(text: &str) -> Option<String> {
+fn time_ago(text: &str) -> Option<String> {
     let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
     let age_ms = units.into_iter().find_map(|(unit, seconds)| {
         let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
@@ -233,10 +235,9 @@ impl FromStr for Subscription {
             Some((_, ADMISSION)) => {
                 Err("this command requires a subscription, not an admission plugin".to_owned())
             }
-            Some((topic, name)) if !topic.is_empty() && !name.is_empty() => Ok(Self {
-                topic: topic.to_owned(),
-                name: name.to_owned(),
-            }),
+            Some((topic, name)) if !topic.is_empty() && !name.is_empty() => {
+                Ok(Self::new(topic.to_owned(), name.to_owned()))
+            }
             _ => Err("expected TOPIC/SUBSCRIPTION, such as orders/route".to_owned()),
         }
     }

@@ -171,20 +171,17 @@ impl Resource for LinkConfig {
     };
 
     fn fields(&self, current: &Value) -> Result<Fields, Usage> {
-        let local = self
-            .from_topic
-            .clone()
-            .map(Destination::Topic)
-            .or_else(|| self.into.clone());
+        let source = self.from_topic.clone().map(Destination::Topic);
+        let local = source.or_else(|| self.into.clone());
         let direction = if self.into.is_some() {
             "inbound"
         } else {
             "outbound"
         };
-        let plugins = self
-            .plugins
-            .fields(&json!({"plugin": null, "plugins": current["plugins"]}))?;
-        let plugins = (!plugins.is_empty()).then(|| stages::listed_in(&plugins.into()).to_vec());
+        // The plugin options work on a subscription's fields, but a link has only `plugins`.
+        let as_subscription = json!({"plugin": null, "plugins": current["plugins"]});
+        let changes = self.plugins.fields(&as_subscription)?;
+        let plugins = (!changes.is_empty()).then(|| stages::listed_in(&changes.into()).to_vec());
         Ok(Fields::default()
             .with("direction", local.as_ref().map(|_| direction))
             .with("local", local)
@@ -202,15 +199,11 @@ impl Resource for LinkConfig {
     }
 
     async fn create(&self, links: &mut Collection, name: &str) -> Result<()> {
-        let direction = "a direction is required: --from-topic TOPIC sends, and --into QUEUE pulls";
-        ensure!(
-            self.from_topic.is_some() || self.into.is_some(),
-            Usage::new(direction)
-        );
-        ensure!(
-            !self.url.is_empty(),
-            Usage::new("the other end is required: --url URL")
-        );
+        let why = "a direction is required: --from-topic TOPIC sends, and --into QUEUE pulls";
+        let has_direction = self.from_topic.is_some() || self.into.is_some();
+        ensure!(has_direction, Usage::new(why));
+        let why = "the other end is required: --url URL";
+        ensure!(!self.url.is_empty(), Usage::new(why));
         links.create(name, self.fields(&Value::Null)?).await
     }
 }
@@ -218,6 +211,7 @@ impl Resource for LinkConfig {
 impl LinkConfig {
     /// Builds the setting `remote`. Parts that are not given are kept from `current`.
     fn remote(&self, current: &Value) -> Result<Value, Usage> {
+        // The remote of a new link defaults to the local name. An SQS queue is named by its URL.
         let same_name = match &self.into {
             _ if !current.is_null() || self.kind == Some(RemoteKind::Sqs) => None,
             Some(Destination::Queue(name) | Destination::Topic(name)) => {
@@ -225,25 +219,18 @@ impl LinkConfig {
             }
             None => self.from_topic.clone().map(Destination::Topic),
         };
-        let mut remote = Fields::from_stored(current)
+        let ca = self.remote_ca.as_deref();
+        let ca = ca.map(|it| read_ca("--remote-ca", it)).transpose()?;
+        let Fields(mut remote) = Fields::from_stored(current)
             .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
             .with("kind", self.kind)
             .with("region", self.region.as_ref())
             .with("endpoint", self.endpoint.as_ref())
-            .with(
-                "ca",
-                self.remote_ca
-                    .as_deref()
-                    .map(|it| read_ca("--remote-ca", it))
-                    .transpose()?,
-            );
-        remote
-            .0
-            .extend(Fields::non_null(&self.remote.clone().or(same_name)).0);
-        remote
-            .0
-            .retain(|field, value| !["ca", "endpoint"].contains(&field.as_str()) || value != "");
-        let mut remote = Value::Object(remote.0);
+            .with("ca", ca);
+        remote.extend(Fields::non_null(&self.remote.clone().or(same_name)).0);
+        // An empty value removes these settings.
+        remote.retain(|field, value| !["ca", "endpoint"].contains(&field.as_str()) || value != "");
+        let mut remote = Value::Object(remote);
         if let Some(file) = &self.remote_token_file {
             let token = first_token("--remote-token-file", file)
                 .map_err(|it| Usage::new(format!("{it:#}")))?;
@@ -267,14 +254,14 @@ impl LinkConfig {
 /// Sets the credentials of SQS or CMQ from their variables or profiles. Returns false for another
 /// kind of remote.
 fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
-    let found = match remote["kind"].as_str() {
+    let key = match remote["kind"].as_str() {
         Some("sqs") => credentials::aws(),
         Some("cmq") => credentials::tencent(),
         _ => return Ok(false),
     };
-    let found = found.map_err(|why| Usage::new(format!("--credentials-from-env: {why}")))?;
-    if found.session_token.is_some() {
-        let when = found.expiration.as_ref().map(|it| format!(" at {it}"));
+    let key = key.map_err(|why| Usage::new(format!("--credentials-from-env: {why}")))?;
+    if key.session_token.is_some() {
+        let when = key.expiration.as_ref().map(|it| format!(" at {it}"));
         output::eprint_line(&format!(
             "these credentials expire{}: before then, set new ones with `link update` and \
              `--credentials-from-env`",
@@ -282,16 +269,15 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
         ));
     }
     let credentials = Fields::default()
-        .with("key_id", Some(found.key_id))
-        .with("secret", Some(found.secret))
-        .with("session_token", found.session_token);
+        .with("key_id", Some(key.key_id))
+        .with("secret", Some(key.secret))
+        .with("session_token", key.session_token);
     let mut fields = Fields::from_stored(remote);
     fields.0.remove("credentials_expire_at");
-    let fields = fields.with("credentials", Some(credentials.0));
-    *remote = fields
-        .with("credentials_expire_at", found.expiration)
-        .0
-        .into();
+    let Fields(fields) = fields
+        .with("credentials", Some(credentials.0))
+        .with("credentials_expire_at", key.expiration);
+    *remote = fields.into();
     Ok(true)
 }
 
@@ -322,46 +308,55 @@ fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
     link["counters"] = counters.into();
     let mut fields = Fields::non_null(&link).0;
     let remote = Fields::non_null(&fields.remove("remote")).0;
-    fields.extend(
-        remote
-            .into_iter()
-            .map(|(name, value)| (format!("remote {name}"), value)),
-    );
+    for (name, value) in remote {
+        fields.insert(format!("remote {name}"), value);
+    }
     out.headed_object(&lines.join("\n"), &fields)
 }
 
 impl Verbs for LinkVerb {
     async fn run(self, links: &mut Collection) -> Result<()> {
-        let (mut selection, paused, has_credentials) = match self {
+        match self {
             Self::List(list) => {
                 links.endpoint = links.endpoint.clone().query("usage", Some(true));
-                return links.list(&list).await;
+                links.list(&list).await
             }
-            Self::Show { name } => {
-                return show(links.get(&name).await?, &links.client.hints, links.out);
-            }
-            Self::Pause(selection) => (selection, true, false),
+            Self::Show { name } => show(links.get(&name).await?, &links.client.hints, links.out),
+            Self::Pause(selection) => selection.set_paused(links, true, false).await,
             Self::Resume {
                 links: selection,
                 credentials_from_env,
-            } => (selection, false, credentials_from_env),
-        };
-        if selection.all {
-            selection.names = listing::list(&mut links.client, &links.endpoint)
-                .await?
-                .into_keys()
-                .collect();
+            } => {
+                selection
+                    .set_paused(links, false, credentials_from_env)
+                    .await
+            }
+        }
+    }
+}
+
+impl Selection {
+    /// Pauses or resumes the links. `stores_credentials` also replaces those of SQS and CMQ.
+    async fn set_paused(
+        mut self,
+        links: &mut Collection,
+        paused: bool,
+        stores_credentials: bool,
+    ) -> Result<()> {
+        if self.all {
+            let listed = listing::list(&mut links.client, &links.endpoint).await?;
+            self.names = listed.into_keys().collect();
         }
         let changes = |current: &Value| {
             let mut remote = current["remote"].clone();
-            if has_credentials && !add_credentials(&mut remote)? && !selection.all {
+            if stores_credentials && !add_credentials(&mut remote)? && !self.all {
                 crate::failure::note("--credentials-from-env has no effect: it is for SQS and CMQ");
             }
             Ok(Fields::default()
                 .with("paused", Some(paused))
                 .with("remote", Some(remote)))
         };
-        for name in &selection.names {
+        for name in &self.names {
             links.update(name, changes, &[]).await?;
         }
         Ok(())

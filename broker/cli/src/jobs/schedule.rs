@@ -63,11 +63,11 @@ enum Missed {
 /// which holds numbers in 64 bits.
 fn exact_data(text: &str) -> Result<String, String> {
     let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
-    match output::inexact_number(text).filter(|_| is_json) {
-        Some(number) => Err(format!(
+    match output::inexact_number(text) {
+        Some(number) if is_json => Err(format!(
             "a schedule cannot store the number {number} exactly; write it as a string"
         )),
-        None => Ok(text.to_owned()),
+        _ => Ok(text.to_owned()),
     }
 }
 
@@ -150,14 +150,12 @@ impl ScheduleConfig {
             return Err(Usage::new(why));
         }
         if self.to.is_none() {
-            return Err(Usage::new(
-                "a destination is required, such as --to reports",
-            ));
+            let why = "a destination is required, such as --to reports";
+            return Err(Usage::new(why));
         }
         if self.kind.is_none() {
-            return Err(Usage::new(
-                "an event type is required, such as --type report.due",
-            ));
+            let why = "an event type is required, such as --type report.due";
+            return Err(Usage::new(why));
         }
         self.fields(&Value::Null)
     }

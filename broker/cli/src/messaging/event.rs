@@ -85,7 +85,7 @@ impl EventArgs {
     ) -> Result<EventRequest> {
         let data = self.read()?;
         self.add_to(&mut headers)?;
-        let is_plain = !headers
+        let has_attributes = headers
             .pairs()
             .iter()
             .any(|(name, _)| name.starts_with("ce-"));
@@ -93,7 +93,7 @@ impl EventArgs {
             Some(content_type) => data.into_body(content_type),
             None => self.guess(data, &mut headers)?,
         };
-        if !is_plain {
+        if has_attributes {
             add_default_attributes(&mut headers, default_source)?;
         }
         Ok(EventRequest {
@@ -109,36 +109,35 @@ impl EventArgs {
     }
 
     fn read(&self) -> Result<Data> {
-        let argument = |text: &str| Data {
-            source: None,
-            bytes: text.into(),
-        };
-        let (source, bytes) = match (&self.text, &self.data, self.file()) {
-            (Some(text), ..) => return Ok(argument(text)),
-            (_, Some(data), None) if data != "-" => return Ok(argument(data)),
-            (_, None, Some(file)) if file.as_os_str() != "-" => {
-                (file.display().to_string(), text::read_bytes(file)?)
-            }
-            (_, Some(data), Some(file)) if file.as_os_str() != "-" => {
-                let advice = || {
-                    format!(
-                        "{data} names a file; to send text that starts with @, use standard input"
-                    )
-                };
-                (
-                    file.display().to_string(),
-                    text::read_bytes(file).with_context(advice)?,
-                )
-            }
-            (_, None, None) if std::io::stdin().is_terminal() => {
-                let why =
-                    "no event data; pass it as an argument, with --file FILE, or on standard input";
-                return Err(Usage::new(why).into());
-            }
-            _ => (text::STDIN.to_owned(), text::read_stdin_bytes()?),
-        };
-        let source = Some(source);
-        Ok(Data { source, bytes })
+        let file = self.file();
+        let literal = self.data.as_ref().filter(|it| file.is_none() && *it != "-");
+        if let Some(text) = self.text.as_ref().or(literal) {
+            return Ok(Data {
+                source: None,
+                bytes: text.as_str().into(),
+            });
+        }
+        if let Some(file) = file
+            && file.as_os_str() != "-"
+        {
+            let bytes = text::read_bytes(file);
+            let advice = "to send text that starts with @, use standard input";
+            let bytes = match &self.data {
+                Some(data) => bytes.with_context(|| format!("{data} names a file; {advice}"))?,
+                None => bytes?,
+            };
+            let source = Some(file.display().to_string());
+            return Ok(Data { source, bytes });
+        }
+        if self.data.is_none() && file.is_none() && std::io::stdin().is_terminal() {
+            let why =
+                "no event data; pass it as an argument, with --file FILE, or on standard input";
+            return Err(Usage::new(why).into());
+        }
+        Ok(Data {
+            source: Some(text::STDIN.to_owned()),
+            bytes: text::read_stdin_bytes()?,
+        })
     }
 
     /// Adds the headers for `--content-type`, the attributes and `--header`.
@@ -176,10 +175,12 @@ impl EventArgs {
     fn guess(&self, data: Data, headers: &mut Headers) -> Result<Vec<u8>> {
         let (content_type, body) = data.guess()?;
         headers.insert_default("content-type", || content_type.to_owned());
-        let argument = self.data.as_deref().filter(|_| self.file().is_none());
-        let Some(argument) = argument.filter(|_| content_type.starts_with("text/")) else {
+        let Some(argument) = &self.data else {
             return Ok(body);
         };
+        if self.file().is_some() || !content_type.starts_with("text/") {
+            return Ok(body);
+        }
         // The shell has probably removed the quotes from `{"a":1}`.
         if argument.starts_with('{') {
             failure::note(
@@ -307,28 +308,16 @@ mod tests {
     #[test]
     fn a_given_header_replaces_its_default() {
         let xml = ["content-type: application/xml"];
-        assert_eq!(
-            headers(&["<a/>", "--header", "content-type=application/xml"]),
-            xml
-        );
-        assert_eq!(
-            headers(&["<a/>", "--header", "Content-Type=application/xml"]),
-            xml
-        );
-        let line = [
-            "x",
-            "--type",
-            "a",
-            "--header",
-            "ce-id=7",
-            "--header",
-            "ce-source=/s",
-        ];
-        let headers = headers(&line);
-        assert_eq!(
-            headers.iter().filter(|it| it.starts_with("ce-id:")).count(),
-            1
-        );
+        for header in [
+            "content-type=application/xml",
+            "Content-Type=application/xml",
+        ] {
+            assert_eq!(headers(&["<a/>", "--header", header]), xml);
+        }
+        let line = "x --type a --header ce-id=7 --header ce-source=/s";
+        let headers = headers(&Vec::from_iter(line.split(' ')));
+        let ids = headers.iter().filter(|it| it.starts_with("ce-id:"));
+        assert_eq!(ids.count(), 1);
         assert!(headers.contains(&"ce-source: /s".to_owned()), "{headers:?}");
     }
 

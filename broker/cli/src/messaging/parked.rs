@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::client::response::{Page, decode};
-use crate::client::steps::Steps;
+use crate::client::steps::StepCounter;
 use crate::client::{Client, Endpoint, Group};
 use crate::input::values::Subscription;
 use crate::output::{self, Output};
@@ -266,7 +266,8 @@ impl RedriveArgs {
         let body = self.selection.body(&self.sequences);
         let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");
-        let (steps, mut still_parked) = (Steps::new("redriving", None), 0);
+        let steps = StepCounter::new("redriving", None);
+        let mut still_parked = 0;
         let redriving = async {
             loop {
                 let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
@@ -278,15 +279,12 @@ impl RedriveArgs {
                 body = body.with("after", step.next);
             }
         };
-        let next = steps
-            .run(redriving, |it| match self.max {
-                Some(most) => {
-                    format!("up to {most} events may have been redriven; see `parked list`")
-                }
-                None => resume_advice(it, "redriven"),
-            })
-            .await?;
-        let events = output::count(steps.done(), "event");
+        let advice = |count| match self.max {
+            Some(max) => format!("up to {max} events may have been redriven; see `parked list`"),
+            None => resume_advice(count, "redriven"),
+        };
+        let next = steps.run(redriving, advice).await?;
+        let events = output::count(steps.count(), "event");
         let mut summary = format!("{events} redriven, tried but still parked: {still_parked}");
         if still_parked > 0 {
             summary += "\nan event stays parked if it fails again, if a destination is full, or \
@@ -295,10 +293,8 @@ impl RedriveArgs {
         if let Some(next) = next {
             summary += &format!("\nmore: --after {next}");
         }
-        out.done(
-            &summary,
-            &json!({"redriven": steps.done(), "parked": still_parked, "next": next}),
-        )
+        let json = json!({"redriven": steps.count(), "parked": still_parked, "next": next});
+        out.done(&summary, &json)
     }
 }
 
@@ -306,7 +302,7 @@ impl DiscardArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let mut body = self.selection.body(&self.sequences);
         let endpoint = || self.on.endpoint("parked").then("purge");
-        let steps = Steps::new("discarding", None);
+        let steps = StepCounter::new("discarding", None);
         let discarding = async {
             loop {
                 let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
@@ -317,14 +313,10 @@ impl DiscardArgs {
                 body = body.with("after", step.next);
             }
         };
-        steps
-            .run(discarding, |it| resume_advice(it, "discarded"))
-            .await?;
-        let purged = steps.done();
-        out.done(
-            &format!("{purged} parked events discarded"),
-            &json!({"purged": purged}),
-        )
+        let advice = |count| resume_advice(count, "discarded");
+        steps.run(discarding, advice).await?;
+        let sentence = format!("{} parked events discarded", steps.count());
+        out.done(&sentence, &json!({"purged": steps.count()}))
     }
 }
 

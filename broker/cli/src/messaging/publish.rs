@@ -81,11 +81,8 @@ impl Input {
             headers.insert("--idempotency-key", "idempotency-key", key.clone())?;
         }
         if let Some(delay) = self.delay_seconds {
-            headers.insert(
-                "--delay-seconds",
-                "millrace-delay-seconds",
-                delay.to_string(),
-            )?;
+            let seconds = delay.to_string();
+            headers.insert("--delay-seconds", "millrace-delay-seconds", seconds)?;
         }
         Ok(headers)
     }
@@ -101,18 +98,13 @@ impl Input {
     ) -> Result<Option<Value>> {
         let headers = self.headers()?;
         if let Some(file) = &self.batch_file {
-            batch::post(
-                client,
-                out,
-                &endpoint.query("ordered", self.ordered.then_some(true)),
-                batch::Source {
-                    file,
-                    skip: self.skip.unwrap_or(0),
-                    is_ordered: self.ordered,
-                },
-                &headers,
-            )
-            .await?;
+            let endpoint = endpoint.query("ordered", self.ordered.then_some(true));
+            let source = batch::Source {
+                file,
+                skip: self.skip.unwrap_or(0),
+                is_ordered: self.ordered,
+            };
+            batch::post(client, out, &endpoint, source, &headers).await?;
             return Ok(None);
         }
         let request = self.event.request(headers, default_source)?;
@@ -129,22 +121,15 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<()> {
     let endpoint = Endpoint::of(["v1", "topics", &args.topic, "messages"])
         .query("explain", args.explain.then_some(true));
     let default_source = format!("/topics/{}", args.topic);
-    let Some(response) = args
-        .input
-        .post(&mut client, out, endpoint, &default_source)
-        .await?
-    else {
+    let response = args.input.post(&mut client, out, endpoint, &default_source);
+    let Some(response) = response.await? else {
         return Ok(());
     };
     if args.explain {
         return explain::print(out, &response);
     }
-    out.rows(
-        &response,
-        "messages",
-        &["id", "sequence", "deliveries"],
-        NO_EVENTS,
-    )?;
+    let columns = ["id", "sequence", "deliveries"];
+    out.rows(&response, "messages", &columns, NO_EVENTS)?;
     print_notes(out, &response, true)
 }
 
@@ -158,17 +143,12 @@ pub(crate) async fn send(args: SendArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     let endpoint = Endpoint::of(["v1", "queues", &args.queue, "messages"]);
     let default_source = format!("/queues/{}", args.queue);
-    match args
-        .input
-        .post(&mut client, out, endpoint, &default_source)
-        .await?
-    {
-        Some(response) => {
-            out.rows(&response, "messages", &["id", "sequence"], NO_EVENTS)?;
-            print_notes(out, &response, false)
-        }
-        None => Ok(()),
-    }
+    let response = args.input.post(&mut client, out, endpoint, &default_source);
+    let Some(response) = response.await? else {
+        return Ok(());
+    };
+    out.rows(&response, "messages", &["id", "sequence"], NO_EVENTS)?;
+    print_notes(out, &response, false)
 }
 
 /// Points out events that were not delivered anywhere, or were duplicates.

@@ -105,7 +105,7 @@ async fn explain_empty(client: &mut Client, name: &str) -> String {
     let queue: Option<Queue> = queue.ok();
     let is_at_lease_limit = |queue: &Queue| {
         let has_ready = queue.counters.is_some_and(|it| it.ready > 0);
-        has_ready && queue.max_leased.or(queue.max_leased_per_key).is_some()
+        has_ready && (queue.max_leased.is_some() || queue.max_leased_per_key.is_some())
     };
     if queue.as_ref().is_some_and(|it| it.paused) {
         let resume = client.hints.command("queue resume", &[name]);

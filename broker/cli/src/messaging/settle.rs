@@ -94,6 +94,7 @@ struct FailedReceipt {
 }
 
 impl Receipts {
+    /// Posts the receipts to the route `verb`, and prints their count with the word `done`.
     async fn settle(&self, verb: &str, done: &str, fields: Fields) -> Result<()> {
         let (mut client, out) = self.client.open()?;
         let response = post(&mut client, &self.queue, verb, &self.receipts()?, fields).await?;
@@ -114,11 +115,9 @@ impl Receipts {
             }
         }
         if receipts.len() > RECEIPTS_MAX {
-            return Err(Usage::new(format!(
-                "{} receipts given; the maximum is {RECEIPTS_MAX}",
-                receipts.len()
-            ))
-            .into());
+            let count = receipts.len();
+            let why = format!("{count} receipts given; the maximum is {RECEIPTS_MAX}");
+            return Err(Usage::new(why).into());
         }
         Ok(receipts)
     }

@@ -262,9 +262,9 @@ impl Verbs for AlarmVerb {
             } => {
                 let current = match &name {
                     Some(name) => {
-                        let shown = alarms.get(name).await?;
+                        let alarm = alarms.get(name).await?;
                         let read_only = ReadOnly::fetch(&mut alarms.client).await;
-                        read_only.settings(AlarmConfig::KIND.path, &shown).into()
+                        read_only.settings(AlarmConfig::KIND.path, &alarm).into()
                     }
                     None => Value::Object(config.new_fields()?.0),
                 };
@@ -334,24 +334,23 @@ async fn check(
     rule.extend(config.fields(current)?.0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
     let response = client.post(endpoint, &Value::Object(rule)).await?;
-    let Check {
-        objects,
-        would_fire,
-        partial,
-    } = decode(&response)?;
-    let times = match would_fire.len() {
+    let check: Check = decode(&response)?;
+    let times = match check.would_fire.len() {
         1 => "once".to_owned(),
         count => format!("{count} times"),
     };
-    let more = if partial { ", or more" } else { "" };
+    let more = if check.partial { ", or more" } else { "" };
+    let objects = check.objects;
     let sentence = format!("{objects} watched; the alarm would have fired {times}{more}");
-    out.headed_rows(&sentence, &would_fire, &CHECK_COLUMNS, &response)
+    out.headed_rows(&sentence, &check.would_fire, &CHECK_COLUMNS, &response)
 }
 
 /// Prints the alarm log. A table has the objects and the notifiers of a record in one cell each.
 fn print_log(out: Output, mut response: Value) -> Result<()> {
-    let rows = response["items"].as_array_mut().into_iter().flatten();
-    for row in rows.filter(|_| !out.is_json()) {
+    if out.is_json() {
+        return out.object(&response);
+    }
+    for row in response["items"].as_array_mut().into_iter().flatten() {
         let record: Record = decode(row)?;
         let mut objects = Vec::from_iter(record.objects.into_iter().map(|it| it.name)).join(", ");
         if record.more > 0 {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::client::response::{Decision, Page, Published, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure::{self, Problem};
-use crate::output::{self, Output, log_line};
+use crate::output::{self, Output, Verbatim, log_line};
 
 #[derive(Debug, Args)]
 pub struct ExplainArgs {
@@ -31,7 +31,7 @@ struct Explanation {
     event: Event,
     accepted_at: String,
     #[serde(default)]
-    subscriptions: Vec<Decision<Place>>,
+    subscriptions: Vec<Decision<Location>>,
 }
 
 #[derive(Deserialize)]
@@ -46,13 +46,15 @@ struct RetainedEvent {
 
 /// A destination of the event, with its current state there.
 #[derive(Deserialize)]
-struct Place {
+struct Location {
     topic: Option<String>,
+    /// Without a topic or a queue, this is the subscription's list of parked events.
     queue: Option<String>,
     sequence: Option<u64>,
     state: Option<String>,
     /// Where the event is now, if it has left this destination.
-    found: Option<Box<Place>>,
+    #[serde(rename = "found")]
+    moved_to: Option<Box<Location>>,
     dead_letter: Option<DeadLetter>,
     #[serde(default)]
     search_incomplete: bool,
@@ -67,39 +69,48 @@ struct DeadLetter {
 /// Prints how a retained event was routed and delivered.
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
-    let number = args.event.parse::<u64>().ok().filter(|_| !args.id);
-    let mut sequence = match number {
-        Some(sequence) => sequence,
-        None => find(&mut client, &args.topic, &args.event).await?,
-    };
-    let endpoint = |sequence: u64| {
-        let event = Endpoint::of(["v1", "topics", &args.topic, "events", &sequence.to_string()]);
-        event.query("explain", Some(true))
-    };
-    let mut response = client.get_events(endpoint(sequence)).await;
-    let is_missing = |it: &anyhow::Error| {
-        it.downcast_ref::<Problem>()
-            .is_some_and(|it| it.status < 500)
-    };
-    if number.is_some()
-        && response.as_ref().is_err_and(is_missing)
-        && let Ok(found) = find(&mut client, &args.topic, &args.event).await
-    {
-        failure::note(&format!(
-            "no retained event has the sequence {}, but one has this ID",
-            args.event
-        ));
-        (sequence, response) = (found, client.get_events(endpoint(found)).await);
-    }
-    let response = response?;
+    let (sequence, response) = fetch(&mut client, &args).await?;
     if out.is_json() {
         return out.event_object(&response);
     }
-    let explained: Explanation = decode(&response.view())?;
-    let (id, at, topic) = (explained.event.id, explained.accepted_at, &args.topic);
+    print_explanation(out, &args.topic, sequence, &decode(&response.view())?)
+}
+
+/// Returns the event's sequence and its explanation. A number is tried as a sequence first, and
+/// then as an id.
+async fn fetch(client: &mut Client, args: &ExplainArgs) -> Result<(u64, Verbatim)> {
+    let ExplainArgs { topic, event, .. } = args;
+    let endpoint = |sequence: u64| {
+        let event = Endpoint::of(["v1", "topics", topic, "events", &sequence.to_string()]);
+        event.query("explain", Some(true))
+    };
+    let is_refusal = |problem: &Problem| problem.status < 500;
+    let sequence = match event.parse() {
+        Ok(sequence) if !args.id => match client.get_events(endpoint(sequence)).await {
+            Err(error) if error.downcast_ref().is_some_and(is_refusal) => {
+                let sequence = find(client, topic, event).await.map_err(|_| error)?;
+                let note =
+                    format!("no retained event has the sequence {event}, but one has this ID");
+                failure::note(&note);
+                sequence
+            }
+            response => return Ok((sequence, response?)),
+        },
+        _ => find(client, topic, event).await?,
+    };
+    Ok((sequence, client.get_events(endpoint(sequence)).await?))
+}
+
+fn print_explanation(
+    out: Output,
+    topic: &str,
+    sequence: u64,
+    explanation: &Explanation,
+) -> Result<()> {
+    let (id, at) = (&explanation.event.id, &explanation.accepted_at);
     let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
     out.done(&sentence, &Value::Null)?;
-    let rows = explained.subscriptions.iter().map(|decision| {
+    let rows = explanation.subscriptions.iter().map(|decision| {
         let name = match (&decision.topic, &decision.name) {
             (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),
             (_, name) => name.clone(),
@@ -111,11 +122,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         })
     });
     let mut columns = COLUMNS.to_vec();
-    if explained
-        .subscriptions
-        .iter()
-        .all(|it| it.config_digest.is_none())
-    {
+    let mut decisions = explanation.subscriptions.iter();
+    if decisions.all(|it| it.config_digest.is_none()) {
         columns.retain(|column| *column != "config_digest");
     }
     out.items(
@@ -123,7 +131,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         &columns,
         "the topic had no subscriptions for this event, or you lack `subscription:get` on them",
     )?;
-    let lines = explained.subscriptions.iter().flat_map(|it| &it.log);
+    let lines = explanation.subscriptions.iter().flat_map(|it| &it.log);
     let text: String = lines.map(|line| log_line::format(line) + "\n").collect();
     output::write(text.as_bytes())
 }
@@ -149,33 +157,31 @@ async fn find(client: &mut Client, topic: &str, id: &str) -> Result<u64> {
 }
 
 /// Formats a destination: `eu 17 (ready)`, `topic audit`, `parked 3`.
-fn describe(place: &Place) -> String {
-    if let Some(topic) = &place.topic {
+fn describe(location: &Location) -> String {
+    if let Some(topic) = &location.topic {
         return format!("topic {topic}");
     }
-    let caveat = if place.search_incomplete {
+    let caveat = if location.search_incomplete {
         "; not searched fully"
     } else {
         ""
     };
-    if let Some(found) = &place.found {
-        let Some(letter) = &found.dead_letter else {
-            return describe(found) + caveat;
+    if let Some(current) = &location.moved_to {
+        let Some(letter) = &current.dead_letter else {
+            return describe(current) + caveat;
         };
-        let why = letter
-            .detail
-            .as_deref()
-            .unwrap_or(match letter.reason.as_str() {
-                "receives" => "too many receives",
-                other => other,
-            });
-        return format!("a dead letter in {}: {why}{caveat}", describe(found));
+        let why = match (&letter.detail, letter.reason.as_str()) {
+            (Some(detail), _) => detail.as_str(),
+            (None, "receives") => "too many receives",
+            (None, reason) => reason,
+        };
+        return format!("a dead letter in {}: {why}{caveat}", describe(current));
     }
-    let number = place
+    let number = location
         .sequence
         .map_or_else(String::new, |it| format!(" {it}"));
-    let state = place.state.as_deref().unwrap_or_default();
-    match place.queue.as_deref() {
+    let state = location.state.as_deref().unwrap_or_default();
+    match location.queue.as_deref() {
         None if state == "parked" => format!("parked{number}"),
         queue => format!("{}{number} ({state}{caveat})", queue.unwrap_or("parked")),
     }
@@ -191,7 +197,8 @@ pub(crate) fn print(out: Output, response: &Value) -> Result<()> {
     if out.is_json() {
         return out.object(response);
     }
-    let (mut items, mut lacks_reasons) = (Vec::new(), false);
+    let mut items = Vec::new();
+    let mut lacks_reasons = false;
     for message in decode::<Published>(response)?.messages {
         for decision in message.subscriptions {
             lacks_reasons |= decision.outcome == "filtered" && decision.reason.is_none();

@@ -78,12 +78,11 @@ impl Resource for NotifierConfig {
     };
 
     fn fields(&self, current: &Value) -> Result<Fields, Usage> {
-        let url = self.webhook.as_deref();
-        let url = url.or_else(|| {
-            current["webhook"]["url"]
-                .as_str()
-                .filter(|_| self.has_only_secret())
-        });
+        let url = if self.has_only_secret() {
+            current["webhook"]["url"].as_str()
+        } else {
+            self.webhook.as_deref()
+        };
         let target =
             |name: &str, field, value| Fields::from_stored(&current[name]).with(field, Some(value));
         let secrets = Some(&self.secret).filter(|it| !it.is_empty());
@@ -113,12 +112,13 @@ impl Resource for NotifierConfig {
 
     /// Returns the other kinds of target, because a notifier has only one.
     fn replaced(&self) -> Vec<&str> {
-        // A new secret keeps the current webhook URL.
-        let given = self
-            .target()
-            .or(self.has_only_secret().then_some("webhook"));
-        let is_replaced = |target: &&str| given.is_some_and(|given| given != *target);
-        TARGETS.into_iter().filter(is_replaced).collect()
+        let kept_target = match self.target() {
+            Some(target) => target,
+            // A new secret keeps the current webhook URL.
+            None if self.has_only_secret() => "webhook",
+            None => return Vec::new(),
+        };
+        Vec::from_iter(TARGETS.into_iter().filter(|it| *it != kept_target))
     }
 }
 
@@ -130,6 +130,7 @@ impl NotifierConfig {
 
     /// Returns the field of the target that is given.
     fn target(&self) -> Option<&'static str> {
+        // In the order of `TARGETS`.
         let given = [
             self.webhook.is_some(),
             self.slack.is_some(),
@@ -172,30 +173,25 @@ mod tests {
 
     #[test]
     fn a_notifier_has_one_target_and_its_secret_can_change_alone() {
-        let read = parse::<NotifierConfig>;
-        let (url, secret) = (
-            "https://example.com/a",
-            "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
-        );
+        let fields = |line: &[&str], current: &Value| {
+            let fields = parse::<NotifierConfig>(line).fields(current);
+            fields.map(|it| Value::Object(it.0))
+        };
+        let url = "https://example.com/a";
+        let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
         let current = json!({"webhook": {"url": url}});
-        let fields = read(&["--secret", secret]).fields(&current);
         let expected = json!({"webhook": {"url": url, "secrets": [secret]}});
-        assert_eq!(Value::Object(fields.expect("valid options").0), expected);
-        let moved = read(&["--topic", "ops"]).fields(&current);
-        assert_eq!(
-            Value::Object(moved.expect("valid options").0),
-            json!({"topic": "ops"})
-        );
-        let people = read(&["--email", "a@b.org", "--email", "c@b.org"]).fields(&Value::Null);
-        assert_eq!(
-            Value::Object(people.expect("valid options").0),
-            json!({"email": {"to": ["a@b.org", "c@b.org"]}})
-        );
-        assert!(read(&[]).fields(&Value::Null).is_err());
-        let urgent = read(&["--emergency", "true"]);
-        assert!(urgent.fields(&Value::Null).is_err());
-        let fields = urgent.fields(&current).expect("valid options").0;
-        assert_eq!(Value::Object(fields), json!({"emergency": true}));
+        assert_eq!(fields(&["--secret", secret], &current), Ok(expected));
+        let expected = json!({"topic": "ops"});
+        assert_eq!(fields(&["--topic", "ops"], &current), Ok(expected));
+        let emails = ["--email", "a@b.org", "--email", "c@b.org"];
+        let expected = json!({"email": {"to": ["a@b.org", "c@b.org"]}});
+        assert_eq!(fields(&emails, &Value::Null), Ok(expected));
+
+        assert!(fields(&[], &Value::Null).is_err());
+        let emergency = ["--emergency", "true"];
+        assert!(fields(&emergency, &Value::Null).is_err());
+        assert_eq!(fields(&emergency, &current), Ok(json!({"emergency": true})));
         assert!(try_parse::<NotifierConfig>(&["--topic", "a", "--queue", "b"]).is_err());
     }
 }

@@ -112,7 +112,7 @@ type Sample = Live<Stats>;
 
 pub(crate) async fn run(args: TopArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
-    let clears = !args.once && !out.is_json() && io::stdout().is_terminal();
+    let clears_screen = !args.once && !out.is_json() && io::stdout().is_terminal();
     let mut watched = None;
     let mut before = args.sample(&mut client, &mut watched).await?;
     let mut sampled_at = Instant::now();
@@ -121,7 +121,7 @@ pub(crate) async fn run(args: TopArgs) -> Result<()> {
         let now = args.sample(&mut client, &mut watched).await?;
         let seconds = sampled_at.elapsed().as_secs_f64();
         sampled_at = Instant::now();
-        if clears {
+        if clears_screen {
             output::write(CLEAR)?;
         }
         args.print(out, &now, &before, seconds)?;
@@ -165,17 +165,17 @@ impl TopArgs {
     async fn sample(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Sample> {
         let mut tries = 1;
         loop {
-            let known = match watched.take().filter(|it| !it.is_old()) {
-                Some(known) => known,
+            let selection = match watched.take().filter(|it| !it.is_old()) {
+                Some(selection) => selection,
                 None => self.select_queues(client).await?,
             };
-            match known.sample(client).await {
+            match selection.sample(client).await {
                 // A watched queue was deleted after the listing.
                 Err(error) if failure::has_code(&error, "queue_not_found") && tries < TRIES_MAX => {
                     tries += 1;
                 }
                 result => {
-                    *watched = Some(known);
+                    *watched = Some(selection);
                     return result;
                 }
             }
@@ -191,44 +191,33 @@ impl TopArgs {
             (Reverse(size), queue.name)
         }));
         ranked.sort_unstable();
-        let most = self.sort.watched_max().max(self.limit);
+        ranked.truncate(self.sort.watched_max().max(self.limit));
         Ok(Watched {
-            names: ranked
-                .into_iter()
-                .take(most)
-                .map(|(_, name)| name)
-                .collect(),
+            names: ranked.into_iter().map(|(_, name)| name).collect(),
             listed_at: Instant::now(),
             listing_time: began.elapsed(),
         })
     }
 
     fn print(&self, out: Output, now: &Sample, before: &Sample, seconds: f64) -> Result<()> {
-        let rows = rows(now, before, seconds);
-        let mut queues: Vec<_> = rows
-            .iter()
-            .filter(|(name, _)| name.starts_with("queue:"))
-            .collect();
-        let column = self.sort.column();
-        let key = |row: &Value| row[column].as_f64().unwrap_or(0.0);
-        queues.sort_by(|(_, one), (_, other)| key(other).total_cmp(&key(one)));
-        let shown: Vec<_> = queues
-            .into_iter()
-            .take(self.limit)
-            .map(|(_, row)| row.clone())
-            .collect();
-        let all = rows.get("queues").cloned().unwrap_or_default();
+        let mut rows = rows(now, before, seconds);
+        let totals = rows.remove("queues").unwrap_or_default();
+        rows.retain(|name, _| name.starts_with("queue:"));
+        let mut queues = Vec::from_iter(rows.into_values());
+        let key = |row: &Value| row[self.sort.column()].as_f64().unwrap_or(0.0);
+        queues.sort_by(|one, other| key(other).total_cmp(&key(one)));
+        queues.truncate(self.limit);
         let published = increase(now, before, "topics", |it| it.published) / seconds;
         let sentence = format!(
             "{published:.1} published, {} in, {} out per second; {} ready, {} leased, {} delayed",
-            all["in_per_second"],
-            all["out_per_second"],
-            all["ready"],
-            all["leased"],
-            all["delayed"],
+            totals["in_per_second"],
+            totals["out_per_second"],
+            totals["ready"],
+            totals["leased"],
+            totals["delayed"],
         );
-        let json = json!({"at": now.at, "all": all, "queues": shown});
-        let rows: Vec<_> = shown.into_iter().map(shorten_name).collect();
+        let json = json!({"at": now.at, "all": totals, "queues": queues});
+        let rows: Vec<_> = queues.into_iter().map(shorten_name).collect();
         out.headed_rows(&sentence, &rows, &COLUMNS, &json)
     }
 }
@@ -284,9 +273,10 @@ fn shorten_name(mut row: Value) -> Value {
 /// Returns the growth of a counter between two samples, or 0 if one of them lacks it.
 fn increase(now: &Sample, before: &Sample, object: &str, series: fn(&Stats) -> Option<f64>) -> f64 {
     let total = |sample| stats_of(sample, object).and_then(series);
-    total(now)
-        .zip(total(before))
-        .map_or(0.0, |(now, before)| (now - before).max(0.0))
+    match (total(now), total(before)) {
+        (Some(now), Some(before)) => (now - before).max(0.0),
+        _ => 0.0,
+    }
 }
 
 /// Rounds to one decimal place.

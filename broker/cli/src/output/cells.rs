@@ -94,21 +94,22 @@ pub(super) fn row_table(items: &[Value], columns: &[&str]) -> String {
     table.set_header(columns.iter().map(title));
     for item in items {
         table.add_row(columns.iter().map(|column| {
-            let column = &column.split(" as ").next().unwrap_or(column);
-            let value = item
-                .pointer(&format!("/{column}"))
-                .filter(|it| !it.is_null());
-            // A pipeline is shown in the column of a single plugin.
-            let pipeline = item
-                .get("plugins")
-                .filter(|_| ["plugin", "to"].contains(column));
-            // The column `paused` also shows the pause of a queue's push.
-            let push = item.pointer("/push/paused");
-            let push = push.filter(|it| *column == "paused" && **it == true);
-            shorten_time(column, cell(column, push.or(value).or(pipeline)))
+            let path = column.split(" as ").next().unwrap_or(column);
+            shorten_time(path, cell(path, column_value(item, path)))
         }));
     }
     table.to_string()
+}
+
+/// Returns the member of `item` that the column `path` shows.
+fn column_value<'a>(item: &'a Value, path: &str) -> Option<&'a Value> {
+    let value = item.pointer(&format!("/{path}")).filter(|it| !it.is_null());
+    match path {
+        // A pipeline is shown in the column of a single plugin.
+        "plugin" | "to" => value.or(item.get("plugins")),
+        "paused" if item["push"]["paused"] == true => item.pointer("/push/paused"),
+        _ => value,
+    }
 }
 
 /// Formats a value for a cell. Event data and plugin configurations stay JSON.
@@ -184,9 +185,9 @@ fn destinations(to: &Value) -> Option<String> {
         "queue" => to.as_str().map(str::to_owned),
         "topic" => Some(format!("topic:{}", to.as_str()?)),
         "destinations" => {
-            let all = to.as_object()?.iter();
-            let all = all.map(|(name, to)| Some(format!("{name}={}", destinations(to)?)));
-            Some(all.collect::<Option<Vec<_>>>()?.join(", "))
+            let routes = to.as_object()?.iter();
+            let routes = routes.map(|(name, to)| Some(format!("{name}={}", destinations(to)?)));
+            Some(routes.collect::<Option<Vec<_>>>()?.join(", "))
         }
         _ => None,
     }

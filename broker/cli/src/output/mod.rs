@@ -68,8 +68,7 @@ impl Output {
     }
 
     /// Prints the objects of `response[list]` as rows, or `empty` when there are none. A column is
-    /// a
-    /// field's name, or a path to one (`counters/ready`).
+    /// a field's name, or a path to one (`counters/ready`).
     pub fn rows(self, response: &Value, list: &str, columns: &[&str], empty: &str) -> Result<()> {
         self.print(response, || {
             cells::page_table(response, list, columns, empty)

@@ -41,8 +41,8 @@ impl Verbatim {
 
     fn parse_nested(json: &RawValue, level: usize) -> serde_json::Result<Self> {
         let text = json.get();
-        match text.bytes().next().filter(|_| level < LEVELS_MAX) {
-            Some(b'{') => {
+        match text.bytes().next() {
+            Some(b'{') if level < LEVELS_MAX => {
                 let mut members = BTreeMap::new();
                 for (name, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(text)? {
                     let value = if name == DATA || name == CHANGES {
@@ -54,7 +54,7 @@ impl Verbatim {
                 }
                 Ok(Self::Object(members))
             }
-            Some(b'[') => {
+            Some(b'[') if level < LEVELS_MAX => {
                 let items = serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter();
                 let items = items.map(|item| Self::parse_nested(item, level + 1));
                 items.collect::<Result<_, _>>().map(Self::Array)
@@ -68,12 +68,13 @@ impl Verbatim {
         match view {
             Value::Object(members) => {
                 let members = members.iter().map(|(name, value)| {
-                    let json = value.as_str().filter(|_| name == CHANGES);
-                    let json = json.and_then(|json| RawValue::from_string(json.to_owned()).ok());
-                    (
-                        name.clone(),
-                        json.map_or_else(|| Self::from_report(value), Self::Data),
-                    )
+                    if name == CHANGES
+                        && let Some(text) = value.as_str()
+                        && let Ok(json) = RawValue::from_string(text.to_owned())
+                    {
+                        return (name.clone(), Self::Data(json));
+                    }
+                    (name.clone(), Self::from_report(value))
                 });
                 Self::Object(members.collect())
             }
@@ -129,7 +130,9 @@ fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
     let (mut in_string, mut is_escaped) = (false, false);
     json.chars().map(move |character| {
         let was_in_string = in_string;
-        in_string ^= character == '"' && !is_escaped;
+        if character == '"' && !is_escaped {
+            in_string = !in_string;
+        }
         is_escaped = character == '\\' && !is_escaped;
         (character, in_string || was_in_string)
     })
@@ -146,9 +149,11 @@ pub(crate) fn indented(json: &str) -> String {
     let (mut text, mut level, mut previous) = (String::new(), 0, ' ');
     for (character, in_string) in characters(&compact(json)) {
         let token = if in_string { '"' } else { character };
-        let (is_first, is_end) = (matches!(previous, '{' | '['), matches!(token, '}' | ']'));
-        level = level + usize::from(is_first) - usize::from(is_end);
-        if is_first != is_end || previous == ',' {
+        let follows_opening = matches!(previous, '{' | '[');
+        let is_closing = matches!(token, '}' | ']');
+        level = level + usize::from(follows_opening) - usize::from(is_closing);
+        // If both hold, the object or array is empty, and stays on one line.
+        if follows_opening != is_closing || previous == ',' {
             text.push('\n');
             text.push_str(&"  ".repeat(level));
         }

@@ -148,9 +148,9 @@ impl ShowArgs {
                 out.object(&client.post(on.endpoint("permissions"), &request).await?)
             }
             (None, None) => {
-                let mut shown = client.get(version.endpoint()).await?;
-                hide_missing_upload(out, &mut shown);
-                out.object(&shown)
+                let mut response = client.get(version.endpoint()).await?;
+                hide_missing_upload(out, &mut response);
+                out.object(&response)
             }
         }
     }
@@ -173,15 +173,9 @@ async fn download(
     let response = client.fetch(endpoint).await?;
     std::fs::write(file, &response.body)
         .with_context(|| format!("cannot write {}", file.display()))?;
-    let json = json!({ "file": file, "bytes": response.body.len() });
-    out.done(
-        &format!(
-            "{} bytes written to {}",
-            response.body.len(),
-            file.display()
-        ),
-        &json,
-    )
+    let bytes = response.body.len();
+    let sentence = format!("{bytes} bytes written to {}", file.display());
+    out.done(&sentence, &json!({ "file": file, "bytes": bytes }))
 }
 
 pub(super) async fn delete(client: &mut Client, out: Output, plugin: &PluginVersion) -> Result<()> {

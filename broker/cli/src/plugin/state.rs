@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::client::response::{Page, Pages, decode};
-use crate::client::steps::Steps;
+use crate::client::steps::StepCounter;
 use crate::client::{Client, Endpoint};
 use crate::input::values::Target;
 use crate::output::{self, Output};
@@ -85,22 +85,16 @@ impl StateVerb {
             Self::Timers { on, list } => {
                 let page = client.get(list.query(timers(endpoint(&on)))).await?;
                 let columns = ["key", "due_at", "value", "value_base64"];
-                out.items(
-                    &page,
-                    &columns,
-                    &list.empty("the plugin has no pending timers"),
-                )
+                let empty = list.empty("the plugin has no pending timers");
+                out.items(&page, &columns, &empty)
             }
             Self::CancelTimer { on, key } => {
-                let found = client
-                    .get(timers(endpoint(&on)).query("key", Some(&key)))
-                    .await?;
-                if decode::<Page<Value>>(&found)?.items.is_empty() {
+                let timer = timers(endpoint(&on)).query("key", Some(&key));
+                if client.get_as::<Page<Value>>(timer).await?.items.is_empty() {
                     bail!("the plugin has no pending timer {key}");
                 }
-                let response = client
-                    .post(endpoint(&on), &json!({"cancel_timers": [key]}))
-                    .await?;
+                let body = json!({"cancel_timers": [key]});
+                let response = client.post(endpoint(&on), &body).await?;
                 out.done("the timer was cancelled", &response)
             }
             Self::Get { on, key } => {
@@ -145,13 +139,16 @@ struct StateSummary {
 }
 
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
-    let steps = Steps::new("exporting", None);
+    let steps = StepCounter::new("exporting", None);
     let exporting = async {
         // An older broker has no timers, and refuses the parameter.
         let first_key = endpoint.clone().query("limit", Some(1));
         let summary: StateSummary = client.get_as(first_key).await?;
-        let timers = summary.timers.map(|_| timers(endpoint.clone()));
-        for mut pages in [endpoint.clone()].into_iter().chain(timers).map(Pages::new) {
+        let mut lists = vec![endpoint.clone()];
+        if summary.timers.is_some() {
+            lists.push(timers(endpoint.clone()));
+        }
+        for mut pages in lists.into_iter().map(Pages::new) {
             while let Some(items) = pages.next(client).await? {
                 let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
                 steps.print(output::safe_json(&lines).as_bytes())?;

@@ -75,22 +75,16 @@ impl TestArgs {
         } else {
             self.plugin.clone()
         };
-        let TestRun {
-            component_bytes: bytes,
-            results: all_results,
-        } = run_cases(&component, &files, self.update).await?;
-        let rows: Vec<_> = all_results.iter().map(Verbatim::view).collect();
+        let run = run_cases(&component, &files, self.update).await?;
+        let bytes = run.component_bytes;
+        let rows: Vec<_> = run.results.iter().map(Verbatim::view).collect();
         let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
         let json = BTreeMap::from([
             ("bytes", Verbatim::Other(bytes.into())),
-            ("results", Verbatim::Array(all_results)),
+            ("results", Verbatim::Array(run.results)),
         ]);
-        out.headed_rows(
-            &summary(&component, bytes, &results),
-            &rows,
-            &COLUMNS,
-            &json,
-        )?;
+        let summary = summary(&component, bytes, &results);
+        out.headed_rows(&summary, &rows, &COLUMNS, &json)?;
         if self.update {
             return Ok(());
         }
@@ -162,9 +156,12 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
 /// Uploads the file `component`, or resolves it as the name of a shipped plugin if no such file
 /// exists.
 async fn upload_or_resolve(client: &mut Client, component: &Path) -> Result<PluginVersion> {
-    let name = component.to_str().filter(|_| !component.exists());
-    let name = name.filter(|name| !name.contains('/') && !name.ends_with(".wasm"));
-    if let Some(shipped) = name.and_then(|name| name.parse::<PluginChoice>().ok()) {
+    if !component.exists()
+        && let Some(name) = component.to_str()
+        && !name.contains('/')
+        && !name.ends_with(".wasm")
+        && let Ok(shipped) = name.parse::<PluginChoice>()
+    {
         return Ok(shipped.resolve(client).await);
     }
     let plugin = PluginVersion::exact("test@0.0.0").map_err(Usage::new)?;
@@ -175,9 +172,9 @@ async fn upload_or_resolve(client: &mut Client, component: &Path) -> Result<Plug
 fn summary(component: &Path, bytes: u64, results: &[trial::CaseResult]) -> String {
     let name = component.file_name().unwrap_or_default().to_string_lossy();
     let fuel = results.iter().map(|result| result.fuel);
-    let most = fuel.max().unwrap_or_default();
+    let fuel_max = fuel.max().unwrap_or_default();
     format!(
-        "{name}: {} KiB, {} cases, at most {most} instructions per event",
+        "{name}: {} KiB, {} cases, at most {fuel_max} instructions per event",
         bytes.div_ceil(1024),
         results.len()
     )
@@ -196,10 +193,7 @@ mod tests {
         let files = case_files(folder.path()).expect("readable");
         let names = files.iter().filter_map(|file| file.file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["a.json", "b.json"]);
-        assert!(
-            case_files(&folder.path().join("none"))
-                .expect("no folder is no error")
-                .is_empty()
-        );
+        let files = case_files(&folder.path().join("none"));
+        assert!(files.expect("no folder is no error").is_empty());
     }
 }

@@ -1,10 +1,12 @@
 //! `plugin try`: runs a stored plugin version on events, without delivering them.
+//!
+//! Here a *trial* is the JSON request of such a run: the test cases, or a range of retained events.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use hyper::Method;
 use millrace_trust::text;
@@ -16,8 +18,8 @@ use serde_json::{Value, json};
 use crate::client::response::decode;
 use crate::client::{Client, Payload, shipped};
 use crate::failure::Usage;
-use crate::input::stages;
 use crate::input::values::{JsonArg, PluginChoice, PluginVersion};
+use crate::input::{json_error, stages};
 use crate::output::{self, Output, Verbatim};
 
 #[derive(Debug, Args)]
@@ -95,21 +97,22 @@ impl TryArgs {
         };
         let trial = match &self.file {
             Some(file) => read(file)?,
-            None => self.stored(&config).to_string(),
+            None => self.retained_trial(&config).to_string(),
         };
         let response = run(client, &plugin, &trial).await?;
         out.event_rows(&response, "results", &COLUMNS, "there are no events")?;
         let results = response.into_items("results");
-        match self.file.filter(|_| self.update) {
-            Some(file) => update(&file, &trial, &results),
-            None => check_results(&decode::<Vec<_>>(
-                &results.iter().map(Verbatim::view).collect(),
-            )?),
+        if self.update
+            && let Some(file) = &self.file
+        {
+            return update(file, &trial, &results);
         }
+        let results: Value = results.iter().map(Verbatim::view).collect();
+        check_results(&decode::<Vec<_>>(&results)?)
     }
 
     /// Builds the request for a trial on retained events.
-    fn stored(&self, config: &Value) -> Value {
+    fn retained_trial(&self, config: &Value) -> Value {
         let stored =
             json!({"topic": self.topic, "from_sequence": self.from_sequence, "limit": self.limit});
         json!({"config": config, "destinations": self.destination, "stored": stored})
@@ -132,8 +135,7 @@ pub(super) async fn run(
 pub(super) fn read(file: &Path) -> Result<String> {
     let trial = text::read(file)?;
     let parsed = serde_json::from_str::<&RawValue>(&trial);
-    let parsed =
-        parsed.map_err(|it| anyhow::anyhow!(crate::input::json_error::explain(&trial, &it)));
+    let parsed = parsed.map_err(|it| anyhow!(json_error::explain(&trial, &it)));
     parsed.with_context(|| format!("{} is not JSON", file.display()))?;
     Ok(trial)
 }
@@ -200,11 +202,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("trial.json");
         let trial = r#"{"stored": {"topic": "orders"}}"#;
-        let updated = update(
-            &file,
-            trial,
-            &[Verbatim::Other(json!({"answer": {"to": []}}))],
-        );
+        let results = [Verbatim::Other(json!({"answer": {"to": []}}))];
+        let updated = update(&file, trial, &results);
         assert!(updated.expect_err("no cases").is::<Usage>());
         assert!(!file.exists(), "nothing is written");
     }

@@ -137,8 +137,9 @@ impl FromStr for Condition {
 
 impl Condition {
     fn holds(&self, report: &Report) -> bool {
+        // Percentages refer to the events that pass a filter, and that no window stands for.
         let passed = report.events.saturating_sub(report.filtered);
-        let compared = passed.saturating_sub(report.stored());
+        let compared = passed.saturating_sub(report.windowed_events());
         let (value, total) = match self.metric.as_str() {
             "events" => (passed, report.events),
             "rerouted" => (report.rerouted.count, compared),
@@ -168,13 +169,13 @@ impl Candidate {
     /// Runs a backtest of this version on a range of events, and returns its report.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         self.add_to(&mut range)?;
-        let (endpoint, mut request) = (self.on.endpoint("backtests"), range.clone());
+        let endpoint = self.on.endpoint("backtests");
+        let mut request = range.clone();
         request["fire_pending"] = json!(true);
         let mut started = client.post_json(endpoint.clone(), &request).await;
         // An older broker does not know `fire_pending`.
-        if started
-            .as_ref()
-            .is_err_and(|it| failure::is_unknown_field(it, "/fire_pending"))
+        if let Err(error) = &started
+            && failure::is_unknown_field(error, "/fire_pending")
         {
             started = client.post_json(endpoint, &range).await;
         }
@@ -188,15 +189,8 @@ impl Candidate {
             deadline: None,
             hint: Some(hint),
         };
-        into_report(
-            wait_for_task(
-                client,
-                self.backtest_endpoint(&id.to_string()),
-                started,
-                wait,
-            )
-            .await?,
-        )
+        let endpoint = self.backtest_endpoint(&id.to_string());
+        into_report(wait_for_task(client, endpoint, started, wait).await?)
     }
 
     fn backtest_endpoint(&self, id: &str) -> Endpoint {
@@ -234,26 +228,24 @@ impl BacktestArgs {
         self.candidate.resolve(client).await?;
         let until = self
             .follow
-            .map(|seconds| Instant::now() + Duration::from_secs(seconds));
+            .map(|it| Instant::now() + Duration::from_secs(it));
         let range = json!({"from_sequence": self.from_sequence, "to_sequence": self.to_sequence});
-        let compared = self
-            .backtest_options
-            .compare(client, &self.candidate, range);
-        let mut report = match compared.await {
+        let options = &self.backtest_options;
+        let mut report = match options.compare(client, &self.candidate, range).await {
             // With `--follow`, events may still arrive.
             Err(error) if until.is_some() && failure::has_code(&error, NO_EVENTS) => Value::Null,
-            compared => compared?,
+            result => result?,
         };
         while let Some(until) = until
             && Instant::now() < until
         {
-            let so_far: Option<Report> = decode(&report)?;
-            let next_sequence = so_far.as_ref().map(|it| it.to_sequence + 1);
-            let so_far = so_far.unwrap_or_default();
-            if self.backtest_options.first_met(&so_far).is_some() {
+            let report_so_far: Option<Report> = decode(&report)?;
+            let next_sequence = report_so_far.as_ref().map(|it| it.to_sequence + 1);
+            let report_so_far = report_so_far.unwrap_or_default();
+            if options.first_met(&report_so_far).is_some() {
                 break;
             }
-            if so_far.state.is_some() {
+            if report_so_far.state.is_some() {
                 show(out, &self.candidate.on, &report)?;
                 // Each further backtest would start with an empty state.
                 let why = "--follow does not work with a stateful plugin: compare on new events \
@@ -262,17 +254,17 @@ impl BacktestArgs {
             }
             sleep(FOLLOW_INTERVAL).await;
             let from = next_sequence.or(self.from_sequence);
-            let range = json!({"from_sequence": from, "sample": self.backtest_options.sample});
+            let range = json!({"from_sequence": from, "sample": options.sample});
             match self.candidate.compare(client, range).await {
                 Err(error) if failure::has_code(&error, NO_EVENTS) => {}
-                more => report::add(&mut report, more?),
+                next_report => report::add(&mut report, next_report?),
             }
         }
         if report.is_null() {
             return out.done("there were no events", &report);
         }
         show(out, &self.candidate.on, &report)?;
-        self.backtest_options.check_report(&report)
+        options.check_report(&report)
     }
 }
 
@@ -322,7 +314,9 @@ impl BacktestOptions {
             return Err(Verdict::new(3, format!("condition {} is met", met.text)).into());
         }
         let is_ratio = |it: &&Condition| it.is_percentage && it.metric.starts_with("fuel");
-        if let (None, Some(ratio)) = (&report.from, self.fail_if.iter().find(is_ratio)) {
+        if report.from.is_none()
+            && let Some(ratio) = self.fail_if.iter().find(is_ratio)
+        {
             let sentence = format!(
                 "condition {} cannot be evaluated, because there is no current plugin to compare \
                  with: give a number of instructions",
@@ -330,14 +324,12 @@ impl BacktestOptions {
             );
             return Err(failure::Usage::new(sentence).into());
         }
-        match report.gone {
-            gone @ 1.. => {
-                let gone = output::count(gone, "event");
-                let sentence = format!("the topic no longer retains {gone} of the range");
-                Err(Verdict::new(4, sentence).into())
-            }
-            _ => Ok(()),
+        if report.gone > 0 {
+            let events = output::count(report.gone, "event");
+            let sentence = format!("the topic no longer retains {events} of the range");
+            return Err(Verdict::new(4, sentence).into());
         }
+        Ok(())
     }
 }
 
@@ -350,10 +342,8 @@ mod tests {
     use crate::testing::parse;
 
     fn report() -> Value {
-        let (none, both) = (
-            json!({"count": 0, "reasons": []}),
-            json!({"from": 100, "to": 150}),
-        );
+        let none = json!({"count": 0, "reasons": []});
+        let both = json!({"from": 100, "to": 150});
         json!({
             "to": "p@2", "from_sequence": 41, "to_sequence": 150, "events": 110, "filtered": 10,
             "same": 98, "changed": 2, "gone": 0, "rerouted": {"count": 2, "routes": []},

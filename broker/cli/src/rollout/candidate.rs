@@ -50,8 +50,12 @@ impl Candidate {
             } else {
                 client.get(self.on.path()).await?
             };
-            let tried = current["canary"].get("filter").filter(|it| !it.is_null());
-            self.resolved_filter = self.filter.filter(tried.unwrap_or(&current["filter"]))?;
+            // During a trial, the options change the filter of the version on trial.
+            let current_filter = match &current["canary"]["filter"] {
+                Value::Null => &current["filter"],
+                filter => filter,
+            };
+            self.resolved_filter = self.filter.filter(current_filter)?;
         }
         self.version.resolve(client, &self.on).await
     }

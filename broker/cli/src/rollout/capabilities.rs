@@ -63,13 +63,10 @@ struct Capabilities {
 /// Prints the sentence `done`, and the version's capabilities if the response has them. JSON output
 /// is the unchanged response.
 pub(crate) fn show(out: Output, done: &str, response: &Value) -> Result<()> {
-    let WithPermissions {
-        permissions,
-        replaced,
-    } = decode(response)?;
-    match permissions {
+    let version: WithPermissions = decode(response)?;
+    match version.permissions {
         Some(permissions) if !out.is_json() => {
-            out.headed_object(done, &Capabilities::new(permissions, replaced))
+            out.headed_object(done, &Capabilities::new(permissions, version.replaced))
         }
         _ => out.done(done, response),
     }
@@ -83,20 +80,26 @@ impl Capabilities {
                 .map_or_else(String::new, |name| format!("/{name}"));
             format!("version {} in {}{subscription}", it.version, it.topic)
         });
-        let data = permissions.data.then(|| "data".to_owned());
-        let reads = permissions
-            .attributes
-            .map(|names| names.into_iter().chain(data).collect());
-        let sends_to =
-            (!permissions.destinations.is_empty()).then(|| permissions.destinations.into());
-        // An admission plugin chooses no destinations.
-        let sends_to = sends_to.or((permissions.world == "admission").then_some(Value::Null));
-        let as_configured = || json!("as configured");
+        let reads = match permissions.attributes {
+            Some(mut names) => {
+                if permissions.data {
+                    names.push("data".to_owned());
+                }
+                json!(names)
+            }
+            None => json!("as configured"),
+        };
+        let sends_to = match &permissions.destinations[..] {
+            // An admission plugin chooses no destinations.
+            [] if permissions.world == "admission" => Value::Null,
+            [] => json!("as configured"),
+            destinations => json!(destinations),
+        };
         Self {
             kind: permissions.world,
             imports: permissions.imports,
-            reads: reads.unwrap_or_else(as_configured),
-            sends_to: sends_to.unwrap_or_else(as_configured),
+            reads,
+            sends_to,
             migrates: permissions
                 .migrates
                 .then_some("the state of another version"),

@@ -215,11 +215,9 @@ impl DeployArgs {
     pub(crate) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         self.candidate.resolve(client).await?;
         if self.backtest_options.is_requested() {
-            let report = self
-                .backtest_options
-                .compare(client, &self.candidate, json!({}));
-            let report = report.await?;
-            let verdict = self.backtest_options.check_report(&report);
+            let options = &self.backtest_options;
+            let report = options.compare(client, &self.candidate, json!({})).await?;
+            let verdict = options.check_report(&report);
             if verdict.is_err() || !out.is_json() {
                 backtest::show(out, &self.candidate.on, &report)?;
             }
@@ -257,8 +255,8 @@ impl ProgressArgs {
         let mut json = client.get(self.selected.endpoint()).await?;
         let mut status: Status = decode(&json)?;
         // The broker ends a trial with a deployment of its own. The outcome is in the one before.
-        let is_end = status.by.as_deref() == Some("broker") && status.state != "running";
-        if self.selected.deployment.is_none() && is_end && status.id > 1 {
+        let ends_trial = status.by.as_deref() == Some("broker") && status.state != "running";
+        if self.selected.deployment.is_none() && ends_trial && status.id > 1 {
             let trial = self.selected.endpoint_by_id(&(status.id - 1).to_string());
             json = client.get(trial).await?;
             status = decode(&json)?;
@@ -286,10 +284,7 @@ impl EndArgs {
         let request = fields.with("reason", self.reason.as_ref());
         let request = request.with("adopt_timers", self.adopt_timers.then_some(true));
         let endpoint = self.selected.endpoint().then(verb);
-        print_deployment(
-            out,
-            &client.post(endpoint, &Value::Object(request.0)).await?,
-        )?;
+        print_deployment(out, &client.post(endpoint, &request).await?)?;
         timers::warn(client, &self.selected.on).await;
         Ok(())
     }
@@ -358,15 +353,13 @@ fn print_deployment(out: Output, json: &Value) -> Result<()> {
     } else if deployment.state == "running" {
         sentence += " on trial";
     }
-    let later = deployment
-        .steps
-        .iter()
-        .filter(|it| **it > deployment.share_percent);
-    sentence.extend(later.map(|share| format!(", then {share} %")));
-    if let Some(to) = deployment
-        .destinations
-        .as_ref()
-        .filter(|_| !deployment.unchanged)
+    for share in &deployment.steps {
+        if *share > deployment.share_percent {
+            sentence += &format!(", then {share} %");
+        }
+    }
+    if !deployment.unchanged
+        && let Some(to) = &deployment.destinations
     {
         let is_shadow = deployment.mode == "shadow" && deployment.state == "running";
         let verb = if is_shadow { "would send" } else { "sends" };

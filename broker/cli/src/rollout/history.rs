@@ -25,9 +25,11 @@ struct Version {
 /// Lists the versions of a subscription or admission.
 pub(crate) async fn versions(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
     let mut versions = client.get(on.endpoint("versions")).await?;
+    if out.is_json() {
+        return out.object(&versions);
+    }
     let mut columns = vec!["version", "state", "stages"];
-    let items = versions["items"].as_array_mut().filter(|_| !out.is_json());
-    for item in items.into_iter().flatten() {
+    for item in versions["items"].as_array_mut().into_iter().flatten() {
         *item = row(&decode(item)?);
         for column in ["filter", "to", "timers"] {
             if !item[column].is_null() && !columns.contains(&column) {
@@ -69,38 +71,28 @@ fn format_stage(stage: &Binding) -> String {
 /// Lists the deployments of a subscription.
 pub(crate) async fn deployments(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
     let mut history = client.get(on.endpoint("deployments")).await?;
-    if let Some(items) = history["items"].as_array_mut().filter(|_| !out.is_json()) {
+    if out.is_json() {
+        return out.object(&history);
+    }
+    let mut columns = vec!["id", "at", "by", "to", "config_digest"];
+    if let Some(items) = history["items"].as_array_mut() {
+        if items.first().is_some_and(|it| it.get("version").is_some()) {
+            columns.insert(1, "version");
+        }
+        if items.iter().any(|it| it.get("destinations").is_some()) {
+            columns.push("destinations");
+        }
         move_rollback_reasons(items);
         for item in items {
             if item["to"].is_null() && item["plugins"].is_null() {
                 item["to"] = json!("no plugin");
             }
+            if let Some(to) = item.get_mut("destinations") {
+                *to = json!(destination::text(to));
+            }
         }
     }
-    let mut columns = vec![
-        "id",
-        "at",
-        "by",
-        "to",
-        "config_digest",
-        "share_percent",
-        "state",
-        "reason",
-    ];
-    if history["items"][0].get("version").is_some() {
-        columns.insert(1, "version");
-    }
-    let items = history["items"].as_array_mut().filter(|_| !out.is_json());
-    for to in items
-        .into_iter()
-        .flatten()
-        .filter_map(|it| it.get_mut("destinations"))
-    {
-        *to = json!(destination::text(to));
-        if !columns.contains(&"destinations") {
-            columns.insert(columns.len() - 3, "destinations");
-        }
-    }
+    columns.extend(["share_percent", "state", "reason"]);
     out.items(&history, &columns, "there are no deployments")
 }
 

@@ -94,9 +94,11 @@ struct Version {
     filter: Option<Value>,
 }
 
+/// The events for which a consumer has already received a wrong message.
 #[derive(Default, Deserialize)]
 struct Consumed {
     events: u64,
+    /// How many of these events are sent again.
     repeated: u64,
 }
 
@@ -184,26 +186,24 @@ async fn note_filters(client: &mut Client, on: &Subscription) {
     }
 }
 
-/// Prints up to `most` of the events whose wrong messages were consumed.
+/// Prints up to `limit` of the events whose wrong messages were consumed.
 async fn list_consumed(
     client: &mut Client,
     out: Output,
     on: &Subscription,
-    most: usize,
+    limit: usize,
 ) -> Result<()> {
-    let (mut pages, mut all) = (Pages::new(on.endpoint("redo").then("consumed")), Vec::new());
-    while all.len() < most
+    let mut pages = Pages::new(on.endpoint("redo").then("consumed"));
+    let mut events = Vec::new();
+    while events.len() < limit
         && let Some(items) = pages.next(client).await?
     {
-        all.extend(items);
+        events.extend(items);
     }
-    all.truncate(most);
+    events.truncate(limit);
     let empty = "no consumer has received a wrong message of the last redo";
-    out.items(
-        &json!({ "items": all }),
-        &["sequence", "id", "queues"],
-        empty,
-    )
+    let columns = ["sequence", "id", "queues"];
+    out.items(&json!({ "items": events }), &columns, empty)
 }
 
 /// Prints what a redo has changed, or would.

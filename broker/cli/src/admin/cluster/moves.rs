@@ -63,24 +63,22 @@ pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Res
 /// Repeats the request until the move ends or `deadline` passes, and returns the last response.
 /// After the first response, errors are retried until the deadline.
 async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<Value> {
-    let (mut total, mut left, mut last) = (0, 0, Value::Null);
+    let (mut total, mut entries_left, mut last_response) = (0, 0, Value::Null);
     let poll = async || {
-        match client
-            .post(Endpoint::of(["v1", "cluster", "move"]), body)
-            .await
-        {
-            Ok(json) => last = json,
-            Err(error) if last.is_null() || Instant::now() >= deadline => return Err(error),
+        let endpoint = Endpoint::of(["v1", "cluster", "move"]);
+        match client.post(endpoint, body).await {
+            Ok(json) => last_response = json,
+            Err(error) if last_response.is_null() || Instant::now() >= deadline => {
+                return Err(error);
+            }
             Err(_) => {}
         }
-        let status: Move = decode(&last)?;
-        left = status.entries_left.unwrap_or(left);
-        total = left.max(total);
-        let done = total - left;
-        Ok((
-            last.clone(),
-            status.is_moving.then_some(Progress { done, total }),
-        ))
+        let status: Move = decode(&last_response)?;
+        entries_left = status.entries_left.unwrap_or(entries_left);
+        total = entries_left.max(total);
+        let done = total - entries_left;
+        let progress = status.is_moving.then_some(Progress { done, total });
+        Ok((last_response.clone(), progress))
     };
     let wait = Wait {
         label: Some("moving"),
@@ -101,39 +99,35 @@ mod tests {
     const NO_QUORUM: &str =
         r#"{"code":"no_quorum","detail":"no majority of the group can be reached"}"#;
 
-    async fn moved(replies: &[(u16, &str)], wait: u64) -> (Result<()>, usize) {
+    async fn run_move(replies: &[(u16, &str)], wait: u64) -> (Result<()>, usize) {
         let replies = replies.iter().map(|(status, body)| reply(*status, body));
         let server = Scripted::start(replies.collect()).await;
         let mut client = Client::new(&server.url).expect("a URL");
-        let out = Output::new(OutputForm::Json);
-        let result = run(
-            &mut client,
-            out,
-            MoveArgs {
-                queue: "work".to_owned(),
-                group: 2,
-                topic: false,
-                partition: None,
-                wait,
-            },
-        )
-        .await;
+        let args = MoveArgs {
+            queue: "work".to_owned(),
+            group: 2,
+            topic: false,
+            partition: None,
+            wait,
+        };
+        let result = run(&mut client, Output::new(OutputForm::Json), args).await;
         (result, server.requests().len())
     }
 
     #[tokio::test]
     async fn the_move_is_waited_for_through_a_moment_without_a_majority() {
-        let (result, requests) = moved(&[(202, MOVING), (503, NO_QUORUM), (200, MOVED)], 60).await;
+        let (result, requests) =
+            run_move(&[(202, MOVING), (503, NO_QUORUM), (200, MOVED)], 60).await;
         result.expect("the move ends");
         assert_eq!(requests, 3);
     }
 
     #[tokio::test]
     async fn a_refused_move_fails_and_wait_0_returns_at_once() {
-        let (result, _) = moved(&[(503, NO_QUORUM)], 60).await;
+        let (result, _) = run_move(&[(503, NO_QUORUM)], 60).await;
         let error = format!("{:#}", result.expect_err("it did not begin"));
         assert!(error.contains("no_quorum"), "{error}");
-        let (result, requests) = moved(&[(202, MOVING)], 0).await;
+        let (result, requests) = run_move(&[(202, MOVING)], 0).await;
         result.expect("--wait 0 returns at once");
         assert_eq!(requests, 1);
     }

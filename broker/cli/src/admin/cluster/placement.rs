@@ -15,6 +15,13 @@ use crate::failure;
 use crate::output::{Output, count};
 use crate::resource::Fields;
 
+/// The group that holds the catalog. All other groups are data groups.
+const CATALOG_GROUP: u32 = 0;
+const CATALOG_REPLICAS: usize = 3;
+
+const NODE_COLUMNS: [&str; 8] = [
+    "node", "address", "zone", "state", "groups", "leads", "stored", "free",
+];
 const STEP_COLUMNS: [&str; 6] = ["at", "action", "group", "from", "to", "reason"];
 /// How long a drain waits for a broker that does not respond.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
@@ -119,12 +126,12 @@ struct PlacementStep {
 
 impl Plan {
     /// Returns the lowest number of complete replicas that any data group has on responding nodes.
-    fn copies(&self) -> Option<usize> {
+    fn fewest_copies(&self) -> Option<usize> {
         let responds = |node: &&u64| {
             let mut nodes = self.nodes.iter();
             nodes.any(|it| it.node == **node && ["up", "recovering"].contains(&it.health.as_str()))
         };
-        let groups = self.groups.iter().filter(|it| it.group > 0);
+        let groups = self.groups.iter().filter(|it| it.group != CATALOG_GROUP);
         let copies = groups.map(|it| {
             let complete = it.nodes.iter().filter(|node| !it.joining.contains(node));
             complete.filter(responds).count()
@@ -135,7 +142,7 @@ impl Plan {
     /// Returns the data groups that have a replica on `node`.
     fn groups_on(&self, node: u64) -> impl Iterator<Item = &PlannedGroup> {
         self.groups.iter().filter(move |it| {
-            it.group > 0 && (it.nodes.contains(&node) || it.leaving.contains(&node))
+            it.group != CATALOG_GROUP && (it.nodes.contains(&node) || it.leaving.contains(&node))
         })
     }
 }
@@ -155,16 +162,16 @@ pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
     let Some(balancing) = plan.balancing else {
         return Ok(true);
     };
-    let staying = plan.nodes.iter().filter(|it| !it.draining).count();
+    let remaining_nodes = plan.nodes.iter().filter(|it| !it.draining).count();
     Ok(plan.groups.iter().all(|group| {
-        let wanted = if group.group == 0 {
-            3
+        let replicas = if group.group == CATALOG_GROUP {
+            CATALOG_REPLICAS
         } else {
             balancing.replicas as usize
         };
         group.leader.is_some()
             && group.joining.is_empty()
-            && group.nodes.len() >= wanted.min(staying)
+            && group.nodes.len() >= replicas.min(remaining_nodes)
     }))
 }
 
@@ -179,11 +186,8 @@ pub(super) async fn plan(client: &mut Client, out: Output, history: bool) -> Res
         .iter()
         .map(|it| step_row(&it.step, &it.at))
         .collect();
-    out.items(
-        &json!({ "items": rows }),
-        &STEP_COLUMNS,
-        "the controller has taken no steps",
-    )
+    let empty = "the controller has taken no steps";
+    out.items(&json!({ "items": rows }), &STEP_COLUMNS, empty)
 }
 
 pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs) -> Result<()> {
@@ -204,15 +208,13 @@ pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs)
 pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> Result<()> {
     let node = args.node;
     let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string(), "drain"]);
-    let done = |state: &str| {
-        out.done(
-            &format!("node {node} is {state}"),
-            &json!({ "node": node, "state": state }),
-        )
+    let report_state = |state: &str| {
+        let json = json!({ "node": node, "state": state });
+        out.done(&format!("node {node} is {state}"), &json)
     };
     if args.cancel {
         client.delete(endpoint).await?;
-        return done("active");
+        return report_state("active");
     }
     let plan: Plan = decode(&client.post(endpoint, &json!({})).await?)?;
     plan.warnings.iter().for_each(|it| failure::note(it));
@@ -220,18 +222,20 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
         failure::note("the drain starts after `millrace cluster balance --resume`");
     }
     if args.wait == 0 {
-        return done("draining");
+        return report_state("draining");
     }
-    let (total, mut responded) = (plan.groups_on(node).count() as u64, Instant::now());
+    let total = plan.groups_on(node).count() as u64;
+    let mut responded_at = Instant::now();
+    // The status of the job is whether the node has been removed.
     let poll = async || {
         let plan: Plan = match fetch(client).await {
             // The drain moves leaders, possibly the controller's.
-            Err(error) if failure::is_transient(&error) && responded.elapsed() < OUTAGE_MAX => {
+            Err(error) if failure::is_transient(&error) && responded_at.elapsed() < OUTAGE_MAX => {
                 return Ok((false, Some(Progress { done: 0, total })));
             }
             response => decode(&response?)?,
         };
-        responded = Instant::now();
+        responded_at = Instant::now();
         let done = total.saturating_sub(plan.groups_on(node).count() as u64);
         match plan.nodes.iter().find(|it| it.node == node) {
             None => Ok((true, None)),
@@ -249,7 +253,7 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
     if !wait_for_job(wait, poll).await? {
         bail!("node {node} is still draining; see `millrace cluster plan`");
     }
-    done("removed")
+    report_state("removed")
 }
 
 fn print(out: Output, response: &Value) -> Result<()> {
@@ -257,60 +261,30 @@ fn print(out: Output, response: &Value) -> Result<()> {
         return out.object(response);
     }
     let plan: Plan = decode(response)?;
-    let heading = plan.balancing.map_or_else(
-        || "Balancing is off: every node holds every group.".to_owned(),
-        |it| {
-            let state = if it.paused { "paused" } else { "on" };
-            let (groups, replicas) = (
-                count(it.groups.into(), "data group"),
-                count(it.replicas.into(), "replica"),
-            );
-            format!(
-                "Balancing is {state}: {groups} with {replicas}. A node is dead after {} s.",
-                it.dead_after_seconds
-            )
-        },
-    );
+    let print_table = |heading: &str, rows: &[Value], columns: &[&str]| {
+        out.headed_rows(heading, rows, columns, response)
+    };
     let nodes: Vec<_> = plan.nodes.iter().map(|it| node_row(&plan, it)).collect();
-    out.headed_rows(
-        &heading,
-        &nodes,
-        &[
-            "node", "address", "zone", "state", "groups", "leads", "stored", "free",
-        ],
-        response,
-    )?;
-    let moving = plan
-        .groups
-        .iter()
-        .filter(|it| !it.joining.is_empty() || !it.leaving.is_empty());
-    let moving: Vec<_> = moving
-        .map(|it| json!({ "group": it.group, "from": list(&it.leaving), "to": list(&it.joining) }))
-        .collect();
-    if !moving.is_empty() {
-        out.headed_rows(
-            "Moves in progress:",
-            &moving,
-            &["group", "from", "to"],
-            response,
-        )?;
+    print_table(&describe_balancing(plan.balancing), &nodes, &NODE_COLUMNS)?;
+
+    let is_moving = |it: &&PlannedGroup| !it.joining.is_empty() || !it.leaving.is_empty();
+    let moves: Vec<_> = plan.groups.iter().filter(is_moving).map(move_row).collect();
+    if !moves.is_empty() {
+        print_table("Moves in progress:", &moves, &["group", "from", "to"])?;
     }
     if !plan.moves.is_empty() {
-        out.headed_rows(
-            "Moving between groups:",
-            &plan.moves,
-            &["resource", "from", "to"],
-            response,
-        )?;
+        let columns = ["resource", "from", "to"];
+        print_table("Moving between groups:", &plan.moves, &columns)?;
     }
     let heading = match plan.balancing {
         _ if plan.steps.is_empty() => "No further steps.",
         Some(_) => "Next steps:",
         None => "`millrace cluster balance` would take these steps:",
     };
+    // Future steps have no time, which is the first column.
     let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
-    out.headed_rows(heading, &steps, &STEP_COLUMNS[1..], response)?;
-    if let Some(copies) = plan.copies() {
+    print_table(heading, &steps, &STEP_COLUMNS[1..])?;
+    if let Some(copies) = plan.fewest_copies() {
         let noun = if copies == 1 { "copy" } else { "copies" };
         let sentence = format!("Each data group has at least {copies} {noun} on running nodes.");
         out.done(&sentence, response)?;
@@ -320,16 +294,31 @@ fn print(out: Output, response: &Value) -> Result<()> {
         .try_for_each(|it| out.done(&format!("warning: {it}"), response))
 }
 
+fn describe_balancing(balancing: Option<Balancing>) -> String {
+    let Some(balancing) = balancing else {
+        return "Balancing is off: every node holds every group.".to_owned();
+    };
+    let state = if balancing.paused { "paused" } else { "on" };
+    let groups = count(balancing.groups.into(), "data group");
+    let replicas = count(balancing.replicas.into(), "replica");
+    let seconds = balancing.dead_after_seconds;
+    format!("Balancing is {state}: {groups} with {replicas}. A node is dead after {seconds} s.")
+}
+
+fn move_row(group: &PlannedGroup) -> Value {
+    json!({ "group": group.group, "from": list(&group.leaving), "to": list(&group.joining) })
+}
+
 fn node_row(plan: &Plan, node: &PlannedNode) -> Value {
     let groups = || plan.groups_on(node.node);
-    let led = groups().filter(|it| it.leader == Some(node.node));
+    let led_groups = groups().filter(|it| it.leader == Some(node.node));
     let mut state = node.health.clone();
     if node.draining {
         state += ", draining";
     }
     json!({
         "node": node.node, "address": node.address, "zone": node.zone, "state": state,
-        "groups": list(groups().map(|it| it.group)), "leads": list(led.map(|it| it.group)),
+        "groups": list(groups().map(|it| it.group)), "leads": list(led_groups.map(|it| it.group)),
         "stored": HumanBytes(groups().map(|it| it.bytes).sum()).to_string(),
         "free": (node.disk.size > 0).then(|| HumanBytes(node.disk.free).to_string()),
     })

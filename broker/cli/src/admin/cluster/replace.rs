@@ -123,18 +123,18 @@ struct Identity {
 fn lock(data: &Path, node: u64) -> Result<Option<File>> {
     let name = data.display();
     // Other directories, such as `/var`, have a `log` too, but only a broker's has these files.
-    let is_brokers = ["identity", "log/lock"].map(|it| data.join(it).exists());
-    if !is_brokers.contains(&true) && BROKER_ENTRIES.iter().any(|it| data.join(it).exists()) {
+    let exists = |entry: &&str| data.join(entry).exists();
+    let is_data_directory = ["identity", "log/lock"].iter().any(exists);
+    if !is_data_directory && BROKER_ENTRIES.iter().any(exists) {
         let reason = format!("{name} is not a broker's data directory");
         return Err(Usage::new(reason).into());
     }
     let identity = fs::read_to_string(data.join("identity")).unwrap_or_default();
     let identity = identity.lines().next().unwrap_or_default();
     // An unreadable identity is accepted, because the directory may be damaged.
-    let owner = serde_json::from_str(identity)
-        .ok()
-        .map(|it: Identity| it.node);
-    if let Some(owner) = owner.filter(|owner| *owner != node) {
+    if let Ok(Identity { node: owner }) = serde_json::from_str(identity)
+        && owner != node
+    {
         return Err(Usage::new(format!("{name} holds the data of node {owner}")).into());
     }
     let file = match File::options().write(true).open(data.join("log/lock")) {
@@ -192,12 +192,9 @@ mod tests {
     fn a_directory_that_is_no_brokers_is_left_alone() {
         let data = tempfile::tempdir().expect("a folder");
         fs::create_dir_all(data.path().join("log/nginx")).expect("made");
-        let foreign = lock(data.path(), 3).expect_err("it is not ours");
-        assert!(
-            foreign
-                .to_string()
-                .contains("not a broker's data directory"),
-            "{foreign}"
-        );
+        let error = lock(data.path(), 3)
+            .expect_err("it is not ours")
+            .to_string();
+        assert!(error.contains("not a broker's data directory"), "{error}");
     }
 }

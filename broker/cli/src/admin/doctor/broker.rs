@@ -31,16 +31,13 @@ struct ResourceFinding {
 /// Returns the findings in the broker's order, or a finding that says why they are unavailable.
 pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
+    let is_unknown_route = |problem: &Problem| problem.status == 404;
     let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
         Ok(diagnosis) => diagnosis,
-        Err(error)
-            if error
-                .downcast_ref::<Problem>()
-                .is_some_and(|it| it.status == 404) =>
-        {
+        Err(error) if error.downcast_ref().is_some_and(is_unknown_route) => {
             return older::check(client).await;
         }
-        Err(error) => return vec![Finding::queues_unseen(&error)],
+        Err(error) => return vec![Finding::queues_unchecked(&error)],
     };
     let hints = &client.hints;
     let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(|it| convert(it, hints)));
@@ -64,26 +61,19 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     findings
 }
 
-fn convert(found: ResourceFinding, hints: &Hints) -> Finding {
-    let severity = match found.code.as_str() {
+fn convert(finding: ResourceFinding, hints: &Hints) -> Finding {
+    let severity = match finding.code.as_str() {
         // Release 0.3.0 reports a pause as a warning.
         "subscription_paused" | "link_paused" => Severity::Info,
-        _ => Severity::from_name(&found.severity),
+        _ => Severity::from_name(&finding.severity),
     };
-    let ResourceFinding {
-        kind,
-        name,
-        code,
-        text,
-        fix,
-        commands,
-        ..
-    } = found;
     // The texts of other kinds already name their resource.
-    let text = match kind.as_str() {
-        "queue" | "subscription" | "plugin" if code != "alarm_fires" => format!("{name}: {text}"),
-        _ => text,
+    let text = match finding.kind.as_str() {
+        "queue" | "subscription" | "plugin" if finding.code != "alarm_fires" => {
+            format!("{}: {}", finding.name, finding.text)
+        }
+        _ => finding.text,
     };
-    let fix = hints.complete_advice(&fix.unwrap_or_default(), &commands);
-    Finding::new(severity, &code, text, fix)
+    let fix = hints.complete_advice(&finding.fix.unwrap_or_default(), &finding.commands);
+    Finding::new(severity, &finding.code, text, fix)
 }

@@ -34,11 +34,11 @@ pub(super) struct BundleArgs {
 }
 
 impl BundleArgs {
-    /// Collects the bundle from `client` and the `others` nodes, and writes the file.
+    /// Collects the bundle from `client` and `other_nodes`, and writes the file.
     pub(super) async fn write(
         self,
         mut client: Client,
-        others: Vec<Client>,
+        other_nodes: Vec<Client>,
         out: Output,
     ) -> Result<()> {
         let cluster = client.get(Endpoint::of(["v1", "cluster"])).await?;
@@ -56,7 +56,7 @@ impl BundleArgs {
         let queues = client.get_as(queues.query("limit", Some(1_000))).await;
         let console = snapshot::take(&mut client).await;
         let mut nodes = Map::new();
-        for mut node in std::iter::once(client).chain(others) {
+        for mut node in std::iter::once(client).chain(other_nodes) {
             let name = node.authority().to_owned();
             let entry = match node::fetch(&mut node).await {
                 Ok(report) => json!(report),

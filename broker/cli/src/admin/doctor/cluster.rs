@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::finding::{Finding, Severity};
-use crate::client::response::{Cluster, Group};
+use crate::client::response::{Cluster, Group, Member};
 use crate::client::{Client, Endpoint};
 
 pub(super) async fn check(client: &mut Client) -> Result<Vec<Finding>> {
@@ -18,26 +18,29 @@ fn evaluate(cluster: &Cluster) -> Vec<Finding> {
 }
 
 fn even_voters(group: &Group) -> Option<Finding> {
-    let voters = group
-        .members
-        .iter()
-        .filter(|it| !["learner", "observer"].contains(&it.state.as_str()))
-        .count();
-    let text = format!(
-        "{voters} voting nodes survive no more failures than {}",
-        voters.checked_sub(1)?
-    );
-    (voters % 2 == 0).then(|| Finding::new(Severity::Info, "even_voters", text, "Add a node."))
+    let is_voter = |it: &&Member| !["learner", "observer"].contains(&it.state.as_str());
+    let voters = group.members.iter().filter(is_voter).count();
+    if voters == 0 || voters % 2 == 1 {
+        return None;
+    }
+    let one_fewer = voters - 1;
+    let text = format!("{voters} voting nodes survive no more failures than {one_fewer}");
+    Some(Finding::new(
+        Severity::Info,
+        "even_voters",
+        text,
+        "Add a node.",
+    ))
 }
 
 /// Reports an unfinished upgrade.
 fn formats(cluster: &Cluster) -> Option<Finding> {
-    let newest = || cluster.nodes.iter().filter_map(|it| it.format_version_max);
-    let (least, most) = (newest().min()?, newest().max()?);
-    let text = format!("some nodes support formats up to {least}, others up to {most}");
+    let newest_formats = || cluster.nodes.iter().filter_map(|it| it.format_version_max);
+    let (lowest, highest) = (newest_formats().min()?, newest_formats().max()?);
+    let text = format!("some nodes support formats up to {lowest}, others up to {highest}");
     let fix =
         "Upgrade the older nodes: the cluster uses a new format only when all nodes support it.";
-    (least < most).then(|| Finding::new(Severity::Warn, "versions_differ", text, fix))
+    (lowest < highest).then(|| Finding::new(Severity::Warn, "versions_differ", text, fix))
 }
 
 #[cfg(test)]

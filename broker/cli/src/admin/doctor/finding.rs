@@ -56,12 +56,16 @@ impl Finding {
         }
     }
 
+    pub(super) fn without_fix(severity: Severity, code: &str, text: impl Into<String>) -> Self {
+        Self::new(severity, code, text, "")
+    }
+
     /// Creates the finding for an error that prevented checking the queues.
-    pub(super) fn queues_unseen(error: &anyhow::Error) -> Self {
+    pub(super) fn queues_unchecked(error: &anyhow::Error) -> Self {
         let reason = format!("{error:#}");
         let reason = reason.lines().next().unwrap_or_default();
         let text = format!("cannot check the queues: {reason}");
-        Self::new(Severity::Bad, "queues_unseen", text, "")
+        Self::without_fix(Severity::Bad, "queues_unseen", text)
     }
 
     pub(super) fn needs_action(&self) -> bool {

@@ -95,13 +95,11 @@ pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
 /// Checks each node, and whether all run the same version.
 pub(super) fn evaluate(nodes: &[NodeReport], hints: &Hints) -> Vec<Finding> {
     let mut findings: Vec<_> = nodes.iter().flat_map(|it| check_node(it, hints)).collect();
-    let first = nodes.first().map(|node| node.version.as_str());
-    if let Some(other) = nodes.iter().find(|node| Some(&*node.version) != first) {
-        let first = first.unwrap_or_default();
-        let text = format!(
-            "{} runs version {}, others {first}",
-            other.name, other.version
-        );
+    if let Some(first) = nodes.first()
+        && let Some(other) = nodes.iter().find(|it| it.version != first.version)
+    {
+        let NodeReport { name, version, .. } = other;
+        let text = format!("{name} runs version {version}, others {}", first.version);
         let fix = "Run the same version on all nodes.";
         findings.push(Finding::new(Severity::Warn, "versions_differ", text, fix));
     }
@@ -133,10 +131,8 @@ fn check_storage(node: &NodeReport) -> Vec<Finding> {
     let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
     let mut findings = Vec::new();
     for (filesystem, when) in EPHEMERAL {
-        if metric(&format!(
-            "millrace_data_ephemeral{{filesystem=\"{filesystem}\"}}"
-        )) > 0.0
-        {
+        let series = format!("millrace_data_ephemeral{{filesystem=\"{filesystem}\"}}");
+        if metric(&series) > 0.0 {
             let text = format!("{name} stores its data on {filesystem} and loses all of it {when}");
             let fix = "Unless this is a test broker, put `--data` on a disk or a volume.";
             // This is often intended, so it does not fail the command.
@@ -158,14 +154,12 @@ fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
     let metric = |series: &str| samples(&node.metrics, series).sum::<f64>();
     let problems = |code| metric(&format!("millrace_http_problems_total{{code=\"{code}\"}}"));
     let syncs = metric("millrace_log_sync_duration_seconds_count").max(1.0);
-    let sync = metric("millrace_log_sync_duration_seconds_sum") / syncs;
-    let failing = metric("millrace_push_queues_failing");
-    let ends = samples(
-        &node.metrics,
-        "millrace_certificate_expires_timestamp_seconds",
-    );
-    let left = ends.fold(f64::MAX, f64::min) - Timestamp::now().as_second() as f64;
-    let days = left / 86_400.0;
+    let mean_sync_seconds = metric("millrace_log_sync_duration_seconds_sum") / syncs;
+    let failing_queues = metric("millrace_push_queues_failing");
+    let expiry_series = "millrace_certificate_expires_timestamp_seconds";
+    let first_expiry = samples(&node.metrics, expiry_series).fold(f64::MAX, f64::min);
+    let seconds_left = first_expiry - Timestamp::now().as_second() as f64;
+    let days = seconds_left / 86_400.0;
     let mut findings = Vec::new();
     let mut add = |severity, code, text: &str, fix: &str| {
         findings.push(Finding::new(severity, code, format!("{name} {text}"), fix));
@@ -175,23 +169,26 @@ fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
         let fix = "Consume or purge queues, reduce topic retention, or add disk space.";
         add(Severity::Bad, "disk_full", text, fix);
     }
-    if sync > SYNC_MAX {
-        let text = format!("waits {:.0} ms for its disk at each publish", sync * 1e3);
+    if mean_sync_seconds > SYNC_MAX {
+        let text = format!(
+            "waits {:.0} ms for its disk at each publish",
+            mean_sync_seconds * 1e3
+        );
         let fix = "Check for other load on the disk. Network disks are often this slow.";
         add(Severity::Warn, "disk_slow", &text, fix);
     }
-    if left <= 0.0 {
+    if seconds_left <= 0.0 {
         let text = "has an expired certificate, which clients reject";
         add(Severity::Bad, "certificate_ends", text, CERTIFICATE_FIX);
-    } else if left < CERTIFICATE_LEFT_MIN {
+    } else if seconds_left < CERTIFICATE_LEFT_MIN {
         let text = format!("has a certificate that expires in {days:.0} days");
         add(Severity::Warn, "certificate_ends", &text, CERTIFICATE_FIX);
     }
-    if failing > 0.0 {
-        let text = if failing < 2.0 {
+    if failing_queues > 0.0 {
+        let text = if failing_queues < 2.0 {
             "cannot push the messages of a queue to its endpoint".to_owned()
         } else {
-            format!("cannot push the messages of {failing} queues to their endpoints")
+            format!("cannot push the messages of {failing_queues} queues to their endpoints")
         };
         let fix = "Its log shows each queue and the endpoint's response.";
         add(Severity::Warn, "push_fails", &text, fix);
@@ -210,8 +207,11 @@ fn samples<'t>(metrics: &'t str, series: &str) -> impl Iterator<Item = f64> + us
     let series = series.to_owned();
     metrics.lines().filter_map(move |line| {
         let rest = line.strip_prefix(&*series)?;
-        let is_whole = rest.starts_with([' ', '{']);
-        let (_, value) = rest.rsplit_once(' ').filter(|_| is_whole)?;
+        // Anything else continues the name of another metric.
+        if !rest.starts_with([' ', '{']) {
+            return None;
+        }
+        let (_, value) = rest.rsplit_once(' ')?;
         value.parse().ok()
     })
 }
@@ -242,10 +242,8 @@ millrace_http_problems_total{code=\"not_found\"} 7
             metrics: metrics.to_owned(),
             ..NodeReport::default()
         };
-        assert_eq!(
-            codes(&[report("1", 1, healthy), report("1", -1, healthy)]),
-            [""; 0]
-        );
+        let nodes = [report("1", 1, healthy), report("1", -1, healthy)];
+        assert_eq!(codes(&nodes), [""; 0]);
         let unhealthy = "\
 millrace_log_full 1
 millrace_tables_journals 6
@@ -267,9 +265,7 @@ millrace_certificate_expires_timestamp_seconds{certificate=\"peers\"} 12
             "journals_pile_up",
             "versions_differ",
         ];
-        assert_eq!(
-            codes(&[report("1", 60, unhealthy), report("2", 0, healthy)]),
-            expected
-        );
+        let nodes = [report("1", 60, unhealthy), report("2", 0, healthy)];
+        assert_eq!(codes(&nodes), expected);
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
             it if ADVICE.iter().any(|part| it.contains(part)) => ("placement", Severity::Info),
             _ => ("placement", Severity::Warn),
         };
-        Some(Finding::new(severity, code, warning, ""))
+        Some(Finding::without_fix(severity, code, warning))
     });
     findings.collect()
 }

@@ -38,7 +38,7 @@ const FAULTY: [FaultyVersion; 1] = [FaultyVersion {
 }];
 
 pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
-    let mut all = Vec::new();
+    let mut all_findings = Vec::new();
     for faulty in &FAULTY {
         // An older broker, or a user who may not see plugins, still gets the other findings.
         if !faulty.is_stored(client).await.unwrap_or(false) {
@@ -48,10 +48,8 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
         for kind in ["subscriptions", "links"] {
             let mut pages = Pages::new(Endpoint::of(["v1", kind]));
             while let Ok(Some(page)) = pages.next(client).await {
-                findings.extend(
-                    page.iter()
-                        .filter_map(|it| faulty.finding(kind, it, &client.hints)),
-                );
+                let to_finding = |config| faulty.finding(kind, config, &client.hints);
+                findings.extend(page.iter().filter_map(to_finding));
             }
         }
         let FaultyVersion { name, version, .. } = faulty;
@@ -65,9 +63,9 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
             let fix = format!("`{list}` shows their plugins.");
             findings.push(Finding::new(Severity::Info, "plugin_outdated", text, fix));
         }
-        all.append(&mut findings);
+        all_findings.append(&mut findings);
     }
-    all
+    all_findings
 }
 
 impl FaultyVersion {
@@ -88,14 +86,18 @@ impl FaultyVersion {
     /// Returns the finding for a subscription or link, if this version handles any of its events.
     fn finding(&self, kind: &str, config: &Value, hints: &Hints) -> Option<Finding> {
         let trial = Trial::from_config(config);
-        let stored = (trial != Some(Trial::GuardedSwitch)).then(|| stages::listed_in(config));
-        let versions = stored
+        let mut versions = Vec::new();
+        // During a guarded switch, the canary handles all events.
+        if trial != Some(Trial::GuardedSwitch) {
+            versions.push(stages::listed_in(config));
+        }
+        versions.push(stages::listed_in(&config["canary"]));
+        let mut pipelines = versions
             .into_iter()
-            .chain([stages::listed_in(&config["canary"])]);
-        let mut versions = versions.filter_map(|it| decode::<Vec<Binding>>(&it.into()).ok());
+            .filter_map(|it| decode::<Vec<Binding>>(&it.into()).ok());
         let is_faulty = |stage: &Binding| stage.name == self.name && stage.version == self.version;
-        let stages = versions.find(|stages| stages.iter().any(is_faulty))?;
-        let stages = Vec::from_iter(stages.iter().map(|stage| {
+        let stages = pipelines.find(|stages| stages.iter().any(is_faulty))?;
+        let corrected_stages = Vec::from_iter(stages.iter().map(|stage| {
             let version = if is_faulty(stage) {
                 self.corrected_in
             } else {
@@ -105,13 +107,14 @@ impl FaultyVersion {
         }));
         let Owner { name, topic } = decode(config).ok()?;
         let (subject, fix) = if kind == "links" {
-            let flags = stages.join(" --plugin ");
+            let flags = corrected_stages.join(" --plugin ");
             let update = hints.command(&format!("link update {name} --plugin {flags}"), &[]);
             let fix = format!("Upgrade it with `{update}`.");
             (format!("link {name}"), fix)
         } else {
             let subscription = format!("{topic}/{name}");
-            let backtest = format!("plugin backtest {} --on {subscription}", stages.join(" "));
+            let pipeline = corrected_stages.join(" ");
+            let backtest = format!("plugin backtest {pipeline} --on {subscription}");
             let backtest = hints.command(&backtest, &[]);
             let fix = match trial {
                 Some(_) => "End its trial, and run the doctor again.".to_owned(),
@@ -119,13 +122,10 @@ impl FaultyVersion {
             };
             (format!("subscription {subscription}"), fix)
         };
-        let Self {
-            name,
-            version,
-            faults,
-            ..
-        } = self;
-        let text = format!("{subject} runs {name}@{version}, which has known faults: {faults}");
+        let text = format!(
+            "{subject} runs {}@{}, which has known faults: {}",
+            self.name, self.version, self.faults
+        );
         Some(Finding::new(Severity::Info, "plugin_outdated", text, fix))
     }
 }

@@ -22,30 +22,31 @@ pub(super) fn without_tokens(text: &str) -> String {
 /// Masks the parts of a configuration that may be secret, such as plugin configurations and the
 /// paths of endpoints, and removes the event data of a schedule.
 pub(super) fn mask(config: &mut Value) {
-    for holder in ["", "/canary", "/admission", "/admission_canary"] {
-        if let Some(plugin) = config.pointer_mut(&format!("{holder}/plugin/config")) {
+    // Each of these objects can have a single `plugin`, and a list of stages.
+    for parent in ["", "/canary", "/admission", "/admission_canary"] {
+        if let Some(plugin) = config.pointer_mut(&format!("{parent}/plugin/config")) {
             mask_values(plugin);
         }
-        let list = if holder == "/admission" {
+        let stages_field = if parent == "/admission" {
             "then"
         } else {
             "plugins"
         };
-        let stages = config.pointer_mut(&format!("{holder}/{list}"));
+        let stages = config.pointer_mut(&format!("{parent}/{stages_field}"));
         let configs = stages.and_then(Value::as_array_mut).into_iter().flatten();
         configs
             .filter_map(|stage| stage.get_mut("config"))
             .for_each(mask_values);
     }
     // The causes of a link can quote events.
-    for place in ["/counters/error/detail", "/counters/incidents"] {
-        config.pointer_mut(place).into_iter().for_each(mask_values);
+    for path in ["/counters/error/detail", "/counters/incidents"] {
+        config.pointer_mut(path).into_iter().for_each(mask_values);
     }
     if let Some(event) = config.get_mut("event").and_then(Value::as_object_mut) {
         event.retain(|name, _| !name.starts_with("data"));
     }
-    for place in ["push", "notification", "labels", "webhook"] {
-        let texts = config.get_mut(place).and_then(Value::as_object_mut);
+    for path in ["push", "notification", "labels", "webhook"] {
+        let texts = config.get_mut(path).and_then(Value::as_object_mut);
         texts
             .into_iter()
             .flat_map(Map::values_mut)
@@ -56,12 +57,12 @@ pub(super) fn mask(config: &mut Value) {
 /// Masks the findings that can quote an event.
 pub(super) fn mask_diagnosis(diagnosis: &mut Value) {
     let findings = diagnosis["findings"].as_array_mut().into_iter().flatten();
-    let quoting = [
+    let quoting_codes = [
         "feed_stalled",
         "subscription_blocked",
         "subscription_slowed",
     ];
-    for finding in findings.filter(|it| quoting.iter().any(|code| it["code"] == *code)) {
+    for finding in findings.filter(|it| quoting_codes.iter().any(|code| it["code"] == *code)) {
         mask_values(&mut finding["text"]);
         if let Some(cause) = finding["evidence"].get_mut("cause") {
             mask_values(cause);

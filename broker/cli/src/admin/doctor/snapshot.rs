@@ -30,8 +30,7 @@ const LISTS: [(&str, bool); 14] = [
 ];
 
 /// The most queues with a history and a diagnosis. One request for the history may name 20 objects,
-/// and
-/// two of these are `queues` and `topics`.
+/// and two of these are `queues` and `topics`.
 const QUEUES_MAX: usize = 18;
 
 /// A time range of the recorded history.
@@ -111,8 +110,8 @@ async fn live(client: &mut Client, queues: &[String]) -> Result<Value> {
 }
 
 async fn history(client: &mut Client, queues: &[String]) -> Map<String, Value> {
-    let all = ["queues".to_owned(), "topics".to_owned()].into_iter();
-    let objects = all.chain(queues.iter().map(|queue| format!("queue:{queue}")));
+    let totals = ["queues".to_owned(), "topics".to_owned()].into_iter();
+    let objects = totals.chain(queues.iter().map(|queue| format!("queue:{queue}")));
     let objects = objects.collect::<Vec<_>>().join(",");
     let mut histories = Map::new();
     for range in HISTORY_RANGES {

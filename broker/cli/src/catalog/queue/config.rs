@@ -197,12 +197,10 @@ impl QueueConfig {
 
     /// Builds the setting `dead_letter`. Parts that are not given are kept from `current`.
     fn dead_letter(&self, current: &Value) -> Result<Option<Value>, Usage> {
-        let given = (
-            &self.dead_letter_queue,
-            self.max_receives,
-            self.dead_letter_expired,
-        );
-        if given == (&None, None, None) {
+        let is_given = self.dead_letter_queue.is_some()
+            || self.max_receives.is_some()
+            || self.dead_letter_expired.is_some();
+        if !is_given {
             return Ok(None);
         }
         let queue = self.dead_letter_queue.as_deref();

@@ -86,15 +86,15 @@ struct Processed {
 
 impl DeadLetterArgs {
     pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let (mut causes, mut last) = (BTreeMap::<_, u64>::new(), None);
+        let mut causes = BTreeMap::<_, u64>::new();
+        let mut last = None;
         let mut scan = self.scan("count", "counting");
         while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
             let counts: Counts = decode(&page.view())?;
             last = last.max(counts.last_sequence);
             for cause in counts.items {
-                *causes
-                    .entry((cause.queue, cause.reason, cause.detail))
-                    .or_default() += cause.count;
+                let key = (cause.queue, cause.reason, cause.detail);
+                *causes.entry(key).or_default() += cause.count;
             }
         }
         drop(scan);
@@ -108,18 +108,17 @@ impl DeadLetterArgs {
         let items = Vec::from_iter(causes.iter().map(|((queue, reason, detail), count)| {
             json!({"count": count, "queue": queue, "reason": reason, "detail": detail})
         }));
-        let heading = format!(
-            "{} selected in {}",
-            output::count(total, "dead letter"),
-            self.name
-        );
+        let letters = output::count(total, "dead letter");
+        let heading = format!("{letters} selected in {}", self.name);
         out.headed_rows(
             &heading,
             &items,
             &["count", "queue as source", "reason", "detail"],
             &json!({"count": total, "items": items, "last_sequence": last}),
         )?;
-        if let Some(last) = last.filter(|_| !out.is_json()) {
+        if let Some(last) = last
+            && !out.is_json()
+        {
             let hint = format!(
                 "add `--to-sequence {last}` to --redrive or --delete these and no newer ones"
             );
@@ -133,17 +132,18 @@ impl DeadLetterArgs {
     fn confirm(&self, total: u64) -> Result<()> {
         let has_selection = self.to_sequence.is_some()
             || self.sequence.is_some()
-            || [&self.source, &self.reason, &self.detail]
-                .iter()
-                .any(|it| it.is_some())
+            || self.source.is_some()
+            || self.reason.is_some()
+            || self.detail.is_some()
             || !self.conditions.fields().0.is_empty();
         let is_interactive = stdin().is_terminal() && stderr().is_terminal();
-        if !self.delete || self.yes || has_selection || total == 0 || !is_interactive {
+        let deletes_all = self.delete && !has_selection && total > 0;
+        if !deletes_all || self.yes || !is_interactive {
             return Ok(());
         }
-        let all = output::count(total, "dead letter");
+        let letters = output::count(total, "dead letter");
         output::eprint_line(&format!(
-            "Nothing is selected. Delete {all} from {}? [y/N]",
+            "Nothing is selected. Delete {letters} from {}? [y/N]",
             self.name
         ));
         let mut reply = String::new();
@@ -160,14 +160,10 @@ impl DeadLetterArgs {
         } else {
             ("redrive", "moving", "moved")
         };
-        let summary = |count| {
-            format!(
-                "{count} of {} {done} from {}",
-                output::count(total, "dead letter"),
-                self.name
-            )
-        };
-        let (mut scan, mut processed, mut skipped) = (self.scan(route, doing), 0, 0);
+        let letters = output::count(total, "dead letter");
+        let summary = |count| format!("{count} of {letters} {done} from {}", self.name);
+        let mut scan = self.scan(route, doing);
+        let (mut processed, mut skipped) = (0, 0);
         let repairing = async {
             let body = || self.body(Some(last)).with("to", self.to.as_ref());
             while let Some(page) = scan.next(client, body()).await? {
@@ -201,20 +197,17 @@ impl DeadLetterArgs {
     }
 
     fn scan(&self, route: &str, verb: &'static str) -> Scan {
-        Scan::new(
-            super::endpoint(&self.name).then("dead-letters").then(route),
-            None,
-            verb,
-        )
+        let endpoint = super::endpoint(&self.name).then("dead-letters").then(route);
+        Scan::new(endpoint, None, verb)
     }
 
-    fn body(&self, last: Option<u64>) -> Fields {
+    fn body(&self, to_sequence: Option<u64>) -> Fields {
         let selection = Fields::default()
             .with("queue", self.source.as_ref())
             .with("reason", self.reason.as_ref())
             .with("detail", self.detail.as_ref())
             .with("sequences", self.sequence.as_ref())
-            .with("to_sequence", last);
+            .with("to_sequence", to_sequence);
         self.conditions
             .fields()
             .with("dead_letter", Some(selection))

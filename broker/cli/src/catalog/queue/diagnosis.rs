@@ -65,11 +65,8 @@ pub(super) async fn attempts(client: &mut Client, out: Output, name: &str) -> Re
         "error",
         "response",
     ];
-    out.items(
-        &response,
-        &columns,
-        &format!("{name} has no push attempts since the broker started"),
-    )
+    let empty = format!("{name} has no push attempts since the broker started");
+    out.items(&response, &columns, &empty)
 }
 
 #[cfg(test)]

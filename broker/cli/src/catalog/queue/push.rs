@@ -65,18 +65,14 @@ impl PushConfig {
     pub(super) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let secrets = self.push_secret_file.as_deref();
         let headers = self.push_header_file.as_deref();
+        let ca = self.push_ca.as_deref();
+        let read_push_ca = |file| read_ca("--push-ca", file);
         let Fields(given) = Fields::default()
             .with("url", self.push_url.as_ref())
             .with("format", self.push_format)
             .with("secrets", secrets.map(read_secrets).transpose()?)
             .with("headers", headers.map(read_headers).transpose()?)
-            .with(
-                "ca",
-                self.push_ca
-                    .as_deref()
-                    .map(|it| read_ca("--push-ca", it))
-                    .transpose()?,
-            )
+            .with("ca", ca.map(read_push_ca).transpose()?)
             .with("max_in_flight", self.push_max_in_flight)
             .with("max_per_second", self.push_max_per_second)
             .with("timeout_seconds", self.push_timeout_seconds)

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::client::job::{Task, TaskState, Wait, wait_for_task};
 use crate::client::response::{Queue, decode};
-use crate::client::steps::Steps;
+use crate::client::steps::StepCounter;
 use crate::client::{Client, Endpoint};
 use crate::failure;
 use crate::output::{self, Output};
@@ -42,7 +42,7 @@ struct Moved {
 impl RedriveArgs {
     pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
-            let endpoint = self.redrives().then(&id.to_string());
+            let endpoint = self.tasks().then(&id.to_string());
             let stopped = client.delete(endpoint).await?;
             return report(out, &self.name, &stopped.json()?);
         }
@@ -52,21 +52,20 @@ impl RedriveArgs {
         }
     }
 
-    fn redrives(&self) -> Endpoint {
+    /// Returns the endpoint of the redrives that run as tasks in the broker.
+    fn tasks(&self) -> Endpoint {
         super::endpoint(&self.name).then("redrives")
     }
 
-    /// Moves events in steps, until a step moves fewer than requested.
+    /// Moves events with one request for each step, until a step moves fewer than requested.
     async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = super::endpoint(&self.name).then("redrive");
-        let most = self.max.unwrap_or(u64::MAX);
-        // Redriven events can be dead-lettered again meanwhile, and must not count as left over.
-        let ready = self.ready_count(client).await.ok().flatten();
-        let before = ready.unwrap_or(u64::MAX);
-        let steps = Steps::new("moving", ready.map(|it| it.min(most)));
+        let limit = self.max.unwrap_or(u64::MAX);
+        let ready_at_start = self.ready_count(client).await.ok().flatten();
+        let steps = StepCounter::new("moving", ready_at_start.map(|it| it.min(limit)));
         let moving = async {
-            while steps.done() < most {
-                let step = STEP_MAX.min(most - steps.done());
+            while steps.count() < limit {
+                let step = STEP_MAX.min(limit - steps.count());
                 let body = Fields::default()
                     .with("to", self.to.as_ref())
                     .with("max", Some(step));
@@ -79,29 +78,31 @@ impl RedriveArgs {
             Ok(())
         };
         steps.run(moving, |it| self.resume_advice(it)).await?;
-        let moved = steps.done();
+        let moved = steps.count();
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
-        let left = self.ready_count(client).await?;
-        match left.map(|it| it.min(before.saturating_sub(moved))) {
-            Some(left @ 1..) if moved < most => Err(not_moved_error(left)),
-            _ => Ok(()),
+        let ready_now = self.ready_count(client).await?.unwrap_or(0);
+        // Redriven events can be dead-lettered again meanwhile, and must not count as left over.
+        let not_moved = ready_at_start.unwrap_or(u64::MAX).saturating_sub(moved);
+        let left_over = ready_now.min(not_moved);
+        if left_over > 0 && moved < limit {
+            return Err(not_moved_error(left_over));
         }
+        Ok(())
     }
 
+    /// Explains how to continue after an interruption. The last request may have moved a whole
+    /// step, which counts against `--max`.
     fn resume_advice(&self, moved: u64) -> String {
-        let left = self.max.map_or(u64::MAX, |it| it - moved);
-        let step = STEP_MAX.min(left);
-        let how = match self.max {
-            Some(_) if left == step => "check the counts before you move more".to_owned(),
-            Some(_) => format!(
-                "`--max {}` moves the rest without exceeding your limit",
-                left - step
-            ),
-            None => "repeat the command to finish".to_owned(),
+        let allowance = self.max.map_or(u64::MAX, |max| max - moved);
+        let step = STEP_MAX.min(allowance);
+        let advice = match (self.max, allowance - step) {
+            (None, _) => "repeat the command to finish".to_owned(),
+            (_, 0) => "check the counts before you move more".to_owned(),
+            (_, rest) => format!("`--max {rest}` moves the rest without exceeding your limit"),
         };
         let events = output::count(moved, "event");
-        format!("{events} moved, and perhaps up to {step} more by the last request; {how}")
+        format!("{events} moved, and perhaps up to {step} more by the last request; {advice}")
     }
 
     async fn ready_count(&self, client: &mut Client) -> Result<Option<u64>> {
@@ -116,7 +117,7 @@ impl RedriveArgs {
             .with("max", self.max)
             .with("per_second", self.per_second);
 
-        let started = client.post(self.redrives(), &body).await;
+        let started = client.post(self.tasks(), &body).await;
         if started.as_ref().is_err_and(failure::is_transient) {
             failure::note("the redrive may have started: check the counts before you repeat it");
         }
@@ -131,7 +132,7 @@ impl RedriveArgs {
             label: Some("moving"),
             ..Wait::default()
         };
-        let endpoint = self.redrives().then(&id.to_string());
+        let endpoint = self.tasks().then(&id.to_string());
         let redrive = wait_for_task(client, endpoint, started, wait).await?;
         report(out, &self.name, &redrive)
     }

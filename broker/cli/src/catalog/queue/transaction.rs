@@ -89,12 +89,8 @@ impl EndArgs {
     pub(super) async fn commit(&self, client: &mut Client, out: Output) -> Result<()> {
         let response = client.post(self.endpoint("commit"), &Value::Null).await?;
         let columns = ["sequence", "deliveries"];
-        out.rows(
-            &response,
-            "messages",
-            &columns,
-            "the transaction had no events",
-        )
+        let empty = "the transaction had no events";
+        out.rows(&response, "messages", &columns, empty)
     }
 
     pub(super) async fn roll_back(&self, client: &mut Client, out: Output) -> Result<()> {

@@ -35,8 +35,8 @@ enum Run {
 }
 
 impl RunArgs {
-    /// Refuses a first `--start` for a subscription that already has a cursor. The broker refuses
-    /// only a changed one, so that a configuration file applies to an imported subscription.
+    /// Refuses `--start` for a subscription that has a cursor but no stored `start`. The broker
+    /// accepts it, so that a configuration file applies to an imported subscription.
     pub(super) fn check(&self, current: &Value) -> Result<(), Usage> {
         if current["run"] == "from_events" && current["start"].is_null() && self.start.is_some() {
             return Err(Usage::new(

@@ -44,7 +44,8 @@ const STRIPE_RETRY_SECONDS: u64 = 3 * 24 * 3_600;
 impl WebhookOptions {
     /// Warns if the sender retries for longer than the topic's deduplication window.
     pub(super) fn check_window(&self, seconds: Option<u64>) {
-        if matches!(self.webhook, Some(Scheme::Stripe)) && seconds < Some(STRIPE_RETRY_SECONDS) {
+        let is_short = seconds.is_none_or(|it| it < STRIPE_RETRY_SECONDS);
+        if matches!(self.webhook, Some(Scheme::Stripe)) && is_short {
             failure::note(&format!(
                 "Stripe retries for three days: to store each event once, add \
                  --deduplication-seconds {STRIPE_RETRY_SECONDS}"
@@ -55,19 +56,25 @@ impl WebhookOptions {
     /// Builds the topic's new `webhook`, if an option was given. The rest is kept from `current`.
     pub(super) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let file = self.webhook_secret_file.as_deref();
-        let mut webhook = match self.webhook.map(|it| json!(it)) {
-            Some(scheme) if scheme == current["scheme"] => current.clone(),
-            Some(scheme) if file.is_some() => {
-                let Fields(mut webhook) = Fields::from_stored(current).with("scheme", Some(scheme));
-                // These details belong to the former scheme.
-                webhook.remove("hmac");
-                webhook.into()
+        if self.webhook.is_none() && file.is_none() && self.webhook_hmac.is_none() {
+            return Ok(None);
+        }
+        if self.webhook.is_none() && !current.is_object() {
+            return Err(Usage::new("the topic has no webhook: add --webhook SCHEME"));
+        }
+
+        let mut webhook = current.clone();
+        if let Some(scheme) = self.webhook
+            && json!(scheme) != current["scheme"]
+        {
+            if file.is_none() {
+                return Err(Usage::new("--webhook requires --webhook-secret-file"));
             }
-            Some(_) => return Err(Usage::new("--webhook requires --webhook-secret-file")),
-            None if file.is_none() && self.webhook_hmac.is_none() => return Ok(None),
-            None if current.is_object() => current.clone(),
-            None => return Err(Usage::new("the topic has no webhook: add --webhook SCHEME")),
-        };
+            let Fields(mut fields) = Fields::from_stored(current).with("scheme", Some(scheme));
+            // These details belong to the former scheme.
+            fields.remove("hmac");
+            webhook = fields.into();
+        }
         if let Some(file) = file {
             webhook["secrets"] = json!(read_secrets(file)?);
         }
@@ -81,19 +88,21 @@ impl WebhookOptions {
 /// A shorter secret can be guessed by brute force.
 const SECRET_BYTES_MIN: usize = 12;
 
-/// Reads one secret from each line that is not a comment. A secret can contain spaces.
+/// Reads one secret from each line that is not a `#` comment. A secret can contain spaces.
+///
+/// A random secret can start with `#` too. So if the file has only comments, those that are long
+/// enough and have no space are taken as the secrets.
 fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
     let invalid = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
     let text = millrace_trust::text::read(file).map_err(|error| invalid(error.to_string()))?;
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
     let (comments, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
-    // A random secret can start with `#` too.
-    let unspaced = comments
+    let possible_secrets = comments
         .iter()
         .filter(|it| it.len() > 1 && !it.contains(' '));
     if secrets.is_empty() {
-        secrets.extend(unspaced.filter(|it| it.len() >= SECRET_BYTES_MIN));
-    } else if unspaced.count() > 0 {
+        secrets.extend(possible_secrets.filter(|it| it.len() >= SECRET_BYTES_MIN));
+    } else if possible_secrets.count() > 0 {
         failure::note("--webhook-secret-file: lines that start with `#` are comments");
     }
     if secrets.is_empty() {

@@ -27,8 +27,8 @@ struct Evidence {
     names: Vec<String>,
 }
 
-/// Prints the broker's findings of this kind for `resource`, a topic or `TOPIC/SUBSCRIPTION`. The
-/// command has already succeeded, so errors are ignored.
+/// Prints the broker's findings on bypassed admissions for `resource`, which is a topic or
+/// `TOPIC/SUBSCRIPTION`. The command has already succeeded, so errors are ignored.
 pub(crate) async fn note(client: &mut Client, resource: &str) {
     let diagnosis = client.get_as(Endpoint::of(["v1", "diagnosis"])).await;
     let Diagnosis { findings } = diagnosis.unwrap_or_default();

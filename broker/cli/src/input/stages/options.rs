@@ -18,10 +18,8 @@ const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of 
 /// Reads a jq expression from a file. Line endings are normalized, because they differ between
 /// checkouts and must not create a new version.
 pub(crate) fn read_expression(file: &str) -> Result<String, String> {
-    Ok(text::read(Path::new(file))?
-        .replace("\r\n", "\n")
-        .trim_end()
-        .to_owned())
+    let expression = text::read(Path::new(file))?.replace("\r\n", "\n");
+    Ok(expression.trim_end().to_owned())
 }
 
 /// Parses an expression on the command line. Strips a byte order mark, which `"$(cat FILE)"` keeps.
@@ -51,8 +49,10 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
         }
         let mut configs = values_with_positions::<JsonArg>(matches, CONFIG);
         // With a single plugin, `--config` may come before or after it.
-        let only = (plugins.len() <= 1 && configs.len() == 1).then(|| configs.remove(0));
-        let mut config = only.map(|(_, JsonArg(config))| config);
+        let mut config = None;
+        if plugins.len() <= 1 && configs.len() == 1 {
+            config = configs.pop().map(|(_, JsonArg(config))| config);
+        }
         let mut stages = Vec::new();
         for (position, plugin) in plugins {
             let config = config.take();
@@ -60,8 +60,12 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
         }
         let expressions = [JQ, JQ_FILE].map(|id| values_with_positions::<String>(matches, id));
         for (position, expression) in expressions.into_iter().flatten() {
-            let (name, version) = (JQ.to_owned(), None);
-            let (plugin, config) = (PluginChoice { name, version }, Some(jq_config(&expression)));
+            let name = JQ.to_owned();
+            let plugin = PluginChoice {
+                name,
+                version: None,
+            };
+            let config = Some(jq_config(&expression));
             stages.push((position, Stage { plugin, config }));
         }
         stages.sort_by_key(|(position, _)| *position);
@@ -77,15 +81,19 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             stage.config = Some(config);
         }
         let is_named = !stages.is_empty() || (PLACE != IN_TOPIC && matches.get_flag(NO_PLUGIN));
+        // A configuration without a plugin is allowed only in an update of the existing one.
         if config.is_some() && (is_named || PLACE == IN_COMMAND) {
             return Err(misplaced());
         }
         let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
-        let number = (PLACE == IN_COMMAND).then(|| matches.get_one(USE_VERSION).copied());
+        let number = match PLACE {
+            IN_COMMAND => matches.get_one(USE_VERSION).copied(),
+            _ => None,
+        };
         Ok(Self {
             stages,
             config,
-            number: number.flatten(),
+            number,
         })
     }
 
@@ -133,12 +141,12 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
         let jq = jq.help(format!(
             "jq expression that reshapes, filters or routes each event; {JQ_HELP}"
         ));
-        let none = Arg::new(NO_PLUGIN)
+        let no_plugin = Arg::new(NO_PLUGIN)
             .long(NO_PLUGIN)
             .action(ArgAction::SetTrue)
             .conflicts_with_all([PLUGIN, JQ, JQ_FILE])
             .help("Run no plugin");
-        let options = [plugin, config, jq, jq_file, none];
+        let options = [plugin, config, jq, jq_file, no_plugin];
         if PLACE == IN_SUBSCRIPTION {
             return command.args(options.map(|option| option.help_heading("Plugin")));
         }

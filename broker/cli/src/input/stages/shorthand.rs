@@ -76,7 +76,11 @@ pub(super) async fn version(
 ) -> String {
     let name = stage["name"].as_str().unwrap_or_default();
     let may_match = stage["version"] == MATCHING;
-    let existing = matching_version(stage, index, current, purpose).filter(|_| may_match);
+    let existing = if may_match {
+        matching_version(stage, index, current, purpose)
+    } else {
+        None
+    };
     if let (Some(existing), Purpose::Create) = (existing, purpose) {
         return existing.to_owned();
     }
@@ -86,6 +90,7 @@ pub(super) async fn version(
             "keeping {name}@{existing}, since its configuration is unchanged; the broker also has \
              {name}@{newest}"
         )),
+        // A user who gives only a jq expression has not asked for a plugin by name.
         None if !(may_match && name == JQ) => shipped::note_choice(name, &newest),
         _ => {}
     }
@@ -109,17 +114,13 @@ fn matching_version<'p>(
     if purpose == Purpose::Rollout {
         pipelines.reverse();
     }
-    let in_order = |holder| {
-        with_later(holder)
-            .nth(index)
-            .into_iter()
-            .chain(with_later(holder))
-    };
-    let found = pipelines.into_iter().flat_map(in_order).find(|it| {
-        it["name"] == stage["name"]
-            && (stage["config"].is_null() || it["config"] == stage["config"])
+    let candidates = pipelines.into_iter().flat_map(|pipeline| {
+        let same_position = with_later(pipeline).nth(index);
+        same_position.into_iter().chain(with_later(pipeline))
     });
-    found?["version"].as_str()
+    let mut same_plugin = candidates.filter(|it| it["name"] == stage["name"]);
+    let config = &stage["config"];
+    same_plugin.find(|it| config.is_null() || it["config"] == *config)?["version"].as_str()
 }
 
 fn has_placeholder(stage: &Value) -> bool {

@@ -23,9 +23,10 @@ impl Data {
     pub(super) fn into_body(self, content_type: &str) -> Vec<u8> {
         let content_type = content_type.to_ascii_lowercase();
         let (media_type, parameters) = content_type.split_once(';').unwrap_or((&content_type, ""));
-        let is_json = ["/json", "+json"].map(|end| media_type.trim_end().ends_with(end));
+        let media_type = media_type.trim_end();
+        let is_json = media_type.ends_with("/json") || media_type.ends_with("+json");
         let is_utf8 = !parameters.contains("charset") || parameters.contains("utf-8");
-        if is_json.contains(&true)
+        if is_json
             && is_utf8
             && let Ok(json) = self.json()
         {
@@ -88,12 +89,12 @@ impl Data {
         let text = decoded.unwrap_or_else(|_| String::from_utf8_lossy(&self.bytes).into_owned());
         let text = text.trim_start_matches(BOM).trim_start();
         let object = text.strip_prefix('[').unwrap_or(text).trim_start();
-        let opens = object.strip_prefix('{').is_some_and(|members| {
-            let has_name = members.trim_start().starts_with('"');
-            has_name
-                || (is_decoded && text.starts_with('{') && !members.starts_with(['\\', '{', '%']))
+        let opens_object = object.strip_prefix('{').is_some_and(|members| {
+            let has_quoted_name = members.trim_start().starts_with('"');
+            let is_rtf_or_template = members.starts_with(['\\', '{', '%']);
+            has_quoted_name || (is_decoded && text.starts_with('{') && !is_rtf_or_template)
         });
-        (opens && is_printable(text)) || (!is_decoded && is_wide_object(&self.bytes))
+        (opens_object && is_printable(text)) || (!is_decoded && is_wide_object(&self.bytes))
     }
 
     /// Decodes text that starts with a byte order mark. Binary data can start with the same bytes,
@@ -114,11 +115,8 @@ impl Data {
 /// Returns whether the bytes are a JSON object in an encoding that the reader refuses: UTF-32, or
 /// UTF-16 without a byte order mark. Their ASCII is readable without the zeros.
 fn is_wide_object(bytes: &[u8]) -> bool {
-    let ascii = bytes
-        .iter()
-        .copied()
-        .filter(|byte| (1..0x80).contains(byte));
-    let ascii: Vec<_> = ascii.collect();
+    let mut ascii = bytes.to_vec();
+    ascii.retain(|byte| *byte != 0 && byte.is_ascii());
     let is_object =
         ascii.starts_with(b"{\"") || ascii.starts_with(b"{\r\n") || ascii.starts_with(b"{\n");
     let is_wide = bytes.iter().take(4).any(|byte| *byte == 0);

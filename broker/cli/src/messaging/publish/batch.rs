@@ -64,11 +64,7 @@ pub(super) async fn post(
     source: Source<'_>,
     headers: &Headers,
 ) -> Result<()> {
-    let Source {
-        file,
-        skip,
-        is_ordered,
-    } = source;
+    let Source { file, skip, .. } = source;
     let (name, text) = if file.as_os_str() == "-" {
         (text::STDIN.to_owned(), text::read_stdin()?)
     } else {
@@ -76,36 +72,37 @@ pub(super) async fn post(
     };
     let events = json_file::values(&name, &text)?;
     let Some(rest) = events.get(skip..) else {
-        let text = format!(
-            "--skip {skip}: {name} has only {}",
-            output::count(events.len() as u64, "event")
-        );
+        let count = output::count(events.len() as u64, "event");
+        let text = format!("--skip {skip}: {name} has only {count}");
         return Err(Usage::new(text).into());
     };
     let bar = output::progress(rest.len() as u64, "events", "sending");
-    let (mut tally, mut first) = (Tally::default(), skip);
+    let mut tally = Tally::default();
+    let mut start_index = skip;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     for batch in batches(rest) {
-        let sent = tokio::select! {
-            sent = tally.send(client, endpoint, batch, first, headers) => sent,
+        let result = tokio::select! {
+            result = tally.send(client, endpoint, batch, start_index, headers) => result,
             _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
         };
-        if sent.is_err() && batch.len() < events.len() {
+        if result.is_err() && batch.len() < events.len() {
             bar.finish_and_clear();
-            failure::note(&tally.resume_advice(first..first + batch.len(), events.len()));
+            failure::note(
+                &tally.resume_advice(start_index..start_index + batch.len(), events.len()),
+            );
         }
-        sent?;
+        result?;
         bar.inc(batch.len() as u64);
-        if is_ordered && tally.failed > 0 {
+        if source.is_ordered && tally.failed > 0 {
             bar.finish_and_clear();
-            failure::note(&tally.stop_advice(first + batch.len()));
+            failure::note(&tally.stop_advice(start_index + batch.len()));
             break;
         }
         let has_keys = || batch.iter().any(|it| it.get().contains("\"partitionkey\""));
-        first += batch.len();
-        if std::mem::take(&mut tally.is_backed_up) && first < events.len() && has_keys() {
+        start_index += batch.len();
+        if std::mem::take(&mut tally.is_backed_up) && start_index < events.len() && has_keys() {
             bar.finish_and_clear();
-            failure::note(&tally.order_advice(first));
+            failure::note(&tally.order_advice(start_index));
             break;
         }
     }
@@ -118,6 +115,7 @@ fn batches<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t 
 }
 
 impl Tally {
+    /// Sends one request, and records its results. `first` is the index of its first event.
     async fn send(
         &mut self,
         client: &mut Client,
@@ -127,27 +125,17 @@ impl Tally {
         headers: &Headers,
     ) -> Result<()> {
         let body = serde_json::to_vec(events)?;
-        let mut request_headers = vec![(
-            "content-type",
-            "application/cloudevents-batch+json".to_owned(),
-        )];
+        let mut request_headers = vec![("content-type", "application/cloudevents-batch+json")];
         // Each request needs its own key, which must be the same when the file is sent again.
-        request_headers.extend(headers.pairs().into_iter().map(|(name, value)| match name {
-            "idempotency-key" => (name, format!("{value}-{first}")),
-            other => (other, value.to_owned()),
-        }));
-        let request_headers: Vec<_> = request_headers
-            .iter()
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
-        let response = client
-            .exchange(
-                Method::POST,
-                endpoint.clone(),
-                &request_headers,
-                Payload::bytes(body),
-            )
-            .await?;
+        let key = headers.get("idempotency-key").unwrap_or_default();
+        let key = format!("{key}-{first}");
+        for (name, value) in headers.pairs() {
+            let is_key = name == "idempotency-key";
+            request_headers.push((name, if is_key { &key } else { value }));
+        }
+        let body = Payload::bytes(body);
+        let response = client.exchange(Method::POST, endpoint.clone(), &request_headers, body);
+        let response = response.await?;
         if [500, 502, 504].contains(&response.status.as_u16()) {
             // These events were not rejected: they may be stored.
             return Err(Problem::read(response.status.as_u16(), &response.body).into());
@@ -160,11 +148,11 @@ impl Tally {
                 }
             }
             Err(error) if response.status.is_success() => return Err(error),
-            Err(_) => self.record_rejection(
-                first,
-                events.len() as u64,
-                decode(&json).unwrap_or_default(),
-            ),
+            // The broker has rejected the whole request.
+            Err(_) => {
+                let problem = decode(&json).unwrap_or_default();
+                self.record_rejection(first, events.len() as u64, problem);
+            }
         }
         Ok(())
     }
@@ -210,7 +198,8 @@ impl Tally {
     /// Explains how to resume an ordered batch whose last request ended before index `next`.
     fn stop_advice(&self, next: usize) -> String {
         let first = self.rejected.first().map_or(next, |it| it.start);
-        if self.failed + self.unattempted.len() as u64 == (next - first) as u64 {
+        let unsent_count = self.failed + self.unattempted.len() as u64;
+        if unsent_count == (next - first) as u64 {
             return format!(
                 "stopped at event {}; remove the cause and resume with `--skip {first}`, or leave \
                  that event out with `--skip {}`",
@@ -219,12 +208,8 @@ impl Tally {
             );
         }
         // Other partitions have accepted later events.
-        let unsent = self
-            .rejected
-            .iter()
-            .cloned()
-            .flatten()
-            .chain(self.unattempted.iter().copied());
+        let rejected = self.rejected.iter().cloned().flatten();
+        let unsent = rejected.chain(self.unattempted.iter().copied());
         let unsent = Vec::from_iter(unsent.map(|it| (it + 1).to_string()));
         format!(
             "stopped after event {next}; send these events again, then resume with \
@@ -256,23 +241,15 @@ impl Tally {
     }
 
     fn report(self, out: Output) -> Result<()> {
-        let errors = Vec::from_iter(
-            self.errors
-                .iter()
-                .map(|(index, error)| error_json(*index, error)),
-        );
+        let errors = self.errors.iter();
+        let errors = Vec::from_iter(errors.map(|(index, error)| error_json(*index, error)));
         let json = json!({
             "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
             "errors": errors,
         });
-        out.done(
-            &format!(
-                "{} accepted, {}",
-                output::count(self.accepted, "event"),
-                output::count(self.deliveries, "delivery")
-            ),
-            &json,
-        )?;
+        let events = output::count(self.accepted, "event");
+        let deliveries = output::count(self.deliveries, "delivery");
+        out.done(&format!("{events} accepted, {deliveries}"), &json)?;
         if self.failed == 0 {
             return Ok(());
         }
@@ -349,34 +326,21 @@ mod tests {
             .insert("--idempotency-key", "idempotency-key", "k".to_owned())
             .expect("given once");
         let out = Output::new(OutputForm::Json);
-        let result = post(
-            &mut client,
-            out,
-            &Endpoint::of(["v1"]),
-            Source {
-                file: file.path(),
-                skip: 0,
-                is_ordered: false,
-            },
-            &headers,
-        )
-        .await;
+        let source = Source {
+            file: file.path(),
+            skip: 0,
+            is_ordered: false,
+        };
+        let result = post(&mut client, out, &Endpoint::of(["v1"]), source, &headers).await;
         let error = result.expect_err("one was refused").to_string();
         assert!(
             error.contains("rejected: 1 event\n") && error.contains("event 2 of"),
             "{error}"
         );
         let request = &server.requests()[0];
-        assert!(
-            request.head.contains("application/cloudevents-batch+json"),
-            "{}",
-            request.head
-        );
-        assert!(
-            request.head.contains("idempotency-key: k-0"),
-            "{}",
-            request.head
-        );
+        for part in ["application/cloudevents-batch+json", "idempotency-key: k-0"] {
+            assert!(request.head.contains(part), "{}", request.head);
+        }
         assert_eq!(request.json(), json!([{"id": "1"}, {"id": "2"}]));
     }
 

@@ -42,9 +42,9 @@ pub(super) async fn run(client: &mut Client, out: Output, args: &ReceiveArgs) ->
         client.hints.command("queue peek", &[&args.queue])
     ));
     let (mut has_succeeded, mut is_retrying) = (false, false);
-    let mut printed = Vec::new();
+    let mut printed_receipts = Vec::new();
     loop {
-        match print_next(client, out, args, &mut printed).await {
+        match print_next(client, out, args, &mut printed_receipts).await {
             Ok(()) => (has_succeeded, is_retrying) = (true, false),
             Err(error) if has_succeeded && failure::is_transient(&error) => {
                 if !is_retrying {
@@ -58,15 +58,15 @@ pub(super) async fn run(client: &mut Client, out: Output, args: &ReceiveArgs) ->
     }
 }
 
-/// Acknowledges the events of `printed`, waits for the next ones, and prints those.
+/// Acknowledges `printed_receipts`, prints the next events, and stores their receipts there.
 async fn print_next(
     client: &mut Client,
     out: Output,
     args: &ReceiveArgs,
-    printed: &mut Vec<String>,
+    printed_receipts: &mut Vec<String>,
 ) -> Result<()> {
     // The receipts are sent only once, because a failed request may have consumed them.
-    let receipts = std::mem::take(printed);
+    let receipts = std::mem::take(printed_receipts);
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
     let body = Fields::default()
         .with("max", Some(args.max.unwrap_or(100)))
@@ -97,7 +97,7 @@ async fn print_next(
     loop {
         if let Ok(result) = tokio::time::timeout(pause, &mut printing).await {
             result??;
-            *printed = receipts;
+            *printed_receipts = receipts;
             return Ok(());
         }
         let fields = Fields::default().with("visibility_seconds", Some(seconds));

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::response::{Cursor, Subscription, decode};
-use crate::client::steps::Steps;
+use crate::client::steps::StepCounter;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
 use crate::input::json_file;
@@ -76,8 +76,13 @@ fn key_count(batches: &[Batch]) -> usize {
 /// Splits the keys of a file into requests. An empty file needs one too, to reset the state.
 fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
     let parts = json_file::batches(keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
-    let (mut batches, mut offset) = (Vec::new(), 0);
-    for part in parts.chain(keys.is_empty().then_some(keys)) {
+    let mut parts = Vec::from_iter(parts);
+    if parts.is_empty() {
+        parts.push(&[]);
+    }
+    let mut batches = Vec::new();
+    let mut offset = 0;
+    for part in parts {
         let items = (offset + 1..).zip(part).map(|(number, key)| {
             if key.get().len() > KEY_BYTES_MAX {
                 bail!("{name}: key {number} is too large: a value has at most 64 KiB");
@@ -128,21 +133,19 @@ async fn stage(
     batches: &[Batch],
     resets: bool,
 ) -> Result<Option<Value>> {
-    let steps = Steps::new("importing", Some(key_count(batches) as u64));
+    let steps = StepCounter::new("importing", Some(key_count(batches) as u64));
     // 53 bits survive JSON parsers that use doubles.
     let id = uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
+    let is_unsupported = |error: &anyhow::Error| {
+        failure::is_unknown_field(error, "/import") || failure::has_code(error, "upgrade_first")
+    };
     let mut last_response = None;
     let importing = async {
         for (part, batch) in batches.iter().enumerate() {
             let import = json!({"id": id, "part": part, "last": part + 1 == batches.len()});
             let body = json!({"items": batch.items, "reset": resets, "import": import});
             match client.post(endpoint.clone(), &body).await {
-                Err(it)
-                    if failure::is_unknown_field(&it, "/import")
-                        || failure::has_code(&it, "upgrade_first") =>
-                {
-                    break;
-                }
+                Err(error) if is_unsupported(&error) => break,
                 response => last_response = Some(response.map_err(|error| batch.locate(error))?),
             }
             steps.advance(batch.items.len() as u64);
@@ -188,7 +191,7 @@ async fn merge(
     has_timers: bool,
 ) -> Result<Value> {
     let count = key_count(batches);
-    let steps = Steps::new("importing", Some(count as u64));
+    let steps = StepCounter::new("importing", Some(count as u64));
     let mut last_response = Value::Null;
     let importing = async {
         for batch in batches {
@@ -218,14 +221,13 @@ pub(super) async fn import(
     file: &Path,
     options: ImportOptions,
 ) -> Result<()> {
-    let ImportOptions {
-        resets,
-        adopts_timers,
-    } = options;
-    let (name, text) = (file.display().to_string(), text::read(file)?);
+    let resets = options.resets;
+    let name = file.display().to_string();
+    let text = text::read(file)?;
     let keys = json_file::values(&name, &text)?;
     let mut batches = batches(&name, &keys)?;
-    if adopts_timers {
+    if options.adopts_timers {
+        // The broker accepts a timer that names no version as its origin.
         let items = batches.iter_mut().flat_map(|it| &mut it.items);
         for item in items.filter_map(Value::as_object_mut) {
             item.remove("set_by");
@@ -236,36 +238,29 @@ pub(super) async fn import(
     let endpoint = &subscription.clone().then("state");
     let state = check(client, endpoint, &batches).await?;
     let is_empty = state.as_ref().is_some_and(|it| it.keys == 0);
-    let can_stage = state.is_some();
-    let state_with_timers = state.filter(|it| timers > 0 || it.uses_timers);
-    let mut response = None;
-    if can_stage && (resets || is_empty || state_with_timers.is_some()) {
-        response = match stage(client, endpoint, &batches, resets).await {
-            // The plugin has written a key meanwhile.
-            Err(it) if failure::has_code(&it, "state_not_empty") && state_with_timers.is_none() => {
-                None
-            }
-            staged => {
-                staged.map_err(|it| failure::with_advice(it, "state_not_empty", NOT_EMPTY))?
+    let has_timers = state
+        .as_ref()
+        .is_some_and(|it| timers > 0 || it.uses_timers);
+    let mut staged_response = None;
+    if state.is_some() && (resets || is_empty || has_timers) {
+        staged_response = match stage(client, endpoint, &batches, resets).await {
+            // The plugin has written a key meanwhile, so the keys are merged instead.
+            Err(error) if failure::has_code(&error, "state_not_empty") && !has_timers => None,
+            result => {
+                result.map_err(|it| failure::with_advice(it, "state_not_empty", NOT_EMPTY))?
             }
         };
     }
-    if let Some(state) = state_with_timers.as_ref().filter(|_| response.is_none()) {
-        check_timers_are_safe(client, subscription, state, resets).await?;
-    }
-    let response = match response {
+    let response = match staged_response {
         Some(response) => response,
         None => {
-            merge(
-                client,
-                endpoint,
-                &batches,
-                resets,
-                state_with_timers.is_some(),
-            )
-            .await?
+            if has_timers && let Some(state) = &state {
+                check_timers_are_safe(client, subscription, state, resets).await?;
+            }
+            merge(client, endpoint, &batches, resets, has_timers).await?
         }
     };
+
     let count = keys.len();
     let State { keys, .. } = decode(&response)?;
     let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
@@ -284,32 +279,34 @@ mod tests {
     /// The response of a broker that has no dry runs.
     const OLDER: &str = r#"{"code": "unknown_field", "pointer": "/dry_run"}"#;
 
-    #[tokio::test]
-    async fn without_staging_a_large_file_goes_in_several_requests_of_which_the_first_resets() {
+    fn accepted() -> String {
+        reply(200, r#"{"keys": 1, "bytes": 1}"#)
+    }
+
+    /// Imports a file of `lines`, and returns the requests.
+    async fn run_import(lines: &str, resets: bool, script: Vec<String>) -> Vec<RecordedRequest> {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("state");
-        let lines: String = (0..1_001)
-            .map(|key| format!("{{\"key\":\"{key}\"}}\n"))
-            .collect();
         std::fs::write(&file, lines).expect("a file");
-        let response = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
-        let older = reply(400, &OLDER.replace("dry_run", "import"));
-        let broker =
-            Scripted::start(vec![response(), response(), older, response(), response()]).await;
+        let broker = Scripted::start(script).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
-        let endpoint = Endpoint::of(["s"]);
         let options = ImportOptions {
-            resets: true,
+            resets,
             adopts_timers: false,
         };
-        let import = import(&mut client, out, endpoint, &file, options);
-        import.await.expect("it is taken");
-        let bodies: Vec<_> = broker
-            .requests()
-            .iter()
-            .map(RecordedRequest::json)
-            .collect();
+        let import = import(&mut client, out, Endpoint::of(["s"]), &file, options);
+        import.await.expect("the file is valid");
+        broker.requests()
+    }
+
+    #[tokio::test]
+    async fn without_staging_a_large_file_goes_in_several_requests_of_which_the_first_resets() {
+        let lines = String::from_iter((0..1_001).map(|key| format!("{{\"key\":\"{key}\"}}\n")));
+        let older = reply(400, &OLDER.replace("dry_run", "import"));
+        let script = vec![accepted(), accepted(), older, accepted(), accepted()];
+        let requests = run_import(&lines, true, script).await;
+        let bodies = Vec::from_iter(requests.iter().map(RecordedRequest::json));
         let sent = bodies.iter().map(|body| {
             let count = body["items"].as_array().map(Vec::len);
             (count, body["reset"].as_bool())
@@ -322,22 +319,10 @@ mod tests {
 
     #[tokio::test]
     async fn values_that_grow_by_escaping_stay_within_the_limit_of_a_request() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let file = dir.path().join("state");
         let line = |size: usize| json!({"key": "k", "value": "\0".repeat(size * 1024)});
-        std::fs::write(&file, format!("{}\n{}\n", line(50), line(64))).expect("a file");
-        let response = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
-        let broker = Scripted::start(vec![reply(400, OLDER), response(), response()]).await;
-        let mut client = Client::new(&broker.url).expect("a client");
-        let out = Output::new(OutputForm::Json);
-        let endpoint = Endpoint::of(["s"]);
-        let options = ImportOptions {
-            resets: false,
-            adopts_timers: false,
-        };
-        let import = import(&mut client, out, endpoint, &file, options);
-        import.await.expect("the file is taken");
-        let requests = broker.requests();
+        let lines = format!("{}\n{}\n", line(50), line(64));
+        let script = vec![reply(400, OLDER), accepted(), accepted()];
+        let requests = run_import(&lines, false, script).await;
         assert_eq!(requests.len(), 3);
         assert!(requests.iter().all(|it| it.body.len() <= 512 * 1024));
     }

@@ -1,4 +1,7 @@
 //! Prints the report of a backtest, and merges the reports of consecutive ranges.
+//!
+//! `from` is the current version and `to` the new one. A *window* is the set of events that a
+//! stateful plugin collects until a timer fires.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -65,7 +68,7 @@ struct Timers {
 impl Report {
     /// Returns the number of events that both versions only add to a window, or 0 unless every
     /// window was compared.
-    pub(super) fn stored(&self) -> u64 {
+    pub(super) fn windowed_events(&self) -> u64 {
         let timers = self.state.as_ref().and_then(|it| it.timers.as_ref());
         let is_whole = |it: &&Timers| it.fired_pending || it.pending.from + it.pending.to == 0;
         timers.filter(is_whole).map_or(0, |it| it.stored)
@@ -184,10 +187,8 @@ fn summary(report: &Report) -> String {
             report.included
         );
     }
-    if let Some(redo) = report
-        .redo
-        .as_ref()
-        .filter(|it| it.changed != report.changed)
+    if let Some(redo) = &report.redo
+        && redo.changed != report.changed
     {
         let events = output::count(redo.changed, "event");
         text += &format!("\na redo would change {events}, compared with what was delivered");
@@ -200,7 +201,9 @@ fn summary(report: &Report) -> String {
             output::count(keys.to, "key"),
             keys.from
         );
-        text.extend(timers.as_ref().map(Timers::summary));
+        if let Some(timers) = timers {
+            text += &timers.summary();
+        }
     }
     text
 }
@@ -242,9 +245,8 @@ fn changes(report: &Report) -> Vec<Value> {
         } else {
             Vec::from_iter(events.examples.iter().map(u64::to_string))
         };
-        rows.push(
-            json!({"change": change, "events": events.count, "examples": examples.join(", ")}),
-        );
+        let examples = examples.join(", ");
+        rows.push(json!({"change": change, "events": events.count, "examples": examples}));
     };
     let names = |names: &[String]| match names {
         [] => "nowhere".to_owned(),
@@ -257,10 +259,8 @@ fn changes(report: &Report) -> Vec<Value> {
     let (failing, passing) = (&report.newly_failing, &report.newly_passing);
     for (label, failures) in [("failing", failing), ("passing", passing)] {
         for it in &failures.groups {
-            add(
-                format!("newly {label}: {}: {}", it.code, it.detail),
-                &it.events,
-            );
+            let change = format!("newly {label}: {}: {}", it.code, it.detail);
+            add(change, &it.events);
         }
     }
     let edited = &report.edited;
@@ -273,39 +273,36 @@ fn changes(report: &Report) -> Vec<Value> {
         timers: Vec::new(),
     };
     if edited.other_paths > 0 {
-        add(
-            "edited: further paths".to_owned(),
-            &events(edited.other_paths, Vec::new()),
-        );
+        let events = events(edited.other_paths, Vec::new());
+        add("edited: further paths".to_owned(), &events);
     }
     // The paths have no values, so one example is added. An older broker reports no paths, so all
     // its examples are shown.
-    let (label, most) = match edited.paths[..] {
+    let (label, examples_max) = match edited.paths[..] {
         [] => ("edited", usize::MAX),
         _ => ("for example", 1),
     };
-    for it in edited.examples.iter().take(most) {
-        add(
-            format!("{label}: {}", it.changes),
-            &events(1, vec![it.sequence]),
-        );
+    for it in edited.examples.iter().take(examples_max) {
+        let change = format!("{label}: {}", it.changes);
+        add(change, &events(1, vec![it.sequence]));
     }
     rows
 }
 
 /// Merges the report of the next range into `report`. Counts are summed, equal groups of changes
 /// are joined, and the range is extended.
-pub(super) fn add(report: &mut Value, mut more: Value) {
+pub(super) fn add(report: &mut Value, mut next_report: Value) {
     if report.is_null() {
-        *report = more;
+        *report = next_report;
         return;
     }
     let first = report["from_sequence"].take();
-    let last = more["to_sequence"].take();
-    sum(report, more);
+    let last = next_report["to_sequence"].take();
+    sum(report, next_report);
     (report["from_sequence"], report["to_sequence"]) = (first, last);
 }
 
+/// Adds the numbers of `more` to those at the same places in `total`.
 fn sum(total: &mut Value, more: Value) {
     match (total, more) {
         (Value::Object(total), Value::Object(more)) => {
@@ -387,15 +384,9 @@ mod tests {
         };
         let mut report = Value::Null;
         add(&mut report, part([1, 20], 3, &[route("us", 3, &[4, 5, 6])]));
-        add(
-            &mut report,
-            part([21, 50], 2, &[route("us", 1, &[30]), route("jp", 1, &[31])]),
-        );
-        let whole = part(
-            [1, 50],
-            5,
-            &[route("us", 4, &[4, 5, 6, 30]), route("jp", 1, &[31])],
-        );
-        assert_eq!(report, whole);
+        let routes = [route("us", 1, &[30]), route("jp", 1, &[31])];
+        add(&mut report, part([21, 50], 2, &routes));
+        let routes = [route("us", 4, &[4, 5, 6, 30]), route("jp", 1, &[31])];
+        assert_eq!(report, part([1, 50], 5, &routes));
     }
 }

@@ -45,16 +45,17 @@ pub(super) async fn check(client: &mut Client, known: &[Finding]) -> Vec<Finding
     findings
 }
 
+/// Returns whether a finding is about the alarm's object. Findings start with their object's name.
 fn is_known(state: &State, known: &[Finding]) -> bool {
     let object = &state.object;
-    let start = match state.metric.split_once('.') {
+    let prefix = match state.metric.split_once('.') {
         Some(("queue", _)) => format!("{object}: "),
         Some((kind @ ("node" | "group"), _) | (kind @ "link", "failing")) => {
             format!("{kind} {object} ")
         }
         _ => return false,
     };
-    known.iter().any(|it| it.text.starts_with(&start))
+    known.iter().any(|it| it.text.starts_with(&prefix))
 }
 
 fn to_finding(alarm: &str, states: &[&State], note: &str) -> Finding {

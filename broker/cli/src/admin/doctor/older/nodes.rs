@@ -31,12 +31,11 @@ pub(super) async fn check(client: &mut Client, cluster: &Cluster) -> Vec<Finding
     let live = client.get(live).await;
     if let Ok(Live::<Stats> { objects, .. }) = live.and_then(|it| decode(&it)) {
         for (name, stats) in objects {
-            let stats = stats.filter(|it| it.up.is_some_and(|up| up > 0.0));
-            findings.extend(
-                stats
-                    .iter()
-                    .flat_map(|it| check_stats(&name.replace(':', " "), it, &client.hints)),
-            );
+            if let Some(stats) = stats
+                && stats.up.is_some_and(|up| up > 0.0)
+            {
+                findings.extend(check_stats(&name.replace(':', " "), &stats, &client.hints));
+            }
         }
     }
     findings
@@ -44,17 +43,14 @@ pub(super) async fn check(client: &mut Client, cluster: &Cluster) -> Vec<Finding
 
 fn evaluate(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
     let halted = cluster.groups.iter().filter_map(|it| it.halted.as_ref());
-    let halted = halted.map(|why| Finding::new(Severity::Bad, "group_halted", why, ""));
+    let halted = halted.map(|why| Finding::without_fix(Severity::Bad, "group_halted", why));
     let members = cluster.groups.iter().flat_map(|it| &it.members);
     let unreachable = members.filter(|it| it.reachable == Some(false));
     let unreachable = BTreeSet::from_iter(unreachable.map(|it| it.node));
+    let to_finding = |node| unreachable_node(cluster, node, hints);
     halted
         .chain(leaderless(cluster))
-        .chain(
-            unreachable
-                .into_iter()
-                .map(|node| unreachable_node(cluster, node, hints)),
-        )
+        .chain(unreachable.into_iter().map(to_finding))
         .chain(cluster.groups.iter().flat_map(lagging_members))
         .collect()
 }
@@ -93,13 +89,14 @@ fn unreachable_node(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
 }
 
 fn lagging_members(group: &Group) -> impl Iterator<Item = Finding> {
-    let last = group.members.iter().filter_map(|it| it.match_index).max();
+    let highest_index = group.members.iter().filter_map(|it| it.match_index).max();
     let reachable = group
         .members
         .iter()
         .filter(|it| it.reachable != Some(false));
     reachable.filter_map(move |member| {
-        let (node, lag) = (member.node, last? - member.match_index.unwrap_or(0));
+        let node = member.node;
+        let lag = highest_index? - member.match_index.unwrap_or(0);
         let text = format!("node {node} is {lag} entries behind in group {}", group.id);
         let fix = "Wait for it to catch up; if it does not, check its disk and load. Until then \
                    the cluster may not survive the loss of another node.";
@@ -110,39 +107,29 @@ fn lagging_members(group: &Group) -> impl Iterator<Item = Finding> {
 /// Checks the statistics that a running node reports to the others.
 fn check_stats(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if let Some(left) = stats
-        .certificate_seconds
-        .filter(|it| *it < CERTIFICATE_LEFT_MIN)
-    {
-        let (severity, when) = if left > 0.0 {
-            (
-                Severity::Warn,
-                format!("expires in {:.0} days", left / 86_400.0),
-            )
-        } else {
-            (Severity::Bad, "has expired".to_owned())
-        };
-        let text = format!("a certificate of {name} {when}");
-        findings.push(Finding::new(
-            severity,
-            "certificate_ends",
-            text,
-            CERTIFICATE_FIX,
-        ));
+    let mut add = |severity, code, text: String, fix: &str| {
+        findings.push(Finding::new(severity, code, text, fix));
+    };
+    let seconds_left = stats.certificate_seconds.unwrap_or(f64::MAX);
+    if seconds_left <= 0.0 {
+        let text = format!("a certificate of {name} has expired");
+        add(Severity::Bad, "certificate_ends", text, CERTIFICATE_FIX);
+    } else if seconds_left < CERTIFICATE_LEFT_MIN {
+        let days = seconds_left / 86_400.0;
+        let text = format!("a certificate of {name} expires in {days:.0} days");
+        add(Severity::Warn, "certificate_ends", text, CERTIFICATE_FIX);
     }
     if let Some(free) = stats.disk_free_ratio.filter(|it| *it < DISK_FREE_MIN) {
         let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
         let top = hints.command("top", &[]);
         let fix = format!("Events are refused once the disk is full. `{top}` shows what grows.");
-        findings.push(Finding::new(Severity::Warn, "disk_low", text, fix));
+        add(Severity::Warn, "disk_low", text, &fix);
     }
-    if let Some(offset) = stats
-        .clock_offset_seconds
-        .filter(|it| it.abs() > CLOCK_OFFSET_MAX)
-    {
+    let offset = stats.clock_offset_seconds.unwrap_or(0.0);
+    if offset.abs() > CLOCK_OFFSET_MAX {
         let text = format!("the clock of {name} differs from the queried node's by {offset:.0} s");
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
-        findings.push(Finding::new(Severity::Warn, "clock_offset", text, fix));
+        add(Severity::Warn, "clock_offset", text, fix);
     }
     findings
 }
@@ -167,10 +154,8 @@ mod tests {
         };
         let found = |groups: &[Value]| {
             let cluster = json!({"format_version": 1, "nodes": [], "groups": groups});
-            codes(evaluate(
-                &decode(&cluster).expect("a cluster"),
-                &Hints::default(),
-            ))
+            let cluster = decode(&cluster).expect("a cluster");
+            codes(evaluate(&cluster, &Hints::default()))
         };
         assert_eq!(found(&[group(Some(1), [9, 8, 0], 0)]), [""; 0]);
         let groups = [group(None, [0; 3], 3), group(Some(1), [50_000, 7, 5], 3)];
@@ -180,11 +165,8 @@ mod tests {
     #[test]
     fn a_node_is_judged_by_its_statistics() {
         let found = |stats: &Value| {
-            codes(check_stats(
-                "node 2",
-                &decode(stats).expect("numbers"),
-                &Hints::default(),
-            ))
+            let stats = decode(stats).expect("numbers");
+            codes(check_stats("node 2", &stats, &Hints::default()))
         };
         let healthy = json!({"disk_free_ratio": 0.2, "clock_offset_seconds": 1});
         assert_eq!(found(&healthy), [""; 0]);

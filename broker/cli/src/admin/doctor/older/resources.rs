@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::admin::doctor::finding::{Finding, Severity};
-use crate::client::response::{Diagnosis, Pages, Queue, decode};
+use crate::client::response::{self, Diagnosis, Pages, Queue, decode};
 use crate::client::{Client, Endpoint, Hints};
 use crate::failure;
 
@@ -22,10 +22,8 @@ const EXAMINED_MAX: usize = 25;
 
 /// Lets the node diagnose the queues that are full, or whose messages have waited longest.
 pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
-    let all = crate::client::response::queues(client, None)
-        .await?
-        .into_iter();
-    let mut suspects = Vec::from_iter(all.filter_map(|it| Some((urgency(&it)?, it.name))));
+    let queues = response::queues(client, None).await?.into_iter();
+    let mut suspects = Vec::from_iter(queues.filter_map(|it| Some((urgency(&it)?, it.name))));
     suspects.sort_unstable();
     let mut findings = Vec::new();
     for (_, name) in suspects.iter().take(EXAMINED_MAX) {
@@ -34,11 +32,11 @@ pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
             Err(error) if failure::has_code(&error, "queue_not_found") => continue,
             response => decode(&response?)?,
         };
-        let found = diagnosis.findings.into_iter().map(|it| {
+        let queue_findings = diagnosis.findings.into_iter().map(|it| {
             let (text, fix) = (format!("{name}: {}", it.text), it.fix.unwrap_or_default());
             Finding::new(Severity::from_name(&it.severity), &it.code, text, fix)
         });
-        findings.extend(found.filter(Finding::needs_action));
+        findings.extend(queue_findings.filter(Finding::needs_action));
     }
     Ok(findings)
 }
@@ -46,11 +44,12 @@ pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
 /// Returns a sort key that puts the worst queues first, or `None` if the queue looks healthy.
 fn urgency(queue: &Queue) -> Option<Reverse<(bool, u64)>> {
     let counters = queue.counters?;
-    let share = |used: u64, most: Option<u64>| most.map_or(0.0, |most| used as f64 / most as f64);
+    let share = |used: u64, max: Option<u64>| max.map_or(0.0, |max| used as f64 / max as f64);
     let entries = counters.ready + counters.leased + counters.delayed;
     let fill = share(entries, queue.max_entries).max(share(counters.bytes, queue.max_bytes));
     let age = counters.oldest_ready_age_seconds.unwrap_or(0);
-    (fill >= FILL_MIN || age >= WAITED_MIN).then_some(Reverse((fill >= FILL_MIN, age)))
+    let is_nearly_full = fill >= FILL_MIN;
+    (is_nearly_full || age >= WAITED_MIN).then_some(Reverse((is_nearly_full, age)))
 }
 
 /// Reports the failing links. Errors are ignored, because release 0.1.0 has no links, and the user
