@@ -32,24 +32,24 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         .await?;
 
     let began = Instant::now();
-    let filled = fill(args, target, &fixture, args.entries()).await?;
-    let fill_rate = per_second(filled.events, began.elapsed().as_secs_f64());
-    preparation.add(&filled)?;
-    let rss_full = target.probe.read().await?.rss_bytes;
+    let fill_tally = fill(args, target, &fixture, args.entries()).await?;
+    let fill_rate = per_second(fill_tally.events, began.elapsed().as_secs_f64());
+    preparation.add(&fill_tally)?;
+    let rss_bytes = target.probe.read().await?.rss_bytes;
     let restart = if target.is_temporary() {
         Some(target.crash_and_restart().await?)
     } else {
         None
     };
 
-    let large = drain(args, target, &fixture, filled.events);
-    let mut report = measure(args, target, &large, filled.events, &preparation).await?;
-    report.add("entries", to_f64(filled.events));
+    let large_drain = drain(args, target, &fixture, fill_tally.events);
+    let mut report = measure(args, target, &large_drain, fill_tally.events, &preparation).await?;
+    report.add("entries", to_f64(fill_tally.events));
     report.add("fill_events_per_second", fill_rate);
     report.add("drain_events_per_second_with_1000", small_rate);
     report.add("drain_ratio", report.events_per_second / small_rate);
-    rss_full.inspect(|bytes| report.add("rss_with_backlog_mib", mib(*bytes)));
-    restart.inspect(|time| report.add("restart_seconds", time.as_secs_f64()));
+    report.add_if_some("rss_with_backlog_mib", rss_bytes.map(mib));
+    report.add_if_some("restart_seconds", restart.map(|it| it.as_secs_f64()));
     Ok(report)
 }
 
@@ -67,7 +67,7 @@ async fn drain_small(args: &BenchArgs, target: &mut Target, sum: &mut Tally) -> 
     Ok(per_second(events, elapsed.as_secs_f64()))
 }
 
-/// Fills and drains all small backlogs once.
+/// Fills and drains all small backlogs once, and adds both tallies to `sum`.
 async fn drain_small_once(
     args: &BenchArgs,
     target: &Target,

@@ -24,13 +24,13 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// Fills a topic through the plugin, and backtests the plugin against itself on those events.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
     let fixture = target.create_fixture(args, 1, true).await?;
-    let filled = fill(args, target, &fixture, args.entries()).await?;
+    let fill_tally = fill(args, target, &fixture, args.entries()).await?;
     sleep(SETTLE_TIME).await;
     let mut tally = Tally::new()?;
     let meter = Meter::start(&target.probe).await?;
     run_backtest(&mut target.client, &fixture, &mut tally).await?;
     let measurement = meter.stop(&target.probe).await?;
-    (tally.errors, tally.first_error) = (filled.errors, filled.first_error);
+    (tally.errors, tally.first_error) = (fill_tally.errors, fill_tally.first_error);
     let mut report = Report::new(args, &tally, &measurement);
     if let Some(cpu) = measurement.cpu_seconds {
         report.add("events_per_second_of_a_core", per_second(tally.events, cpu));

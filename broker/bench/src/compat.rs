@@ -151,10 +151,7 @@ mod tests {
         let events = |batch| Events {
             batch,
             bytes: 64,
-            is_structured: false,
-            keys: None,
-            has_idempotency_key: false,
-            attributes: 0,
+            ..Events::default()
         };
         let many = body(&mut sqs_send("h:1", "q", events(3)));
         let many: Value = serde_json::from_str(&many).expect("JSON");

@@ -100,11 +100,11 @@ impl Connection {
         if self.buffer.len() == self.buffer.capacity() {
             self.buffer.reserve(BUFFER_BYTES);
         }
-        let read = match &mut self.stream {
+        let bytes_read = match &mut self.stream {
             Stream::Plain(stream) => stream.read_buf(&mut self.buffer).await?,
             Stream::Encrypted(stream) => stream.read_buf(&mut self.buffer).await?,
         };
-        match read {
+        match bytes_read {
             0 => Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
                 "the server closed the connection",
@@ -150,23 +150,18 @@ impl Head {
 }
 
 fn content_length(headers: &[httparse::Header<'_>]) -> io::Result<usize> {
-    let header = headers
-        .iter()
-        .find(|header| header.name.eq_ignore_ascii_case("content-length"));
+    let mut headers = headers.iter();
+    let header = headers.find(|it| it.name.eq_ignore_ascii_case("content-length"));
     let value = header.ok_or_else(|| malformed("no content-length"))?.value;
-    let length = std::str::from_utf8(value)
-        .ok()
-        .and_then(|value| value.trim().parse().ok());
-    length
-        .filter(|length| *length <= RESPONSE_BYTES_MAX)
-        .ok_or_else(|| malformed("invalid content-length"))
+    match std::str::from_utf8(value).map(|it| it.trim().parse()) {
+        Ok(Ok(length)) if length <= RESPONSE_BYTES_MAX => Ok(length),
+        _ => Err(malformed("invalid content-length")),
+    }
 }
 
 fn malformed(why: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("invalid response: {why}"),
-    )
+    let message = format!("invalid response: {why}");
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 #[cfg(test)]

@@ -44,19 +44,21 @@ impl AckTemplate {
         }
     }
 
+    /// Appends the receipt at position `index` to the body of an ack.
     fn push(&self, body: &mut Vec<u8>, index: u64, receipt: &[u8]) {
         let comma = if index == 0 { "" } else { "," };
-        let (written, closing) = match self.api {
-            Api::Native => (write!(body, "{comma}\""), "\""),
-            Api::Sqs => {
-                let entry = write!(body, "{comma}{{\"Id\":\"{index}\",\"ReceiptHandle\":\"");
-                (entry, "\"}")
-            }
-            Api::Cmq => (write!(body, "&receiptHandle.{}=", index + 1), ""),
+        let written = match self.api {
+            Api::Native => write!(body, "{comma}\""),
+            Api::Sqs => write!(body, "{comma}{{\"Id\":\"{index}\",\"ReceiptHandle\":\""),
+            Api::Cmq => write!(body, "&receiptHandle.{}=", index + 1),
         };
         written.expect("writing to a Vec cannot fail");
         body.extend_from_slice(receipt);
-        body.extend_from_slice(closing.as_bytes());
+        body.extend_from_slice(match self.api {
+            Api::Native => b"\"",
+            Api::Sqs => b"\"}",
+            Api::Cmq => b"",
+        });
     }
 }
 
@@ -93,10 +95,10 @@ fn receive_request(
     let Route { path, content_type } = Route::new(api, queue_path, "receive", "ReceiveMessage");
     let body = match api {
         Api::Native => {
-            let per_key = options
-                .max_per_key
-                .map(|it| format!(",\"max_per_key\":{it}"));
-            let per_key = per_key.unwrap_or_default();
+            let per_key = match options.max_per_key {
+                Some(max_per_key) => format!(",\"max_per_key\":{max_per_key}"),
+                None => String::new(),
+            };
             format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}{per_key}}}")
         }
         Api::Sqs => {
@@ -111,14 +113,8 @@ fn receive_request(
             format!("{form}&numOfMsg={max}&pollingWaitSeconds={wait_seconds}")
         }
     };
-    let mut request = Vec::new();
-    write_post(
-        &mut request,
-        authority,
-        &path,
-        &content_type,
-        body.as_bytes(),
-    );
+    let (mut request, body) = (Vec::new(), body.as_bytes());
+    write_post(&mut request, authority, &path, &content_type, body);
     if options.accepts_gzip {
         add_header(&mut request, "\r\naccept-encoding: gzip");
     }
@@ -227,10 +223,8 @@ impl Consumer {
         };
         if acked != received {
             tally.record_error(|| {
-                format!(
-                    "{received} receipts, {acked} acknowledged: {}",
-                    response::excerpt(response.body)
-                )
+                let excerpt = response::excerpt(response.body);
+                format!("{received} receipts, {acked} acknowledged: {excerpt}")
             });
         }
         tally.requests += 1;

@@ -38,8 +38,8 @@ pub(crate) fn client(url: &str) -> Result<Client, Usage> {
     let ca_file = env::var_os("MILLRACE_CA").map(PathBuf::from);
     let client = Client::trusting(url, ca_file.as_deref())?;
     if SERVER.get().is_none() {
-        let tls = url.starts_with("https://");
-        let tls = tls.then(|| ClientTls::new(ca_file.as_deref()));
+        let is_https = url.starts_with("https://");
+        let tls = is_https.then(|| ClientTls::new(ca_file.as_deref()));
         let token = env::var("MILLRACE_TOKEN").ok();
         let line = |token| format!("authorization: Bearer {token}\r\n");
         let server = Server {
@@ -96,8 +96,7 @@ pub(crate) fn header_lines(
     let mut headers = vec![("host", authority)];
     let extra_lines = content_type.lines().skip(1);
     headers.extend(extra_lines.filter_map(|line| line.split_once(": ")));
-    let added = signer.sign(path, &headers, body).into_iter();
-    added
-        .map(|(name, value)| format!("{name}: {value}\r\n"))
-        .collect()
+    let signature_headers = signer.sign(path, &headers, body).into_iter();
+    let lines = signature_headers.map(|(name, value)| format!("{name}: {value}\r\n"));
+    lines.collect()
 }

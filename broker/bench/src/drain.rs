@@ -46,11 +46,8 @@ impl Drain {
     /// Latencies are from the receive to the confirmed ack. Fails if a connection cannot be opened.
     pub(crate) async fn run(&self, entries: u64) -> Result<Drained> {
         let entries = i64::try_from(entries)?;
-        let remaining: Arc<[AtomicI64]> = self
-            .queue_paths
-            .iter()
-            .map(|_| AtomicI64::new(entries))
-            .collect();
+        let counters = self.queue_paths.iter().map(|_| AtomicI64::new(entries));
+        let remaining: Arc<[AtomicI64]> = counters.collect();
         let mut connections = Vec::new();
         for _ in 0..self.connections {
             connections.push(Connection::connect(&self.authority).await?);
@@ -62,10 +59,7 @@ impl Drain {
         }
         let mut tally = Tally::sum(tasks).await?;
         let elapsed = began.elapsed();
-        let missing: i64 = remaining
-            .iter()
-            .map(|remaining| remaining.load(Ordering::Relaxed))
-            .sum();
+        let missing: i64 = remaining.iter().map(|it| it.load(Ordering::Relaxed)).sum();
         if missing > 0 && self.until.is_none() {
             tally.record_error(|| format!("{missing} entries were not delivered"));
         }
@@ -76,10 +70,8 @@ impl Drain {
         let mut tally = Tally::new()?;
         for (queue_path, remaining) in self.queue_paths.iter().zip(remaining.iter()) {
             let consumer = Consumer::new(self.api, &self.authority, queue_path, self.options);
-            if let Err(error) = self
-                .consume_queue(&mut conn, consumer, remaining, &mut tally)
-                .await
-            {
+            let draining = self.consume_queue(&mut conn, consumer, remaining, &mut tally);
+            if let Err(error) = draining.await {
                 tally.record_error(|| error.to_string());
                 break;
             }
@@ -104,6 +96,7 @@ impl Drain {
                 return Ok(());
             }
             let acked = take_timed(&mut consumer, conn, tally).await?;
+            // Give back the claimed entries that were not acknowledged.
             remaining.fetch_add(max - i64::try_from(acked).unwrap_or(max), Ordering::Relaxed);
             self.progress.inc(acked);
             empty_responses = if acked == 0 { empty_responses + 1 } else { 0 };

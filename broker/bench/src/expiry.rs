@@ -57,22 +57,20 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         path: fixture.publish_path(),
         published: 0,
     };
-    let measured = args.entries().div_ceil(10);
+    let measured_events = args.entries().div_ceil(10);
     // The first event waits for the plugin to be loaded.
     let mut unmeasured = load.publish(target, 1).await?;
-    let fresh = load.measure(target, measured).await?;
-    let rest = args.entries().saturating_sub(load.published);
-    unmeasured.add(&load.publish(target, rest).await?)?;
+    let fresh_report = load.measure(target, measured_events).await?;
+    let remaining_events = args.entries().saturating_sub(load.published);
+    unmeasured.add(&load.publish(target, remaining_events).await?)?;
     ensure!(unmeasured.errors == 0, "{:?}", unmeasured.first_error);
     sleep(KEY_LIFETIME).await;
-    let expired = load.published;
-    let mut report = load.measure(target, measured).await?;
-    report.add_errors_of(&fresh);
-    report.add("expired_keys", to_f64(expired));
-    let (before, after) = (
-        fresh.server_cpu_us_per_event,
-        report.server_cpu_us_per_event,
-    );
+    let expired_keys = load.published;
+    let mut report = load.measure(target, measured_events).await?;
+    report.add_errors_of(&fresh_report);
+    report.add("expired_keys", to_f64(expired_keys));
+    let before = fresh_report.server_cpu_us_per_event;
+    let after = report.server_cpu_us_per_event;
     report.add_if_some("server_cpu_us_per_event_fresh", before);
     let ratio = after.zip(before).map(|(after, before)| after / before);
     report.add_if_some("cpu_ratio", ratio);
@@ -85,15 +83,15 @@ async fn deduplicate(client: &mut Client, fixture: &Fixture) -> Result<Endpoint>
     let topic = Endpoint::of(["v1", "topics", fixture.topic()]);
     let retention = json!({"retention_bytes": RETENTION_BYTES});
     client.put(topic.clone(), &retention, None).await?;
-    let bounded = json!({"max_entries": QUEUE_ENTRIES, "overflow": "drop_oldest"});
+    let queue_config = json!({"max_entries": QUEUE_ENTRIES, "overflow": "drop_oldest"});
     let endpoint = Endpoint::of(["v1", "queues", queue]);
-    client.put(endpoint, &bounded, None).await?;
-    let once = json!({"by": "id", "at_most": 1, "within_seconds": KEY_LIFETIME.as_secs()});
+    client.put(endpoint, &queue_config, None).await?;
+    let plugin_config = json!({"by": "id", "at_most": 1, "within_seconds": KEY_LIFETIME.as_secs()});
     let config = json!({
         "run": "from_events",
         "on_failure": "retry",
         "to": {"queue": queue},
-        "plugin": {"name": "event-counter", "version": "1.0.0", "config": once},
+        "plugin": {"name": "event-counter", "version": "1.0.0", "config": plugin_config},
     });
     let subscription = topic.then("subscriptions").then(queue);
     client.put(subscription.clone(), &config, None).await?;
@@ -126,11 +124,13 @@ impl UniqueEvents<'_> {
     /// them.
     async fn publish(&mut self, target: &mut Target, events: u64) -> Result<Tally> {
         let batch = self.args.batch() as u64;
-        let round = (ROUND_BYTES / (self.args.bytes() + ENVELOPE_BYTES)) as u64;
+        let events_per_round = (ROUND_BYTES / (self.args.bytes() + ENVELOPE_BYTES)) as u64;
         let (end, mut tally) = (self.published + events, Tally::new()?);
         let bar = progress(events, "events", "publishing");
         while self.published < end {
-            let count = round.min(end - self.published).next_multiple_of(batch);
+            let count = events_per_round
+                .min(end - self.published)
+                .next_multiple_of(batch);
             tally.add(&self.send(&target.authority(), count).await?)?;
             self.published += count;
             self.wait_for_cursor(&mut target.client).await?;

@@ -55,9 +55,8 @@ impl Fixture {
         if let Some(bytes) = args.retention_bytes {
             config["retention_bytes"] = json!(bytes);
         }
-        client
-            .put(Endpoint::of(["v1", "topics", &topic]), &config, None)
-            .await?;
+        let endpoint = Endpoint::of(["v1", "topics", &topic]);
+        client.put(endpoint, &config, None).await?;
         let mut fixture = Self {
             topic,
             queues: Vec::new(),
@@ -81,13 +80,11 @@ impl Fixture {
             "visibility_seconds": VISIBILITY_SECONDS,
             "kind": if args.keys.is_some() { keyed_kind } else { "standard" },
         });
-        client
-            .put(Endpoint::of(["v1", "queues", &queue]), &config, None)
-            .await?;
+        let endpoint = Endpoint::of(["v1", "queues", &queue]);
+        client.put(endpoint, &config, None).await?;
         let endpoint = Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &queue]);
-        client
-            .put(endpoint, &self.subscription(&queue), None)
-            .await?;
+        let subscription = self.subscription(&queue);
+        client.put(endpoint, &subscription, None).await?;
         self.queues.push(queue);
         Ok(())
     }
@@ -135,17 +132,14 @@ impl Fixture {
     }
 
     pub(crate) fn queue_paths(&self) -> Vec<String> {
-        self.queues
-            .iter()
-            .map(|queue| format!("/v1/queues/{queue}"))
-            .collect()
+        let path = |queue| format!("/v1/queues/{queue}");
+        self.queues.iter().map(path).collect()
     }
 
     /// Deletes the topic, its subscriptions, the queues and the plugins.
     pub(crate) async fn delete(&self, client: &mut Client) -> Result<()> {
-        client
-            .delete(Endpoint::of(["v1", "topics", &self.topic]).query("cascade", Some(true)))
-            .await?;
+        let topic = Endpoint::of(["v1", "topics", &self.topic]);
+        client.delete(topic.query("cascade", Some(true))).await?;
         for queue in &self.queues {
             client.delete(Endpoint::of(["v1", "queues", queue])).await?;
         }
@@ -178,13 +172,9 @@ async fn store_plugins(client: &mut Client, args: &BenchArgs, topic: &str) -> Re
             config: config.map_or_else(default_config, |config| config.0.clone()),
         };
         let headers = [("content-type", "application/wasm")];
-        let sent = client.send(
-            Method::PUT,
-            plugin.endpoint(),
-            &headers,
-            Payload::bytes(bytes),
-        );
-        sent.await?;
+        let (endpoint, payload) = (plugin.endpoint(), Payload::bytes(bytes));
+        let upload = client.send(Method::PUT, endpoint, &headers, payload);
+        upload.await?;
         plugins.push(plugin);
     }
     Ok(plugins)

@@ -162,13 +162,11 @@ impl Publisher {
             if began >= until {
                 return Ok(());
             }
-            let response = self
-                .conn
-                .exchange(self.request.with_timestamp(self.progress.stamp(began)))
-                .await?;
+            let request = self.request.with_timestamp(self.progress.stamp(began));
+            let response = self.conn.exchange(request).await?;
             if tally.check_status(response) {
                 let accepted = tally.record_published(response, self.events, began);
-                self.progress.published(accepted * self.queues);
+                self.progress.record_published(accepted * self.queues);
             }
         }
     }
@@ -209,12 +207,8 @@ fn assign_queues(queues: &[String], receivers: usize, index: usize) -> Vec<Strin
     if queues.len() <= receivers {
         return vec![queues[index % queues.len()].clone()];
     }
-    queues
-        .iter()
-        .skip(index)
-        .step_by(receivers)
-        .cloned()
-        .collect()
+    let share = queues.iter().skip(index).step_by(receivers);
+    share.cloned().collect()
 }
 
 /// A connection that receives and acknowledges.
@@ -237,7 +231,7 @@ impl Receiver {
 
     async fn receive(&mut self, tally: &mut Tally) -> io::Result<()> {
         while !self.progress.is_stopped() {
-            let mut acked = 0;
+            let mut acked_in_round = 0;
             for consumer in &mut self.consumers {
                 let received = consumer.receive(&mut self.conn, tally).await?;
                 if received == 0 {
@@ -245,14 +239,14 @@ impl Receiver {
                 }
                 let (progress, from) = (&*self.progress, self.measured_from);
                 ages(progress, from, consumer).for_each(|age| tally.record_received(age));
-                let taken = consumer
+                let acked = consumer
                     .acknowledge(&mut self.conn, tally, received)
                     .await?;
-                self.progress.acknowledged(taken);
+                self.progress.record_acked(acked);
                 ages(progress, from, consumer).for_each(|age| tally.record_latency(age));
-                acked += taken;
+                acked_in_round += acked;
             }
-            if acked == 0 && self.consumers.len() > 1 {
+            if acked_in_round == 0 && self.consumers.len() > 1 {
                 sleep(PAUSE).await;
             }
         }
@@ -285,11 +279,8 @@ mod tests {
                 .map(|index| assign_queues(&queues, receivers, index))
                 .collect();
             assert!(shares.iter().all(|share| !share.is_empty()));
-            assert!(
-                queues
-                    .iter()
-                    .all(|queue| shares.iter().flatten().any(|mine| mine == queue))
-            );
+            let assigned_queues = shares.concat();
+            assert!(queues.iter().all(|it| assigned_queues.contains(it)));
         }
     }
 }

@@ -34,8 +34,8 @@ const WAKE_MAX: Duration = Duration::from_secs(10);
 /// single events, and measures how long each takes to be received and acknowledged.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
     let fixture = target.create_fixture(args, 1, false).await?;
-    let (woken, mut wakes) = mpsc::unbounded_channel();
-    let polls = open_polls(args, target, &fixture, &woken).await?;
+    let (wake_sender, mut wakes) = mpsc::unbounded_channel();
+    let polls = open_polls(args, target, &fixture, &wake_sender).await?;
     sleep(SETTLE_TIME).await;
     let meter = Meter::start(&target.probe).await?;
     sleep(Duration::from_secs(args.seconds)).await;
@@ -47,10 +47,8 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     tally.requests = 0;
     let mut report = Report::new(args, &tally, &measurement);
     if let Some(cpu) = measurement.cpu_seconds {
-        report.add(
-            "cpu_percent",
-            100.0 * cpu / measurement.elapsed.as_secs_f64(),
-        );
+        let seconds = measurement.elapsed.as_secs_f64();
+        report.add("cpu_percent", 100.0 * cpu / seconds);
     }
     Ok(report)
 }
@@ -62,7 +60,7 @@ async fn open_polls(
     args: &BenchArgs,
     target: &Target,
     fixture: &Fixture,
-    woken: &mpsc::UnboundedSender<PollResult>,
+    wake_sender: &mpsc::UnboundedSender<PollResult>,
 ) -> Result<JoinSet<()>> {
     let bar = progress(args.connections() as u64, "polls", "opening");
     let queue_path = fixture.queue_paths().swap_remove(0);
@@ -80,11 +78,8 @@ async fn open_polls(
             wait_seconds,
             ..ReceiveOptions::default()
         };
-        polls.spawn(poll(
-            conn,
-            Consumer::new(api, &authority, &queue_path, options),
-            woken.clone(),
-        ));
+        let consumer = Consumer::new(api, &authority, &queue_path, options);
+        polls.spawn(poll(conn, consumer, wake_sender.clone()));
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -94,7 +89,7 @@ async fn open_polls(
 async fn poll(
     mut conn: Connection,
     mut consumer: Consumer,
-    woken: mpsc::UnboundedSender<PollResult>,
+    wake_sender: mpsc::UnboundedSender<PollResult>,
 ) {
     loop {
         let result = match poll_once(&mut conn, &mut consumer).await {
@@ -103,7 +98,7 @@ async fn poll(
             Err(error) => Err(error.to_string()),
         };
         let failed = result.is_err();
-        if woken.send(result).is_err() || failed {
+        if wake_sender.send(result).is_err() || failed {
             return;
         }
     }
@@ -118,6 +113,7 @@ async fn poll_once(conn: &mut Connection, consumer: &mut Consumer) -> Result<Opt
     }
 }
 
+/// Publishes single events, and records the time until a poll has acknowledged each.
 async fn wake(
     args: &BenchArgs,
     target: &Target,
@@ -131,10 +127,10 @@ async fn wake(
     for _ in 0..WAKES {
         let began = Instant::now();
         tally.check_status(conn.exchange(request.with_timestamp(0)).await?);
-        let woken = timeout(WAKE_MAX, wakes.recv())
+        let result = timeout(WAKE_MAX, wakes.recv())
             .await
             .context("no long poll received the event in time")?;
-        match woken.context("all long polls have ended")? {
+        match result.context("all long polls have ended")? {
             Ok(at) => tally.record_latency(at.saturating_duration_since(began)),
             Err(error) => tally.record_error(|| error),
         }

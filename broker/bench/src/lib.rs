@@ -70,9 +70,9 @@ async fn run_scenario(args: BenchArgs) -> Result<()> {
     if cfg!(debug_assertions) {
         eprintln!("warning: {UNOPTIMIZED}");
     }
-    let out = Output::new(args.output);
+    let output = Output::new(args.output);
     let report = measure_scenario(&args).await?;
-    out.object(&report)?;
+    output.object(&report)?;
     if let Some(warning) = report.warning() {
         eprintln!("warning: {warning}");
     }
@@ -101,7 +101,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
     if args.scenario == Scenario::Floor {
         return floor::run(args).await;
     }
-    let before = if args.floor {
+    let floor_before = if args.floor {
         Some(floor::half(args).await?)
     } else {
         None
@@ -123,9 +123,9 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
     }
     target.close().await?;
     let mut report = report?;
-    if let Some(before) = before {
-        let after = floor::half(args).await?;
-        floor::add_comparison(args, &mut report, &before, &after);
+    if let Some(floor_before) = floor_before {
+        let floor_after = floor::half(args).await?;
+        floor::add_comparison(args, &mut report, &floor_before, &floor_after);
     }
     Ok(report)
 }

@@ -14,54 +14,54 @@ use millrace_cli::client::Endpoint;
 
 /// Publishes for `--seconds`. With `--plugin`, measures first without the plugin and then with it.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
-    let bare = target.create_fixture(args, 1, false).await?;
+    let fixture = target.create_fixture(args, 1, false).await?;
     if let Some(api) = args.compat_api {
-        return compare_with_native(args, target, &bare, api).await;
+        return compare_with_native(args, target, &fixture, api).await;
     }
-    let mut report = publish(args, target, &bare).await?;
-    if !args.plugin.is_empty() {
-        let with_plugin = target.create_fixture(args, 1, true).await?;
-        let without = report;
-        report = publish(args, target, &with_plugin).await?;
-        report.add(
-            "events_per_second_without_plugin",
-            without.events_per_second,
-        );
-        let [with, without] = [&report, &without].map(|it| it.server_cpu_us_per_event);
-        let added_cpu = with.zip(without).map(|(with, without)| with - without);
-        report.add_if_some("plugin_cpu_us_per_event", added_cpu);
-        if args.plugin.len() > 1 {
-            let alone = measure_stages_alone(args, target, without, &mut report).await?;
-            report.add_if_some("stages_alone_cpu_us_per_event", alone);
-        } else {
-            let metrics = target.client.get_text(Endpoint::of(["metrics"])).await?;
-            let time = probe::call_us_per_event(&metrics, with_plugin.topic());
-            report.add_if_some("plugin_call_us_per_event", time);
-        }
+    let baseline = publish(args, target, &fixture).await?;
+    if args.plugin.is_empty() {
+        return Ok(baseline);
+    }
+    let plugin_fixture = target.create_fixture(args, 1, true).await?;
+    let mut report = publish(args, target, &plugin_fixture).await?;
+    let baseline_rate = baseline.events_per_second;
+    report.add("events_per_second_without_plugin", baseline_rate);
+    report.add_if_some("plugin_cpu_us_per_event", added_cpu(&report, &baseline));
+    if args.plugin.len() > 1 {
+        let cpu = measure_stages_alone(args, target, &baseline, &mut report).await?;
+        report.add_if_some("stages_alone_cpu_us_per_event", cpu);
+    } else {
+        let metrics = target.client.get_text(Endpoint::of(["metrics"])).await?;
+        let time = probe::call_us_per_event(&metrics, plugin_fixture.topic());
+        report.add_if_some("plugin_call_us_per_event", time);
     }
     Ok(report)
 }
 
+/// Returns how much more CPU time per event `report` took than `baseline`, in microseconds.
+fn added_cpu(report: &Report, baseline: &Report) -> Option<f64> {
+    Some(report.server_cpu_us_per_event? - baseline.server_cpu_us_per_event?)
+}
+
 /// Runs each stage of a pipeline as the only plugin. Returns the sum of the CPU time per event that
-/// they add to `without`, and counts their errors in `report`.
+/// they add to `baseline`, and counts their errors in `report`.
 async fn measure_stages_alone(
     args: &BenchArgs,
     target: &mut Target,
-    without: Option<f64>,
+    baseline: &Report,
     report: &mut Report,
 ) -> Result<Option<f64>> {
-    let mut added = Vec::new();
+    let mut stage_times = Vec::new();
     for (index, file) in args.plugin.iter().enumerate() {
-        let mut alone = args.clone();
-        alone.plugin = vec![file.clone()];
-        alone.plugin_config = Vec::from_iter(args.plugin_config.get(index).cloned());
-        let fixture = target.create_fixture(&alone, 1, true).await?;
-        let stage_report = publish(&alone, target, &fixture).await?;
+        let mut stage_args = args.clone();
+        stage_args.plugin = vec![file.clone()];
+        stage_args.plugin_config = Vec::from_iter(args.plugin_config.get(index).cloned());
+        let fixture = target.create_fixture(&stage_args, 1, true).await?;
+        let stage_report = publish(&stage_args, target, &fixture).await?;
         report.add_errors_of(&stage_report);
-        let both = stage_report.server_cpu_us_per_event.zip(without);
-        added.push(both.map(|(with, without)| with - without));
+        stage_times.push(added_cpu(&stage_report, baseline));
     }
-    Ok(added.into_iter().sum())
+    Ok(stage_times.into_iter().sum())
 }
 
 /// Measures a compatible API between two half-length runs of the native API.

@@ -50,31 +50,33 @@ async fn fill_and_drain(
     fixture: &Fixture,
     api: Api,
 ) -> Result<Report> {
-    let filled = fill(args, target, fixture, args.entries()).await?;
+    let fill_tally = fill(args, target, fixture, args.entries()).await?;
     let until = Instant::now() + Duration::from_secs(args.seconds);
     let drain = Drain {
         until: Some(until),
         api,
-        ..drain(args, target, fixture, filled.events)
+        ..drain(args, target, fixture, fill_tally.events)
     };
-    measure(args, target, &drain, filled.events, &filled).await
+    measure(args, target, &drain, fill_tally.events, &fill_tally).await
 }
 
-/// Measures a drain of `entries` entries. The report includes the errors of `before`.
+/// Measures a drain of `entries` entries. The report includes the errors of `preparation`.
 pub(crate) async fn measure(
     args: &BenchArgs,
     target: &Target,
     drain: &Drain,
     entries: u64,
-    before: &Tally,
+    preparation: &Tally,
 ) -> Result<Report> {
     let meter = Meter::start(&target.probe).await?;
     let Drained { mut tally, elapsed } = drain.run(entries).await?;
     let mut measurement = meter.stop(&target.probe).await?;
     drain.progress.finish_and_clear();
     measurement.elapsed = elapsed;
-    tally.errors += before.errors;
-    tally.first_error = tally.first_error.or_else(|| before.first_error.clone());
+    tally.errors += preparation.errors;
+    tally.first_error = tally
+        .first_error
+        .or_else(|| preparation.first_error.clone());
     Ok(Report::new(args, &tally, &measurement))
 }
 

@@ -45,7 +45,10 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn new(args: &BenchArgs, tally: &Tally, measurement: &Measurement) -> Self {
         let seconds = measurement.elapsed.as_secs_f64();
-        let cpu = measurement.cpu_seconds.filter(|_| tally.events > 0);
+        let cpu_us_per_event = match measurement.cpu_seconds {
+            Some(cpu) if tally.events > 0 => Some(1e6 / per_second(tally.events, cpu)),
+            _ => None,
+        };
         Self {
             scenario: args.scenario,
             nodes: 1,
@@ -58,7 +61,7 @@ impl Report {
             p50_ms: tally.percentile_ms(50.0).map(rounded),
             p99_ms: tally.percentile_ms(99.0).map(rounded),
             p999_ms: tally.percentile_ms(99.9).map(rounded),
-            server_cpu_us_per_event: cpu.map(|cpu| rounded(1e6 / per_second(tally.events, cpu))),
+            server_cpu_us_per_event: cpu_us_per_event.map(rounded),
             server_rss_mib: measurement.rss_bytes.map(|bytes| rounded(bytes / MIB)),
             slow_processor_percent: measurement
                 .throttled_fraction
@@ -97,12 +100,8 @@ impl Report {
     /// Returns an error message if any request or event failed.
     pub(crate) fn failure(&self) -> Option<String> {
         let first = self.first_error.as_deref().unwrap_or("unknown");
-        (self.errors > 0).then(|| {
-            format!(
-                "{} requests or events failed; first error: {first}",
-                self.errors
-            )
-        })
+        let errors = self.errors;
+        (errors > 0).then(|| format!("{errors} requests or events failed; first error: {first}"))
     }
 }
 

@@ -26,7 +26,7 @@ static NEXT_IDEMPOTENCY_KEY: LazyLock<AtomicU64> = LazyLock::new(|| {
 });
 
 /// The events of one publish.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Events {
     /// The number of events.
     pub(crate) batch: usize,
@@ -68,8 +68,8 @@ impl Request {
         let mut bytes = Vec::with_capacity(256 + body.len());
         write_post(&mut bytes, authority, path, content_type, body);
         let offsets_after = |mark: &[u8]| {
-            let found = memmem::find_iter(&bytes, mark);
-            found.map(|at| at + mark.len()).collect()
+            let matches = memmem::find_iter(&bytes, mark);
+            matches.map(|at| at + mark.len()).collect()
         };
         let (stamp_offsets, key_offsets) = (offsets_after(STAMP_MARK), offsets_after(KEY_MARK));
         Self {
@@ -89,30 +89,25 @@ impl Request {
         if events.has_idempotency_key {
             let header = format!("\r\nidempotency-key: {:0STAMP_DIGITS$}", 0);
             let at = add_header(&mut request.bytes, &header);
-            let offsets = request
-                .stamp_offsets
-                .iter_mut()
-                .chain(&mut request.key_offsets);
-            offsets.for_each(|it| *it += header.len());
+            let (stamps, keys) = (&mut request.stamp_offsets, &mut request.key_offsets);
+            for offset in stamps.iter_mut().chain(keys) {
+                *offset += header.len();
+            }
             request.idempotency_key_offset = Some(at + header.len() - STAMP_DIGITS);
         }
         request
     }
 
     fn with_events(authority: &str, path: &str, events: Events) -> Self {
-        let Events {
-            batch,
-            keys,
-            attributes,
-            ..
-        } = events;
+        let (batch, keys, attributes) = (events.batch, events.keys, events.attributes);
         let data = events.data();
         if batch == 1 && keys.is_none() && attributes == 0 {
             return Self::post(authority, path, "application/json", data.as_bytes());
         }
-        let mut extensions = keys.map_or_else(String::new, |_| {
-            format!("\"partitionkey\":\"{:0KEY_DIGITS$}\",", 0)
-        });
+        let mut extensions = String::new();
+        if keys.is_some() {
+            let _ = write!(extensions, "\"partitionkey\":\"{:0KEY_DIGITS$}\",", 0);
+        }
         for number in 1..=attributes {
             let _ = write!(extensions, "\"a{number}\":\"value-{number}\",");
         }
@@ -206,19 +201,20 @@ impl Events {
     /// timestamp.
     pub(crate) fn data(self) -> String {
         let mut data = format!("{{\"at\":\"{:0STAMP_DIGITS$}\",", 0);
-        let free = |data: &str| self.bytes.saturating_sub(data.len() + r#""pad":""}"#.len());
+        let free_bytes = |data: &str| self.bytes.saturating_sub(data.len() + r#""pad":""}"#.len());
         if self.is_structured {
             for members in ORDER_MEMBERS {
-                if members.len() <= free(&data) {
+                if members.len() <= free_bytes(&data) {
                     data.push_str(members);
                 }
             }
-            let count = free(&data).saturating_sub(r#""items":[],"#.len()) / (ORDER_ITEM.len() + 1);
+            let count =
+                free_bytes(&data).saturating_sub(r#""items":[],"#.len()) / (ORDER_ITEM.len() + 1);
             if count > 0 {
                 let _ = write!(data, "\"items\":[{}],", vec![ORDER_ITEM; count].join(","));
             }
         }
-        let pad = "x".repeat(free(&data));
+        let pad = "x".repeat(free_bytes(&data));
         format!("{data}\"pad\":\"{pad}\"}}")
     }
 }
@@ -237,9 +233,7 @@ mod tests {
                     batch: 1,
                     bytes,
                     is_structured,
-                    keys: None,
-                    has_idempotency_key: false,
-                    attributes: 0,
+                    ..Events::default()
                 };
                 let data = events.data();
                 assert_eq!(data.len(), bytes);

@@ -23,11 +23,11 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// data, and otherwise an attribute.
 pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report> {
     let fixture = target.create_fixture(args, 1, false).await?;
-    let live = target.create_fixture(args, 1, false).await?;
-    let filled = fill(args, target, &fixture, args.entries()).await?;
+    let publish_fixture = target.create_fixture(args, 1, false).await?;
+    let fill_tally = fill(args, target, &fixture, args.entries()).await?;
     sleep(SETTLE_TIME).await;
     let mut tally = Tally::new()?;
-    (tally.errors, tally.first_error) = (filled.errors, filled.first_error);
+    (tally.errors, tally.first_error) = (fill_tally.errors, fill_tally.first_error);
     let meter = Meter::start(&target.probe).await?;
     scan(args, &mut target.client, &fixture, &mut tally).await?;
     let measurement = meter.stop(&target.probe).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     }
 
     let (authority, probe) = (target.authority(), &target.probe);
-    let request = live.publish_request(&authority, args);
+    let request = publish_fixture.publish_request(&authority, args);
     let publish = || measure_request(args, authority.clone(), request.clone(), probe);
     let before = publish().await?;
     let searching = async {

@@ -61,11 +61,8 @@ impl Tally {
     pub(crate) fn check_status(&mut self, response: Response<'_>) -> bool {
         if response.status != 200 {
             self.record_error(|| {
-                format!(
-                    "status {}: {}",
-                    response.status,
-                    response::excerpt(response.body)
-                )
+                let excerpt = response::excerpt(response.body);
+                format!("status {}: {excerpt}", response.status)
             });
         }
         response.status == 200

@@ -71,14 +71,9 @@ impl Target {
         let Ok(cluster) = self.client.get(Endpoint::of(["v1", "cluster"])).await else {
             return 1;
         };
-        let groups = cluster["groups"]
-            .as_array()
-            .map(Vec::as_slice)
-            .unwrap_or_default();
-        let members = groups
-            .iter()
-            .filter_map(|group| group["members"].as_array().map(Vec::len));
-        members.max().unwrap_or(1).max(1)
+        let groups = cluster["groups"].as_array().into_iter().flatten();
+        let sizes = groups.filter_map(|group| group["members"].as_array().map(Vec::len));
+        sizes.max().unwrap_or(1).max(1)
     }
 
     /// Creates a topic and queues for a load.

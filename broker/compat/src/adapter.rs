@@ -31,7 +31,7 @@ const AMZ_JSON: &str = "application/x-amz-json-1.0";
 /// SQS actions that are refused at a queue URL, because they do not act on an existing queue.
 const ACCOUNT_ACTIONS: [&str; 2] = ["CreateQueue", "ListQueues"];
 
-/// Bodies up to this size, such as those of receives, are copied.
+/// [`detach`] copies bodies up to this size, which includes those of receives.
 const SMALL_BYTES_MAX: usize = 1_024;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
@@ -55,10 +55,10 @@ impl CompatAdapter {
 
 impl ProtocolAdapter for CompatAdapter {
     fn actions(&self) -> Vec<&'static str> {
-        let all = sqs::ACTIONS.iter().chain(sns::ACTIONS);
-        let all = all.chain(identity::ACTIONS);
-        let all = all.map(|action| action.name).chain(cmq::actions());
-        all.chain(event_grid::actions()).collect()
+        let actions = sqs::ACTIONS.iter().chain(sns::ACTIONS);
+        let actions = actions.chain(identity::ACTIONS);
+        let actions = actions.map(|action| action.name).chain(cmq::actions());
+        actions.chain(event_grid::actions()).collect()
     }
 
     fn recognises(&self, head: &Parts) -> bool {
@@ -139,11 +139,11 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     }
     let request_id = request.id.clone();
     let needs_body = cmq::may_sign_body(&request.head);
-    let read = request.read_body(needs_body).await;
-    if cmq::matches(&request.head, read.as_deref().unwrap_or_default()) {
-        return cmq::handle(settings, request, read).await;
+    let read_result = request.read_body(needs_body).await;
+    if cmq::matches(&request.head, read_result.as_deref().unwrap_or_default()) {
+        return cmq::handle(settings, request, read_result).await;
     }
-    let body = match read {
+    let body = match read_result {
         Ok(body) => body,
         Err(error) => {
             let encoding = response_encoding(&request.head);
@@ -213,9 +213,11 @@ fn parse_request(head: &Parts, body: &Bytes) -> ParsedRequest {
     };
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
     let (name, version) = (text("Action").unwrap_or(""), text("Version"));
-    let by_action = || infer_api(head, name).filter(|_| version.is_none());
-    let protocol = recognise::protocol(head, version);
-    match protocol.or_else(|| by_action().map(Protocol::Query)) {
+    let mut protocol = recognise::protocol(head, version);
+    if protocol.is_none() && version.is_none() {
+        protocol = infer_api(head, name).map(Protocol::Query);
+    }
+    match protocol {
         Some(Protocol::SqsJson(name)) => ParsedRequest {
             encoding,
             action: find_action(sqs::ACTIONS, name),
@@ -276,8 +278,8 @@ fn invalid_request(encoding: Encoding, fault: Fault) -> ParsedRequest {
 }
 
 fn find_action(actions: &'static [Action], name: &str) -> Result<&'static Action, Fault> {
-    let found = actions.iter().find(|action| action.short_name() == name);
-    found.ok_or_else(|| {
+    let action = actions.iter().find(|action| action.short_name() == name);
+    action.ok_or_else(|| {
         let why = format!("The action {name} is not valid for this endpoint.");
         Fault::new(&Kind::ACTION, why)
     })

@@ -55,9 +55,9 @@ const V2: &[Action] = table! { "cmq":
     "DeleteMessage" => delete::delete,
     "DeleteQueue" => queues::delete,
     "DeleteTopic" => topics::delete,
-    "GetQueueAttributes" => queues::show,
-    "GetSubscriptionAttributes" => subscriptions::show,
-    "GetTopicAttributes" => topics::show,
+    "GetQueueAttributes" => queues::get_attributes,
+    "GetSubscriptionAttributes" => subscriptions::get_attributes,
+    "GetTopicAttributes" => topics::get_attributes,
     "ListQueue" => lists::queues,
     "ListSubscriptionByTopic" => lists::subscriptions,
     "ListTopic" => lists::topics,
@@ -67,9 +67,9 @@ const V2: &[Action] = table! { "cmq":
     "ReceiveMessage" => receive::receive,
     "RewindQueue" => queues::rewind,
     "SendMessage" => send::send,
-    "SetQueueAttributes" => queues::change,
-    "SetSubscriptionAttributes" => subscriptions::change,
-    "SetTopicAttributes" => topics::change,
+    "SetQueueAttributes" => queues::set_attributes,
+    "SetSubscriptionAttributes" => subscriptions::set_attributes,
+    "SetTopicAttributes" => topics::set_attributes,
     "Subscribe" => subscriptions::create,
     "Unsubscribe" => subscriptions::delete,
 };
@@ -88,9 +88,9 @@ const CMQ: &[Action] = table! { "cmq":
     "DescribeQueueDetail" => describe::queues,
     "DescribeSubscriptionDetail" => describe::subscriptions,
     "DescribeTopicDetail" => describe::topics,
-    "ModifyQueueAttribute" => queues::change,
-    "ModifySubscriptionAttribute" => subscriptions::change,
-    "ModifyTopicAttribute" => topics::change,
+    "ModifyQueueAttribute" => queues::set_attributes,
+    "ModifySubscriptionAttribute" => subscriptions::set_attributes,
+    "ModifyTopicAttribute" => topics::set_attributes,
     "RewindQueue" => queues::rewind,
     "UnbindDeadLetter" => queues::unbind,
 };
@@ -111,9 +111,9 @@ const TDMQ: &[Action] = table! { "tdmq":
     "DescribeCmqSubscriptionDetail" => describe::subscriptions,
     "DescribeCmqTopicDetail" => describe::topic,
     "DescribeCmqTopics" => describe::topics,
-    "ModifyCmqQueueAttribute" => queues::change,
-    "ModifyCmqSubscriptionAttribute" => subscriptions::change,
-    "ModifyCmqTopicAttribute" => topics::change,
+    "ModifyCmqQueueAttribute" => queues::set_attributes,
+    "ModifyCmqSubscriptionAttribute" => subscriptions::set_attributes,
+    "ModifyCmqTopicAttribute" => topics::set_attributes,
     "PublishCmqMsg" => publish::publish,
     "RewindCmqQueue" => queues::rewind,
     "SendCmqMsg" => send::send,
@@ -122,8 +122,8 @@ const TDMQ: &[Action] = table! { "tdmq":
 
 /// Returns the names of all actions, as labelled in metrics.
 pub(crate) fn actions() -> impl Iterator<Item = &'static str> {
-    let all = [V2, CMQ, TDMQ].into_iter().flatten();
-    all.map(|action| action.name)
+    let actions = [V2, CMQ, TDMQ].into_iter().flatten();
+    actions.map(|action| action.name)
 }
 
 /// Returns whether the head may belong to a CMQ request. Ordinary forms at `/` are recognised
@@ -132,11 +132,11 @@ pub(crate) fn may_match(head: &Parts) -> bool {
     // The SDK for Java posts its forms as `*/*;charset=utf-8`.
     let media_type = head.headers.get(CONTENT_TYPE);
     let is_wildcard = media_type.is_some_and(|it| it.as_bytes().starts_with(b"*/*"));
-    is_certain(head) || (is_wildcard && head.method == Method::POST && head.uri.path() == "/")
+    is_cmq_head(head) || (is_wildcard && head.method == Method::POST && head.uri.path() == "/")
 }
 
 /// Returns whether the head alone identifies a CMQ request.
-fn is_certain(head: &Parts) -> bool {
+fn is_cmq_head(head: &Parts) -> bool {
     head.uri.path() == PATH || head.headers.contains_key("x-tc-action")
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn may_sign_body(head: &Parts) -> bool {
 
 /// Returns whether this is a CMQ request. At `/`, the parameter `SecretId` identifies it.
 pub(crate) fn matches(head: &Parts, body: &[u8]) -> bool {
-    if is_certain(head) {
+    if is_cmq_head(head) {
         return true;
     }
     let aws_headers = ["x-amz-target", AUTHORIZATION.as_str()];
@@ -168,24 +168,24 @@ pub(crate) fn matches(head: &Parts, body: &[u8]) -> bool {
     has_key(head.uri.query().unwrap_or("").as_bytes()) || has_key(body)
 }
 
-/// Handles a request. `read` is the result of reading its body.
+/// Authenticates and handles a request. An error in reading `body` is reported in CMQ's format.
 pub(crate) async fn handle(
     settings: Arc<Settings>,
     mut request: AdapterRequest,
-    read: Result<Bytes, ServiceError>,
+    body: Result<Bytes, ServiceError>,
 ) -> AdapterResponse {
     let id = request.id.clone();
-    let parsed = match &read {
+    let parsed = match &body {
         Ok(body) => ParsedRequest::parse(&request.head, body),
         Err(error) => Err(error.clone().into()),
     };
     let api = api_of(&request.head, parsed.as_ref().ok().map(|it| &it.parameters));
-    let found = parsed.and_then(|it| Ok((find_action(api, &it.name)?, it.parameters)));
-    let (action, parameters) = match found {
-        Ok(found) => found,
+    let routed = parsed.and_then(|it| Ok((find_action(api, &it.name)?, it.parameters)));
+    let (action, parameters) = match routed {
+        Ok(routed) => routed,
         Err(fault) => return response::encode(api, None, Err(fault), &id),
     };
-    let body = read.unwrap_or_default();
+    let body = body.unwrap_or_default();
     let result = match signer::principal(&mut request, &parameters, &body).await {
         Ok(principal) => {
             drop(body);
@@ -241,14 +241,14 @@ fn api_of(head: &Parts, parameters: Option<&Parameters>) -> Api {
 }
 
 fn find_action(api: Api, name: &str) -> Result<&'static Action, Fault> {
-    let all = match api {
+    let actions = match api {
         Api::V2 => V2,
         Api::Cmq => CMQ,
         Api::Tdmq => TDMQ,
     };
     // The SDK for Java sends `ClearSUbscriptionFIlterTags`.
     let has_name = |action: &&Action| action.short_name().eq_ignore_ascii_case(name);
-    all.iter().find(has_name).ok_or_else(|| {
+    actions.iter().find(has_name).ok_or_else(|| {
         let advice = "broker/docs/migrate/cmq.md lists all actions";
         Fault::parameter(name, &Kind::ACTION, advice)
     })
@@ -263,49 +263,31 @@ async fn no_route(call: &Call) -> Result<Output, Fault> {
 
 #[cfg(test)]
 mod tests {
-    use http::Request;
-
     use super::*;
-
-    fn head(method: &str, target: &str, headers: &[(&str, &str)]) -> Parts {
-        let mut request = Request::builder().method(method).uri(target);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        request.body(()).expect("a request").into_parts().0
-    }
+    use crate::recognise::tests::head;
 
     #[test]
     fn cmq_requests_are_distinguished_from_aws() {
         let post = head("POST", "/", &[]);
         assert!(matches(&post, b"Action=SendMessage&SecretId=AKID"));
-        assert!(!matches(
-            &post,
-            b"Action=SendMessage&MessageBody=SecretId%3D1"
-        ));
-        assert!(matches(
-            &head("GET", "/?Action=ListQueue&SecretId=AKID", &[]),
-            b""
-        ));
+        let encoded = b"Action=SendMessage&MessageBody=SecretId%3D1";
+        assert!(!matches(&post, encoded));
+        let get = head("GET", "/?Action=ListQueue&SecretId=AKID", &[]);
+        assert!(matches(&get, b""));
         assert!(matches(&head("POST", PATH, &[]), b""));
         let new = [("x-tc-action", "CreateQueue")];
         assert!(matches(&head("POST", "/", &new), b"{}"));
         let json = [("x-amz-target", "AmazonSQS.SendMessage")];
         assert!(!matches(&head("POST", "/", &json), b"SecretId=1"));
-        assert!(!matches(
-            &head("POST", "/000000000000/q", &[]),
-            b"SecretId=1"
-        ));
+        let at_queue_url = head("POST", "/000000000000/q", &[]);
+        assert!(!matches(&at_queue_url, b"SecretId=1"));
     }
 
     #[test]
     fn the_version_selects_the_action_table() {
         let named = |version| {
-            head(
-                "POST",
-                "/",
-                &[("x-tc-action", "X"), ("x-tc-version", version)],
-            )
+            let headers = [("x-tc-action", "X"), ("x-tc-version", version)];
+            head("POST", "/", &headers)
         };
         assert_eq!(api_of(&named("2020-02-17"), None), Api::Tdmq);
         assert_eq!(api_of(&named("2019-03-04"), None), Api::Cmq);
@@ -313,10 +295,8 @@ mod tests {
         assert_eq!(api_of(&head("POST", "/", &[]), Some(&form)), Api::Tdmq);
         assert_eq!(api_of(&head("POST", PATH, &[]), None), Api::V2);
         assert!(find_action(Api::V2, "SendMessage").is_ok());
-        let unknown = find_action(Api::Cmq, "SendMessage")
-            .err()
-            .map(|fault| fault.kind.code);
-        assert_eq!(unknown, Some(4000));
+        let fault = find_action(Api::Cmq, "SendMessage").err();
+        assert_eq!(fault.map(|fault| fault.kind.code), Some(4000));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method};
 
 /// The prefix of `x-amz-target` in SQS's JSON protocol.
 const SQS_TARGET: &str = "AmazonSQS.";
@@ -64,10 +64,8 @@ pub(crate) fn is_bare_queue_url(head: &Parts) -> bool {
 }
 
 fn is_form(headers: &HeaderMap) -> bool {
-    let media_type = headers
-        .get(CONTENT_TYPE)
-        .map_or(&[][..], |it| it.as_bytes());
-    media_type.starts_with(b"application/x-www-form-urlencoded")
+    let media_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    media_type.is_some_and(|it| it.starts_with(b"application/x-www-form-urlencoded"))
 }
 
 /// Identifies the protocol and service from `x-amz-target`, `version` or the signature's scope.
@@ -75,38 +73,32 @@ pub(crate) fn protocol<'a>(head: &'a Parts, version: Option<&str>) -> Option<Pro
     if let Some(action) = target(&head.headers) {
         return Some(Protocol::SqsJson(action));
     }
-    let found = VERSIONS
-        .iter()
-        .find(|(api_version, name, _)| match version {
-            Some(version) => version == *api_version,
-            None => service(head) == Some(*name),
-        });
-    let is_link = || {
-        let mut parts = head.uri.query().unwrap_or("").split('&');
-        parts.any(|part| LINKS.contains(&part))
-    };
-    let api = found.map(|(.., api)| *api);
-    Some(Protocol::Query(
-        api.or_else(|| is_link().then_some(Api::Sns))?,
-    ))
+    for (api_version, name, api) in VERSIONS {
+        let is_match = match version {
+            Some(version) => version == api_version,
+            None => service(head) == Some(name),
+        };
+        if is_match {
+            return Some(Protocol::Query(api));
+        }
+    }
+    let mut parameters = head.uri.query().unwrap_or("").split('&');
+    let is_link = parameters.any(|it| LINKS.contains(&it));
+    is_link.then_some(Protocol::Query(Api::Sns))
 }
 
+/// Returns the SQS action in `x-amz-target`.
 fn target(headers: &HeaderMap) -> Option<&str> {
-    headers
-        .get("x-amz-target")?
-        .to_str()
-        .ok()?
-        .strip_prefix(SQS_TARGET)
+    let target = headers.get("x-amz-target")?.to_str().ok()?;
+    target.strip_prefix(SQS_TARGET)
 }
 
 /// Returns the parts of the signature's credential scope: key, day, region and service.
 fn scope(head: &Parts) -> impl Iterator<Item = &str> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or("");
-    let credential = header
-        .split_once("Credential=")
-        .map_or("", |(_, rest)| rest);
-    let credential = credential.split([',', ' ']).next().unwrap_or("");
+    let (_, rest) = header.split_once("Credential=").unwrap_or_default();
+    let credential = rest.split([',', ' ']).next().unwrap_or("");
     credential.split('/')
 }
 
@@ -136,12 +128,12 @@ pub(crate) fn parse_queue_url(path: &str) -> Option<QueueAddress<'_>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use http::Request;
 
     use super::*;
 
-    fn head(method: &str, target: &str, headers: &[(&str, &str)]) -> Parts {
+    pub(crate) fn head(method: &str, target: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = Request::builder().method(method).uri(target);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -167,10 +159,8 @@ mod tests {
             ("GET", "/?Action=ListQueues&Version=2012-11-05", &[]),
             ("GET", "/?Version=2012-11-05&Action=ListQueues", &[]),
         ] {
-            assert!(
-                may_match(&head(method, target, headers)),
-                "{method} {target}"
-            );
+            let request = head(method, target, headers);
+            assert!(may_match(&request), "{method} {target}");
         }
         let other = [("x-amz-target", "DynamoDB_20120810.GetItem")];
         for (method, target, headers) in [
@@ -184,10 +174,8 @@ mod tests {
             ("POST", "/queues/q/messages", &form),
             ("POST", "/v1/queues/", &form),
         ] {
-            assert!(
-                !may_match(&head(method, target, headers)),
-                "{method} {target}"
-            );
+            let request = head(method, target, headers);
+            assert!(!may_match(&request), "{method} {target}");
         }
     }
 
@@ -197,19 +185,12 @@ mod tests {
                       SignedHeaders=host, Signature=0";
         let signed = head("POST", "/", &[("authorization", signed)]);
         let plain = head("POST", "/", &[]);
-        assert_eq!(
-            protocol(&plain, Some("2012-11-05")),
-            Some(Protocol::Query(Api::Sqs))
-        );
-        assert_eq!(
-            protocol(&signed, Some("2011-06-15")),
-            Some(Protocol::Query(Api::Sts))
-        );
-        assert_eq!(protocol(&signed, None), Some(Protocol::Query(Api::Sqs)));
-        assert_eq!(
-            (protocol(&plain, None), protocol(&signed, Some("x"))),
-            (None, None)
-        );
+        let query = |api| Some(Protocol::Query(api));
+        assert_eq!(protocol(&plain, Some("2012-11-05")), query(Api::Sqs));
+        assert_eq!(protocol(&signed, Some("2011-06-15")), query(Api::Sts));
+        assert_eq!(protocol(&signed, None), query(Api::Sqs));
+        assert_eq!(protocol(&plain, None), None);
+        assert_eq!(protocol(&signed, Some("x")), None);
         assert_eq!((region(&signed), region(&plain)), (Some("eu-west-1"), None));
         let link = head("GET", "/?Action=ConfirmSubscription&Token=1", &[]);
         assert_eq!(protocol(&link, None), Some(Protocol::Query(Api::Sns)));

@@ -18,7 +18,7 @@ use futures::future::{join_all, pending, select};
 use millrace_model::{Timestamp, base::digest};
 use millrace_service::{Identity, Login, LoginId, Service, Subject};
 use millrace_trust::Proxy;
-use millrace_trust::jwt::{BadToken, Claims, alleged_issuer};
+use millrace_trust::jwt::{BadToken, Claims, JwtKeys, alleged_issuer};
 use tokio::sync::Notify;
 
 use crate::problem::Failure;
@@ -104,8 +104,10 @@ impl Providers {
 
     /// Returns the login of a token that was verified earlier.
     pub(crate) fn cached_login(&self, token: &[u8]) -> Option<LoginId> {
-        let is_possible = token.starts_with(JWT_PREFIX);
-        is_possible.then(|| self.loaded().logins.get(digest::of(token)))?
+        if !token.starts_with(JWT_PREFIX) {
+            return None;
+        }
+        self.loaded().logins.get(digest::of(token))
     }
 
     /// Whether the token's unverified issuer is one of the providers.
@@ -141,18 +143,17 @@ impl Providers {
         };
         let (digest, ends_at) = (digest::of(token), login.ends_at);
         let now = service.context().clock().now();
-        Ok(loaded
-            .logins
-            .add(digest, ends_at, service.auth().log_in(login), now))
+        let logged_in = service.auth().log_in(login);
+        Ok(loaded.logins.add(digest, ends_at, logged_in, now))
     }
 
     /// Returns each provider's name, and the Unix time in seconds at which its keys were last
     /// fetched.
     pub(crate) fn fetched_at(&self) -> Vec<(String, u64)> {
         let loaded = self.loaded();
-        let all = loaded.providers.iter();
-        let all = all.map(|it| (it.config.name.to_string(), it.keys.fetched_at()));
-        all.collect()
+        let entries = loaded.providers.iter();
+        let entries = entries.map(|it| (it.config.name.to_string(), it.keys.fetched_at()));
+        entries.collect()
     }
 }
 
@@ -181,12 +182,10 @@ impl Provider {
             audience,
             ..
         } = &self.config;
-        let verify = |keys: &millrace_trust::jwt::JwtKeys| keys.verify(token, issuer, audience);
+        let verify = |keys: &JwtKeys| keys.verify(token, issuer, audience);
+        let lacks_key = |keys: &JwtKeys| verify(keys) == Err(BadToken::UnknownKey);
         let mut keys = self.keys.get();
-        if keys
-            .as_ref()
-            .is_none_or(|keys| verify(keys) == Err(BadToken::UnknownKey))
-        {
+        if keys.as_deref().is_none_or(lacks_key) {
             self.keys.refresh().await;
             keys = self.keys.get();
         }
@@ -194,7 +193,7 @@ impl Provider {
             let detail = format!("the keys of the identity provider {name} cannot be fetched");
             Failure::new("provider_unavailable", detail)
         })?;
-        verify(&keys).map_err(|bad| match bad {
+        verify(&keys).map_err(|error| match error {
             BadToken::UnknownKey => invalid_token(&format!("its signing key is unknown to {name}")),
             BadToken::Wrong(why) => invalid_token(&format!(
                 "it is not a valid token of {name} for this broker: {why}"

@@ -69,11 +69,11 @@ fn check_placeholders(
     present: Option<&Topic>,
     webhook: &IncomingWebhook,
 ) -> Result<(), ServiceError> {
-    let present = present.and_then(|it| it.settings.config.webhook.as_deref());
-    let stored = present.map_or_else(Vec::new, |it| webhook_keys(service, it));
+    let stored_webhook = present.and_then(|it| it.settings.config.webhook.as_deref());
+    let stored_keys = stored_webhook.map_or_else(Vec::new, |it| webhook_keys(service, it));
     let is_new_placeholder = |secret: &WebhookSecret| {
         matches!(secret, WebhookSecret::Plain(text)
-            if is_placeholder(text) && !stored.iter().any(|it| it == text.as_bytes()))
+            if is_placeholder(text) && !stored_keys.iter().any(|it| it == text.as_bytes()))
     };
     let mut secrets = webhook.secrets.iter().flatten();
     let Some(at) = secrets.position(is_new_placeholder) else {
@@ -103,6 +103,7 @@ pub(crate) fn webhook_keys(service: &Service, webhook: &IncomingWebhook) -> Vec<
     webhook.keys(|sealed| keys.iter().find_map(|key| open(key, sealed)))
 }
 
+/// Refuses values in their stored form, which a client may not supply.
 fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceError> {
     if !values.is_some_and(Headers::has_stored_value) {
         return Ok(());

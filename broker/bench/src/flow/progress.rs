@@ -12,6 +12,7 @@ pub(super) struct Progress {
     began: Instant,
     /// Publishers pause at this number of unacknowledged deliveries.
     in_flight_max: u64,
+    /// The number of publishers that are still running.
     publishers: AtomicUsize,
     published: AtomicU64,
     acked: AtomicU64,
@@ -38,11 +39,11 @@ impl Progress {
         u64::try_from(time.saturating_duration_since(self.began).as_nanos()).unwrap_or(u64::MAX)
     }
 
-    pub(super) fn published(&self, deliveries: u64) {
+    pub(super) fn record_published(&self, deliveries: u64) {
         self.published.fetch_add(deliveries, Ordering::SeqCst);
     }
 
-    pub(super) fn acknowledged(&self, deliveries: u64) {
+    pub(super) fn record_acked(&self, deliveries: u64) {
         self.last_ack
             .fetch_max(self.stamp(Instant::now()), Ordering::SeqCst);
         self.acked.fetch_add(deliveries, Ordering::SeqCst);
@@ -67,7 +68,6 @@ impl Progress {
         self.in_flight() >= self.in_flight_max
     }
 
-    /// Whether every publisher has ended.
     pub(super) fn are_publishers_done(&self) -> bool {
         self.publishers.load(Ordering::SeqCst) == 0
     }
@@ -98,9 +98,9 @@ mod tests {
     #[test]
     fn a_run_completes_after_the_last_publisher_and_ack() {
         let progress = Progress::new(1, 10);
-        progress.published(10);
+        progress.record_published(10);
         assert!(progress.is_at_in_flight_limit() && !progress.is_complete());
-        progress.acknowledged(10);
+        progress.record_acked(10);
         assert!(!progress.is_complete(), "a publisher is still there");
         progress.publisher_ended();
         assert!(progress.is_complete() && progress.last_ack() > Duration::ZERO);

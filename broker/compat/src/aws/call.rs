@@ -83,14 +83,14 @@ impl Deref for Call {
 impl Call {
     /// Deserializes the parameters. Fails with `MalformedInput` if they do not have the shape `T`.
     pub(crate) fn input<T: DeserializeOwned>(&self) -> Result<T, Fault> {
-        let read = match &self.input {
+        let parsed = match &self.input {
             Input::Json(text) if text.is_empty() => serde_json::from_str("{}"),
             Input::Json(text) => {
                 document::check_values(text).and_then(|()| serde_json::from_slice(text))
             }
             Input::Query(parameters) => T::deserialize(parameters),
         };
-        read.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))
+        parsed.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))
     }
 
     /// Like [`Self::input`], but reads an unpaired surrogate as U+FFFF. No message may contain that
@@ -99,9 +99,9 @@ impl Call {
         self.input().or_else(|fault| match &self.input {
             Input::Json(text) => {
                 let text = super::surrogates::replace_lone(text);
-                let read =
+                let parsed =
                     document::check_values(&text).and_then(|()| serde_json::from_slice(&text));
-                read.map_err(|_| fault)
+                parsed.map_err(|_| fault)
             }
             Input::Query(_) => Err(fault),
         })
@@ -132,9 +132,11 @@ impl Call {
     /// and some clients pass only the name. Fails if there is no name, or the queue belongs to
     /// another account.
     pub(crate) fn queue_name<'a>(&'a self, url: Option<&'a str>) -> Result<&'a str, Fault> {
-        let url = url.filter(|url| !url.is_empty());
-        let url = url.or_else(|| Some(self.head.path.as_str()).filter(|path| *path != "/"));
-        let url = url.ok_or_else(|| Fault::missing("QueueUrl"))?;
+        let url = match url {
+            Some(url) if !url.is_empty() => url,
+            _ if self.head.path != "/" => self.head.path.as_str(),
+            _ => return Err(Fault::missing("QueueUrl")),
+        };
         let url = url.strip_suffix('/').unwrap_or(url);
         match parse_queue_url(url) {
             Some(QueueAddress { account, name }) if account == self.settings.account => Ok(name),

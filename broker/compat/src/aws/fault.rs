@@ -174,12 +174,7 @@ impl From<ServiceError> for Fault {
     fn from(error: ServiceError) -> Self {
         let declined = error.to_declined();
         let kind = match declined.code.as_str() {
-            "queue_not_found" => {
-                return Self {
-                    problem: declined.code,
-                    ..Self::new(&Kind::QUEUE_MISSING, "The specified queue does not exist.")
-                };
-            }
+            "queue_not_found" => &Kind::QUEUE_MISSING,
             "receipt_invalid" => &Kind::RECEIPT,
             "forbidden" => &Kind::DENIED,
             "unauthenticated" | "invalid_credentials" => &Kind::CLIENT,
@@ -204,9 +199,14 @@ impl From<ServiceError> for Fault {
             | "provider_unavailable" => &Kind::UNAVAILABLE,
             _ => &Kind::PARAMETER,
         };
+        let message = if kind == &Kind::QUEUE_MISSING {
+            "The specified queue does not exist.".to_owned()
+        } else {
+            wording::message(&declined)
+        };
         Self {
             kind,
-            message: wording::message(&declined),
+            message,
             problem: declined.code,
         }
     }

@@ -82,6 +82,7 @@ pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
 }
 
 impl Node {
+    /// Converts the subtree to JSON.
     fn value(self) -> Value {
         let Self { text, mut parts } = self;
         if parts.is_empty() {
@@ -99,24 +100,22 @@ impl Node {
             items.sort_by_key(|(name, _)| number(name));
             return list_or_map(items.into_iter().map(|(_, item)| item.value()).collect());
         }
-        let members = parts.into_iter().filter_map(|(name, part)| {
-            let is_pair = MAPS.contains(&name.as_str())
-                && ["Name", "Key"]
-                    .iter()
-                    .any(|it| part.parts.contains_key(*it));
-            let known = NAMES.iter().find(|(query, _)| *query == name);
-            let name = known.map_or(name, |(_, json)| (*json).to_owned());
-            let value = part.value();
-            let value = if is_pair {
-                list_or_map(vec![value])
-            } else {
-                value
-            };
+        let mut members = Map::new();
+        for (name, part) in parts {
+            let has_key = part.parts.contains_key("Name") || part.parts.contains_key("Key");
+            let mut value = part.value();
+            if has_key && MAPS.contains(&name.as_str()) {
+                value = list_or_map(vec![value]);
+            }
+            let renaming = NAMES.iter().find(|(query, _)| *query == name);
+            let name = renaming.map_or(name, |(_, json)| (*json).to_owned());
             // SDKs encode an empty list or map as an empty string.
             let is_empty = value == "" && NAMES.iter().any(|(_, json)| *json == name);
-            (!is_empty).then_some((name, value))
-        });
-        Value::Object(members.collect())
+            if !is_empty {
+                members.insert(name, value);
+            }
+        }
+        Value::Object(members)
     }
 }
 
@@ -129,11 +128,14 @@ pub(super) fn are_tags(items: &[Value]) -> bool {
 fn list_or_map(items: Vec<Value>) -> Value {
     let pair = |item: &Value| {
         let item = item.as_object().filter(|item| item.len() <= 2)?;
-        let get = |names: [&str; 3]| names.iter().find_map(|name| item.get(*name));
-        let name = get(["Name", "Key", "key"])?.as_str()?.to_owned();
-        let value = get(["Value", "value", "value"]);
-        // A tag may have no value.
-        (value.is_some() || item.len() == 1).then(|| (name, value.cloned().unwrap_or("".into())))
+        let get = |names: &[&str]| names.iter().find_map(|name| item.get(*name));
+        let name = get(&["Name", "Key", "key"])?.as_str()?.to_owned();
+        match get(&["Value", "value"]) {
+            Some(value) => Some((name, value.clone())),
+            // A tag may have no value.
+            None if item.len() == 1 => Some((name, "".into())),
+            None => None,
+        }
     };
     let pairs: Option<Map<_, _>> = items.iter().map(pair).collect();
     // Tags with a repeated key stay a list, so that `list::read` can refuse them.

@@ -24,9 +24,9 @@ where
             serde_json::from_value(Value::Array(vec![item])).map_err(D::Error::custom)
         }
         value => {
+            // `form` leaves tags in a list, instead of a map, only if a key is repeated.
             let has_duplicate_tags = value.as_array().is_some_and(|items| are_tags(items));
-            let read = serde_json::from_value(value);
-            read.map_err(|error| {
+            serde_json::from_value(value).map_err(|error| {
                 if has_duplicate_tags {
                     D::Error::custom("Duplicated keys are not allowed.")
                 } else {

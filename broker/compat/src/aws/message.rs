@@ -79,15 +79,17 @@ pub(crate) fn add_extensions<'a>(
     values: impl IntoIterator<Item = (&'a str, Option<String>)>,
 ) {
     for (name, value) in values {
-        let extension = value.map(|text| (name.to_owned(), Extension::Text(text)));
-        event.extensions.extend(extension);
+        if let Some(text) = value {
+            let extension = (name.to_owned(), Extension::Text(text));
+            event.extensions.push(extension);
+        }
     }
 }
 
 /// Adds message attributes to an event. Its data must already be set, because the data's size
 /// decides how the attributes are encoded.
 pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attributes: Attributes) {
-    let mut rest = Vec::new();
+    let mut non_extensions = Vec::new();
     for (name, attribute) in attributes {
         // The trace also stays among the message attributes, where filters see it as in SNS.
         if TRACE.contains(&name.as_str())
@@ -99,18 +101,18 @@ pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attribute
         }
         match attribute.extension(&name) {
             Some(value) => event.extensions.push((name, value)),
-            None => rest.push((name, attribute)),
+            None => non_extensions.push((name, attribute)),
         }
     }
-    if rest.is_empty() {
+    if non_extensions.is_empty() {
         return;
     }
-    let mut text = extension_json(&rest);
-    // The extension is escaped twice, so a quote takes four bytes. The data can always be stored in
-    // base64.
-    let stored = escaped_len(&text) + event.data.bytes().len() / 3 * 4 + OTHER_BYTES_MAX;
-    if stored > limit::STORED_EVENT_BYTES_MAX && format.has(Feature::PackedAttributes) {
-        let packed = rest.iter().map(|(name, it)| (name, it.packed()));
+    let mut text = extension_json(&non_extensions);
+    // The extension is JSON within JSON, so a quote takes four bytes. If that could make the event
+    // too large, the values are stored in base64. The data counts at its own size in base64.
+    let stored_bytes = escaped_len(&text) + event.data.bytes().len() / 3 * 4 + OTHER_BYTES_MAX;
+    if stored_bytes > limit::STORED_EVENT_BYTES_MAX && format.has(Feature::PackedAttributes) {
+        let packed = non_extensions.iter().map(|(name, it)| (name, it.packed()));
         text = extension_json(&packed.collect::<Vec<_>>());
     }
     let extension = (ATTRIBUTES.to_owned(), Extension::Text(text));
@@ -159,8 +161,8 @@ pub(crate) fn attributes(event: &Event) -> Attributes {
 /// Returns whether a native producer published the event with the message type, which is the client
 /// libraries' default. A real message has its queue or topic as its source.
 fn is_untyped_event(event: &Event) -> bool {
-    let is_broker_source = ["/queues/", "/topics/"].map(|it| event.source.starts_with(it));
-    event.kind == MESSAGE && !is_broker_source.contains(&true)
+    let source = &event.source;
+    event.kind == MESSAGE && !source.starts_with("/queues/") && !source.starts_with("/topics/")
 }
 
 /// Returns whether `text` has only XML 1.0 characters, as query protocol clients require. The loop

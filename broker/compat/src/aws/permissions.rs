@@ -69,6 +69,7 @@ impl PolicyEditor<'_> {
         self.convert(text.to_owned())
     }
 
+    /// Translates an AWS policy document to the broker's policy.
     fn convert(&self, text: String) -> Result<ResourcePolicyConfig, Fault> {
         let invalid_document = self.dialect.invalid_document;
         let (max, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
@@ -96,13 +97,13 @@ impl PolicyEditor<'_> {
     /// Stores a policy that `parse` has returned. An empty one deletes the current policy.
     pub(crate) async fn set(&self, config: ResourcePolicyConfig) -> Result<(), Fault> {
         let (auth, principal) = (self.call.auth(), self.call.principal);
-        let (owner, any) = (self.owner.clone(), Precondition::default());
+        let (owner, unconditional) = (self.owner.clone(), Precondition::default());
         if config != ResourcePolicyConfig::default() {
-            let put = auth.put_resource_policy(principal, owner, config, &any);
+            let put = auth.put_resource_policy(principal, owner, config, &unconditional);
             put.await?;
             return Ok(());
         }
-        let deleted = auth.delete_resource_policy(principal, owner, &any);
+        let deleted = auth.delete_resource_policy(principal, owner, &unconditional);
         match deleted.await {
             Err(error) if error.code() != "policy_not_found" => Err(error.into()),
             _ => Ok(()),
@@ -169,21 +170,22 @@ impl PolicyEditor<'_> {
                 single => vec![single],
             };
             change(&mut statements)?;
-            let unchanged =
+            let precondition =
                 current.map_or_else(absent, |policy| unchanged(policy.settings.version));
             let owner = self.owner.clone();
             if statements.is_empty() {
-                let deleted = auth.delete_resource_policy(principal, owner, &unchanged);
+                let deleted = auth.delete_resource_policy(principal, owner, &precondition);
                 return Ok(deleted.await?);
             }
             document["Statement"] = statements.into();
             let config = self.convert(document.to_string())?;
-            let put = auth.put_resource_policy(principal, owner, config, &unchanged);
+            let put = auth.put_resource_policy(principal, owner, config, &precondition);
             Ok(put.await.map(drop)?)
         })
         .await
     }
 
+    /// Returns the document to edit: that of the `current` policy, or else the default.
     fn document(&self, current: Option<&ResourcePolicy>) -> Result<Value, Fault> {
         let Some(policy) = current else {
             return Ok((self.dialect.default_document)(self.call, &self.arn));
@@ -213,9 +215,9 @@ impl PolicyEditor<'_> {
 }
 
 /// AWS writes a list with one item as that item alone.
-fn one_or_many(mut all: Vec<String>) -> Value {
-    match all.len() {
-        1 => all.remove(0).into(),
-        _ => all.into(),
+fn one_or_many(mut items: Vec<String>) -> Value {
+    match items.len() {
+        1 => items.remove(0).into(),
+        _ => items.into(),
     }
 }

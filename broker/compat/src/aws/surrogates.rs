@@ -1,21 +1,32 @@
 //! Handles unpaired UTF-16 surrogates in JSON, which JavaScript produces when it truncates a
 //! string.
 
+/// High surrogates are `HIGH..LOW`, and low surrogates are `LOW..END`.
+const HIGH: u16 = 0xD800;
+const LOW: u16 = 0xDC00;
+const END: u16 = 0xE000;
+
+const ESCAPE_BYTES: usize = r"\uffff".len();
+
 /// Replaces the escape of each unpaired surrogate with that of U+FFFF.
 pub(super) fn replace_lone(json: &[u8]) -> Vec<u8> {
-    let unit = |at: usize| {
-        let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
+    let escaped_unit = |at: usize| {
+        let digits = json.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
         u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
     };
     let (mut text, mut at) = (json.to_vec(), 0);
     while at < json.len() {
-        at += match unit(at) {
-            Some(0xD800..0xDC00) if matches!(unit(at + 6), Some(0xDC00..0xE000)) => 12,
-            Some(0xD800..0xE000) => {
-                text[at + 2..at + 6].fill(b'f');
-                6
+        at += match escaped_unit(at) {
+            Some(HIGH..LOW) if matches!(escaped_unit(at + ESCAPE_BYTES), Some(LOW..END)) => {
+                2 * ESCAPE_BYTES
             }
-            _ => 1 + usize::from(json[at] == b'\\'),
+            Some(HIGH..END) => {
+                text[at..at + ESCAPE_BYTES].copy_from_slice(br"\uffff");
+                ESCAPE_BYTES
+            }
+            // Skip the escaped character too, because it may be a backslash.
+            _ if json[at] == b'\\' => 2,
+            _ => 1,
         };
     }
     text

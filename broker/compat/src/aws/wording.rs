@@ -46,8 +46,8 @@ pub(super) fn message(refusal: &Declined) -> String {
         let rest = path.strip_prefix(field);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    let known = NAMES.iter().find(|(field, _)| is_below(field));
-    let name = known.map_or(path, |(_, name)| *name);
+    let renaming = NAMES.iter().find(|(field, _)| is_below(field));
+    let name = renaming.map_or(path, |(_, name)| *name);
     if WITHIN_RETENTION.contains(&path) {
         detail.push_str("; MessageRetentionPeriod sets this limit");
     }

@@ -85,6 +85,7 @@ pub(crate) fn encode_error(style: Style, fault: &Fault, request_id: &str) -> Vec
     text.into_bytes()
 }
 
+/// Appends the member `name` in the style of [`Lists::Flat`].
 fn write_flat(text: &mut String, action: &str, name: &str, value: &Value) {
     let item = ITEMS.iter().find(|(collection, _)| *collection == name);
     let item = match name {
@@ -93,9 +94,12 @@ fn write_flat(text: &mut String, action: &str, name: &str, value: &Value) {
     };
     match value {
         Value::Null => {}
-        Value::Array(items) => items
-            .iter()
-            .for_each(|value| write_flat(text, action, &item, value)),
+        Value::Array(items) => {
+            for value in items {
+                write_flat(text, action, &item, value);
+            }
+        }
+        // Only a map has an item name of its own. Any other object is a structure.
         Value::Object(members) if item != name => {
             let key = if name == "Tags" { "Key" } else { "Name" };
             for (name, value) in members {
@@ -117,6 +121,7 @@ fn write_flat(text: &mut String, action: &str, name: &str, value: &Value) {
     }
 }
 
+/// Appends the member `name` in the style of [`Lists::Wrapped`].
 fn write_wrapped(text: &mut String, name: &str, value: &Value) {
     match value {
         Value::Null => {}
@@ -124,9 +129,9 @@ fn write_wrapped(text: &mut String, name: &str, value: &Value) {
         Value::Bool(_) | Value::Number(_) => element(text, name, &value.to_string()),
         Value::Array(items) => {
             open(text, name);
-            items
-                .iter()
-                .for_each(|item| write_wrapped(text, "member", item));
+            for item in items {
+                write_wrapped(text, "member", item);
+            }
             close(text, name);
         }
         Value::Object(members) => {
@@ -192,65 +197,55 @@ mod tests {
         }
     }
 
-    fn result(action: &str, shape: &Value) -> String {
-        written(Lists::Flat, action, shape)
-    }
-
-    fn written(lists: Lists, action: &str, shape: &Value) -> String {
+    fn result_xml(lists: Lists, action: &str, shape: &Value) -> String {
         let text = encode_response(style(lists), action, shape.to_string().as_bytes(), "7");
         let text = String::from_utf8(text).expect("XML is text");
         let (_, rest) = text.split_once("Result>").expect("a result");
-        rest.split_once(&format!("</{action}Result>"))
-            .expect("its end")
-            .0
-            .to_owned()
+        let end_tag = format!("</{action}Result>");
+        rest.split_once(&end_tag).expect("its end").0.to_owned()
     }
 
     #[test]
     fn lists_and_maps_have_elements_of_their_own() {
+        let result = |action, shape| result_xml(Lists::Flat, action, &shape);
+        let urls = json!({"QueueUrls": ["http://a/1", "http://b?c&d"]});
         assert_eq!(
-            result(
-                "ListQueues",
-                &json!({"QueueUrls": ["http://a/1", "http://b?c&d"]})
-            ),
+            result("ListQueues", urls),
             "<QueueUrl>http://a/1</QueueUrl><QueueUrl>http://b?c&amp;d</QueueUrl>"
         );
         let empty = encode_response(style(Lists::Flat), "ReceiveMessage", b"{}", "7");
         let empty = String::from_utf8(empty).expect("XML is text");
         assert!(empty.contains("<ReceiveMessageResult/>"), "{empty}");
+        let attributes = json!({"Attributes": {"DelaySeconds": "0"}});
         assert_eq!(
-            result(
-                "GetQueueAttributes",
-                &json!({"Attributes": {"DelaySeconds": "0"}})
-            ),
+            result("GetQueueAttributes", attributes),
             "<Attribute><Name>DelaySeconds</Name><Value>0</Value></Attribute>"
         );
         let attribute = json!({"n": {"DataType": "String", "StringValue": "<\r"}});
         let message = json!({"Messages": [{"Body": "b", "MessageAttributes": attribute}]});
         assert_eq!(
-            result("ReceiveMessage", &message),
+            result("ReceiveMessage", message),
             "<Message><Body>b</Body><MessageAttribute><Name>n</Name><Value><DataType>String\
              </DataType><StringValue>&lt;&#xD;</StringValue></Value></MessageAttribute></Message>"
         );
+        let batch = json!({"Successful": [{"Id": "a"}], "Failed": []});
         assert_eq!(
-            result(
-                "SendMessageBatch",
-                &json!({"Successful": [{"Id": "a"}], "Failed": []})
-            ),
+            result("SendMessageBatch", batch),
             "<SendMessageBatchResultEntry><Id>a</Id></SendMessageBatchResultEntry>"
         );
     }
+
     #[test]
     fn lists_of_sns_have_members_and_maps_have_entries() {
         let shape = json!({"Tags": [{"Key": "a", "Value": "b"}], "Attributes": {"Owner": "1"}});
         assert_eq!(
-            written(Lists::Wrapped, "X", &shape),
+            result_xml(Lists::Wrapped, "X", &shape),
             "<Attributes><entry><key>Owner</key><value>1</value></entry></Attributes>\
              <Tags><member><Key>a</Key><Value>b</Value></member></Tags>"
         );
-        assert_eq!(written(Lists::Wrapped, "X", &json!({})), "");
+        assert_eq!(result_xml(Lists::Wrapped, "X", &json!({})), "");
         assert_eq!(
-            written(Lists::Wrapped, "X", &json!({"Failed": []})),
+            result_xml(Lists::Wrapped, "X", &json!({"Failed": []})),
             "<Failed></Failed>"
         );
     }

@@ -59,8 +59,8 @@ pub(super) fn set(config: &mut QueueConfig, parameters: &Parameters) -> Result<(
     config.max_entries = max_entries.or(config.max_entries);
     let wait = parameters.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?;
     config.wait_seconds = wait.unwrap_or(config.wait_seconds);
-    let visibility = limit::VISIBILITY_SECONDS_MAX.into();
-    let visibility = parameters.number("visibilityTimeout", 1, visibility)?;
+    let max = limit::VISIBILITY_SECONDS_MAX.into();
+    let visibility = parameters.number("visibilityTimeout", 1, max)?;
     config.visibility_seconds = visibility.unwrap_or(config.visibility_seconds);
     let size = parameters.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
     config.max_message_bytes = size.or(config.max_message_bytes);
@@ -217,8 +217,7 @@ pub(super) fn describe(call: &Call, queue: &Queue, counters: &QueueCounters) -> 
 mod tests {
     use super::*;
 
-    fn set_to(config: QueueConfig, form: &str) -> Result<QueueConfig, String> {
-        let mut config = config;
+    fn set_to(mut config: QueueConfig, form: &str) -> Result<QueueConfig, String> {
         let parameters = Parameters::from_form(form.as_bytes()).expect("a form");
         set(&mut config, &parameters).map_err(|fault| fault.message())?;
         assert_eq!(config.problems(), []);

@@ -105,14 +105,14 @@ impl Call {
         let is_name = text.len() <= NAME_BYTES_MAX
             && text.starts_with(|it: char| it.is_ascii_alphabetic())
             && text.bytes().all(is_allowed);
-        let name = Name::new(text).ok().filter(|_| is_name);
-        name.ok_or_else(|| {
-            let advice = format!(
-                "a name must begin with a letter and have at most {NAME_BYTES_MAX} letters, \
-                 digits, - and _; got {text:?}"
-            );
-            Fault::new(kind, advice)
-        })
+        if is_name && let Ok(name) = Name::new(text) {
+            return Ok(name);
+        }
+        let advice = format!(
+            "a name must begin with a letter and have at most {NAME_BYTES_MAX} letters, \
+             digits, - and _; got {text:?}"
+        );
+        Err(Fault::new(kind, advice))
     }
 }
 

@@ -22,13 +22,13 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
     let handles = call.parameters.list("receiptHandle")?;
     check_batch(call, "receiptHandle", handles.len())?;
-    let refused = acknowledge(call, &handles).await?;
-    let kind = match refused.len() {
+    let refusals = acknowledge(call, &handles).await?;
+    let kind = match refusals.len() {
         0 => return Ok(Output::empty()),
-        all if all == handles.len() => &Kind::ALL_FAILED,
+        count if count == handles.len() => &Kind::ALL_FAILED,
         _ => &Kind::SOME_FAILED,
     };
-    let failed = refused.into_iter().map(|(index, refusal)| {
+    let failed = refusals.into_iter().map(|(index, refusal)| {
         let fault = Fault::from(ServiceError::from(refusal));
         Failed {
             code: fault.kind.code,

@@ -105,8 +105,8 @@ pub(super) fn set(
             Strategy::Decay => DECAY.to_vec(),
         };
     }
-    let new = || Box::new(Push::new(url.to_owned()));
-    let push = config.push.get_or_insert_with(new);
+    let new_push = || Box::new(Push::new(url.to_owned()));
+    let push = config.push.get_or_insert_with(new_push);
     // A 410 response pauses the queue. A new URL resumes it.
     push.paused &= push.url == url;
     url.clone_into(&mut push.url);
@@ -197,13 +197,9 @@ mod tests {
             }
         }
         let code = |url: &str| {
-            let set = set(
-                &mut QueueConfig::default(),
-                url,
-                Content::Json,
-                Strategy::Decay,
-            );
-            set.expect_err(url).kind.code
+            let config = &mut QueueConfig::default();
+            let result = set(config, url, Content::Json, Strategy::Decay);
+            result.expect_err(url).kind.code
         };
         assert_eq!((code("http://a b"), code("a.example.com")), (4510, 4000));
     }

@@ -28,13 +28,13 @@ pub(super) struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// Filters `all` by the request's search parameters, and selects the requested page.
+    /// Filters `items` by the request's search parameters, and selects the requested page.
     /// `parameter` is the name filter of this list, such as `queueName`.
     pub(super) fn select(
         call: &Call,
         parameter: &str,
         limit_max: u64,
-        mut all: Vec<T>,
+        mut items: Vec<T>,
         name: impl Fn(&T) -> &str,
     ) -> Result<Self, Fault> {
         let parameters = &call.parameters;
@@ -45,26 +45,23 @@ impl<T> Page<T> {
             Api::Cmq => (None, name_filter),
             Api::Tdmq => (name_filter, None),
         };
-        let word = parameters
-            .text("searchWord")
-            .or_else(|| parameters.text("filters.0.Values.0"));
-        let word = word.or(substring).unwrap_or_default();
-        let listed = parameters.list(&format!("{parameter}List"))?;
-        all.retain(|item| {
+        let search_word = parameters.text("searchWord");
+        let filter_value = parameters.text("filters.0.Values.0");
+        let word = search_word.or(filter_value).or(substring).unwrap_or("");
+        let listed_names = parameters.list(&format!("{parameter}List"))?;
+        items.retain(|item| {
             let name = name(item);
             name.contains(word)
                 && exact.is_none_or(|exact| name == exact)
-                && (listed.is_empty() || listed.contains(&name))
+                && (listed_names.is_empty() || listed_names.contains(&name))
         });
-        let offset = parameters
-            .number("offset", 0, u32::MAX.into())?
-            .unwrap_or(0);
-        let limit = parameters
-            .number("limit", 0, limit_max)?
-            .unwrap_or(PAGE_DEFAULT);
+        let offset = parameters.number("offset", 0, u32::MAX.into())?;
+        let limit = parameters.number("limit", 0, limit_max)?;
+        let total = items.len();
+        let items = items.into_iter().skip(offset.unwrap_or(0));
         Ok(Self {
-            total: all.len(),
-            items: all.into_iter().skip(offset).take(limit).collect(),
+            total,
+            items: items.take(limit.unwrap_or(PAGE_DEFAULT)).collect(),
         })
     }
 
@@ -77,33 +74,29 @@ impl<T> Page<T> {
 
 /// Returns the requested page of queues, without the push queues of HTTP subscriptions.
 pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
-    let mut all = call.catalog().list::<Queue>(call.principal, ALL).await?;
-    all.retain(|queue| !endpoint::is_push_queue(&queue.settings.config));
+    let mut queues = call.catalog().list::<Queue>(call.principal, ALL).await?;
+    queues.retain(|queue| !endpoint::is_push_queue(&queue.settings.config));
     if let Some(key) = call.parameters.text("tagKey") {
-        all.retain(|queue| queue.settings.config.labels.get(key).is_some());
+        queues.retain(|queue| queue.settings.config.labels.get(key).is_some());
     }
-    Page::select(call, "queueName", PAGE_MAX, all, |it| it.name.as_str())
+    Page::select(call, "queueName", PAGE_MAX, queues, |it| it.name.as_str())
 }
 
 pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
-    let mut all = call.catalog().list::<Topic>(call.principal, ALL).await?;
+    let mut topics = call.catalog().list::<Topic>(call.principal, ALL).await?;
     if let Some(key) = call.parameters.text("tagKey") {
-        all.retain(|topic| topic.settings.config.labels.get(key).is_some());
+        topics.retain(|topic| topic.settings.config.labels.get(key).is_some());
     }
-    Page::select(call, "topicName", PAGE_MAX, all, |it| it.name.as_str())
+    Page::select(call, "topicName", PAGE_MAX, topics, |it| it.name.as_str())
 }
 
 pub(super) async fn subscription_page(call: &Call) -> Result<Page<Arc<Subscription>>, Fault> {
     let topic = call.parameters.required("topicName")?;
-    let all = call.catalog().subscriptions(call.principal, topic, ALL);
-    let all = all.await?.into_iter().map(|(_, subscription)| subscription);
-    Page::select(
-        call,
-        "subscriptionName",
-        SUBSCRIPTIONS_MAX,
-        all.collect(),
-        |it| it.name.as_str(),
-    )
+    let entries = call.catalog().subscriptions(call.principal, topic, ALL);
+    let items = entries.await?.into_iter().map(|(_, it)| it).collect();
+    Page::select(call, "subscriptionName", SUBSCRIPTIONS_MAX, items, |it| {
+        it.name.as_str()
+    })
 }
 
 /// `ListQueue`.

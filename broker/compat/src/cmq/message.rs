@@ -24,9 +24,8 @@ const DOTS_MAX: usize = 15;
 /// Returns the body of a single-message request, as a batch of one.
 pub(super) fn single_body(call: &Call) -> Result<Vec<&str>, Fault> {
     let parameters = &call.parameters;
-    let body = parameters
-        .text("msgBody")
-        .or_else(|| parameters.text("msgContent"));
+    let body = parameters.text("msgBody");
+    let body = body.or_else(|| parameters.text("msgContent"));
     let body = body.ok_or_else(|| Fault::new(&Kind::BODY_EMPTY, "send at least 1 byte"))?;
     Ok(vec![body])
 }
@@ -36,10 +35,8 @@ pub(super) fn batch_bodies(call: &Call) -> Result<Vec<&str>, Fault> {
     let bodies = call.parameters.list("msgBody")?;
     check_batch(call, "msgBody", bodies.len())?;
     if bodies.iter().any(|body| body.is_empty()) {
-        return Err(Fault::new(
-            &Kind::BODY_EMPTY,
-            "send at least 1 byte in each message",
-        ));
+        let advice = "send at least 1 byte in each message";
+        return Err(Fault::new(&Kind::BODY_EMPTY, advice));
     }
     let max = limit::EVENT_BYTES_MAX;
     let bytes = bodies.iter().map(|body| body.len()).sum::<usize>();
@@ -53,9 +50,10 @@ pub(super) fn batch_bodies(call: &Call) -> Result<Vec<&str>, Fault> {
 /// Checks the number of items in the list parameter `name`.
 pub(super) fn check_batch(call: &Call, name: &str, count: usize) -> Result<(), Fault> {
     match count {
-        0 => Err(call
-            .parameters
-            .fault(name, &Kind::REQUIRED, format!("add {name}.1"))),
+        0 => {
+            let advice = format!("add {name}.1");
+            Err(call.parameters.fault(name, &Kind::REQUIRED, advice))
+        }
         1..=BATCH_MAX => Ok(()),
         _ => {
             let advice = format!("at most {BATCH_MAX} in one request, got {count}");
@@ -129,10 +127,8 @@ pub(super) fn check_tags(
 /// Checks a routing key, or a binding key.
 pub(super) fn check_key(call: &Call, name: &str, key: &str) -> Result<(), Fault> {
     if key.matches('.').count() > DOTS_MAX {
-        let advice = format!(
-            "a key may have at most {} dot-separated words",
-            DOTS_MAX + 1
-        );
+        let words_max = DOTS_MAX + 1;
+        let advice = format!("a key may have at most {words_max} dot-separated words");
         return Err(Fault::new(&Kind::DOTS, advice));
     }
     if (1..=KEY_BYTES_MAX).contains(&key.len()) && is_extension("routingkey", key) {

@@ -28,7 +28,7 @@ impl Parameters {
     /// Parses a query string or a form. Fails if there are too many parameters, or one is repeated
     /// or not UTF-8.
     pub(super) fn from_form(text: &[u8]) -> Result<Self, Fault> {
-        let mut all = Self::default();
+        let mut parameters = Self::default();
         let pairs = text.split(|it| *it == b'&').filter(|pair| !pair.is_empty());
         for pair in pairs {
             let mut parts = pair.splitn(2, |it| *it == b'=');
@@ -36,19 +36,19 @@ impl Parameters {
             let name = part().ok_or_else(|| invalid_utf8("a name"))?;
             check_name(&name)?;
             let value = part().ok_or_else(|| invalid_utf8(&name))?;
-            if all.values.contains_key(&name) {
+            if parameters.values.contains_key(&name) {
                 let advice = "send it once, or number the values: name.1, name.2";
                 return Err(Fault::parameter(&name, &Kind::REPEATED, advice));
             }
-            all.add(name, value)?;
+            parameters.add(name, value)?;
         }
-        Ok(all)
+        Ok(parameters)
     }
 
     /// Parses a JSON object, and flattens nested values to dotted names. Fails if the text is not a
     /// JSON object, or has too many members.
     pub(super) fn from_json(text: &[u8]) -> Result<Self, Fault> {
-        let mut all = Self::default();
+        let mut parameters = Self::default();
         let value = document::parameter(text).map_err(|error| {
             let advice = format!("invalid JSON: {error}");
             Fault::parameter("the body", &Kind::MALFORMED, advice)
@@ -57,8 +57,8 @@ impl Parameters {
             let advice = "it must be a JSON object with the parameters";
             return Err(Fault::parameter("the body", &Kind::MALFORMED, advice));
         }
-        all.flatten(String::new(), value)?;
-        Ok(all)
+        parameters.flatten(String::new(), value)?;
+        Ok(parameters)
     }
 
     fn flatten(&mut self, name: String, value: Value) -> Result<(), Fault> {
@@ -135,15 +135,14 @@ impl Parameters {
             let advice = format!("must be a whole number, got {text:?}");
             self.fault(name, &Kind::TYPE, advice)
         })?;
-        let in_range = u64::try_from(number).ok();
-        let in_range = in_range.filter(|it| (min..=max).contains(it));
-        let number = in_range
-            .and_then(|it| N::try_from(it).ok())
-            .ok_or_else(|| {
-                let advice = format!("must be {min} to {max}, got {text}");
-                self.fault(name, &Kind::RANGE, advice)
-            })?;
-        Ok(Some(number))
+        if let Ok(number) = u64::try_from(number)
+            && (min..=max).contains(&number)
+            && let Ok(number) = N::try_from(number)
+        {
+            return Ok(Some(number));
+        }
+        let advice = format!("must be {min} to {max}, got {text}");
+        Err(self.fault(name, &Kind::RANGE, advice))
     }
 
     /// Returns the items of a list, which must be numbered from 0 or 1 without gaps.
@@ -163,8 +162,8 @@ impl Parameters {
         }
         items.sort_unstable();
         let first = items.first().map_or(0, |(first, _)| *first);
-        let mut numbers = items.iter().map(|(number, _)| *number);
-        if first > 1 || !numbers.by_ref().eq(first..first + items.len()) {
+        let numbers = items.iter().map(|(number, _)| *number);
+        if first > 1 || !numbers.eq(first..first + items.len()) {
             let advice = "number the items from 0 or 1, without gaps";
             return Err(self.fault(name, &Kind::GAPS, advice));
         }
@@ -183,7 +182,9 @@ impl Parameters {
 
     fn client_spelling(&self, name: &str) -> String {
         let mut name = name.to_owned();
-        if let Some(first) = name.get_mut(..1).filter(|_| self.is_capitalized) {
+        if self.is_capitalized
+            && let Some(first) = name.get_mut(..1)
+        {
             first.make_ascii_uppercase();
         }
         name
@@ -198,12 +199,11 @@ fn check_name(name: &str) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Decodes a name or value of a form. Returns `None` if it is not UTF-8.
 fn decode(text: &[u8]) -> Option<String> {
-    let spaced: Vec<_> = text
-        .iter()
-        .map(|it| if *it == b'+' { b' ' } else { *it })
-        .collect();
-    let text = percent_decode(&spaced).decode_utf8().ok()?;
+    let bytes = text.iter().map(|&it| if it == b'+' { b' ' } else { it });
+    let bytes: Vec<_> = bytes.collect();
+    let text = percent_decode(&bytes).decode_utf8().ok()?;
     Some(text.into_owned())
 }
 

@@ -22,9 +22,8 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         matches: Vec::new(),
         matches_none: vec![Tag::Like],
     };
-    let put = call
-        .catalog()
-        .put::<Queue>(call.principal, name, config, &no_similar);
+    let catalog = call.catalog();
+    let put = catalog.put::<Queue>(call.principal, name, config, &no_similar);
     match put.await {
         Ok(put) => Ok(Output::new(&json!({ "queueId": queue_id(&put.thing) }))),
         Err(error) if error.code() == "precondition_failed" => {
@@ -36,7 +35,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
 }
 
 /// `GetQueueAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let name = call.parameters.required("queueName")?;
     let counted = call.catalog().counted_queue(call.principal, name).await?;
     let mut description = attributes::describe(call, &counted.queue, &counted.counters);
@@ -46,11 +45,11 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
 }
 
 /// `SetQueueAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    retry_conflicts(|| change_once(call)).await
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
+    retry_conflicts(|| set_attributes_once(call)).await
 }
 
-async fn change_once(call: &Call) -> Result<Output, Fault> {
+async fn set_attributes_once(call: &Call) -> Result<Output, Fault> {
     let queue = queue(call, "queueName").await?;
     let mut config = queue.settings.config.clone();
     attributes::set(&mut config, &call.parameters)?;
@@ -97,9 +96,8 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     }
     let to = RewindTo::Time(Timestamp(since.saturating_mul(1_000)));
     let name = queue.name.as_str();
-    call.messaging()
-        .rewind(call.principal, name, to, None)
-        .await?;
+    let messaging = call.messaging();
+    messaging.rewind(call.principal, name, to, None).await?;
     Ok(Output::empty())
 }
 
@@ -115,16 +113,15 @@ pub(super) async fn clear(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let (catalog, principal) = (call.catalog(), call.principal);
     let name = call.name("queueName", &Kind::QUEUE_NAME)?;
-    let any = Precondition::default();
-    match catalog.delete::<Queue>(principal, name.clone(), &any).await {
+    let unconditional = Precondition::default();
+    let deleted = catalog.delete::<Queue>(principal, name.clone(), &unconditional);
+    match deleted.await {
         Ok(()) => return Ok(Output::empty()),
         Err(error) if error.code() == "in_use" => {}
         Err(error) => return Err(error.into()),
     }
-    let sources = catalog
-        .dead_letter_sources(principal, name.as_str())
-        .await?;
-    if let Some(source) = sources.first() {
+    let sources = catalog.dead_letter_sources(principal, name.as_str());
+    if let Some(source) = sources.await?.first() {
         let advice =
             format!("it is the dead-letter queue of {source}: call UnbindDeadLetter first");
         return Err(Fault::new(&Kind::BOUND, advice));

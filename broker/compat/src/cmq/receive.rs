@@ -65,11 +65,10 @@ async fn receive_some(call: &Call, max: u32) -> Result<Received, Fault> {
         max_per_key: None,
     };
     let started = Instant::now();
-    let left = || call.request.closed(started);
-    let received = call
-        .messaging()
-        .receive(&call.principal, queue, request, left);
-    let received = received.await?;
+    let client_closed = || call.request.closed(started);
+    let messaging = call.messaging();
+    let receive = messaging.receive(&call.principal, queue, request, client_closed);
+    let received = receive.await?;
     if received.messages.is_empty() {
         return Err(Fault::new(&Kind::NO_MESSAGE, ""));
     }

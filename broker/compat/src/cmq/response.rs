@@ -34,10 +34,11 @@ fn encode_v2(result: Result<Output, Fault>, id: &str) -> Bytes {
             let head = format!("{{\"code\":0,\"message\":\"\",\"requestId\":{}", json!(id));
             // Merge the output's members into the object that `head` opens: replace its `{` with a
             // comma, or remove the `{` if it has no members.
-            match output.text.as_slice() {
-                b"{}" => output.text.remove(0),
-                _ => std::mem::replace(&mut output.text[0], b','),
-            };
+            if output.text == b"{}" {
+                output.text.remove(0);
+            } else {
+                output.text[0] = b',';
+            }
             output.with_prefix(&head)
         }
         Err(fault) => {

@@ -23,9 +23,9 @@ pub(super) async fn principal(
     parameters: &Parameters,
     body: &[u8],
 ) -> Result<Principal, Fault> {
-    let authorization = header_text(&request.head.headers, "authorization");
-    let who = if let Some(read) = tc3::Authorization::read(authorization) {
-        verify_tc3(request, read, body).await
+    let header = header_text(&request.head.headers, "authorization");
+    let who = if let Some(authorization) = tc3::Authorization::read(header) {
+        verify_tc3(request, authorization, body).await
     } else if let Some(key) = parameters.text("SecretId") {
         verify_v2(request, key, parameters).await
     } else {
@@ -42,24 +42,24 @@ pub(super) async fn principal(
 /// Verifies a TC3 signature, which covers headers and body, and returns the signer.
 async fn verify_tc3(
     request: &AdapterRequest,
-    read: Result<tc3::Authorization<'_>, Wrong>,
+    authorization: Result<tc3::Authorization<'_>, Wrong>,
     body: &[u8],
 ) -> Result<Who, Fault> {
     let (head, service) = (&request.head, request.service());
-    let authorization = read.map_err(invalid_credentials)?;
+    let authorization = authorization.map_err(invalid_credentials)?;
     check_time(service, header_text(&head.headers, "x-tc-timestamp"))?;
     let signer = service.auth().signer(authorization.key).await?;
-    let names = ["content-type", "host", "x-tc-action", "x-tc-timestamp"];
-    let mut headers = names.map(|name| (name, header_text(&head.headers, name)));
+    let header = |name| (name, header_text(&head.headers, name));
     // The SDK for Node.js sends the port, and signs the host without it.
     let hosts = request.hosts().chain(request.hosts_without_port());
+    let [content_type, action, timestamp] =
+        ["content-type", "x-tc-action", "x-tc-timestamp"].map(header);
     verify_any(hosts, |host| {
-        headers[1].1 = host;
         let signed = Request {
             method: head.method.as_str(),
             path: head.uri.path(),
             query: head.uri.query().unwrap_or(""),
-            headers: &headers,
+            headers: &[content_type, ("host", host), action, timestamp],
             body,
         };
         authorization.verify(&signer.secret, signed)
@@ -101,13 +101,15 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
 /// Succeeds if the signature is valid for one of the hosts.
 fn verify_any<'a>(
     hosts: impl Iterator<Item = &'a str>,
-    verify: impl FnMut(&'a str) -> Result<(), Wrong>,
+    verify: impl Fn(&'a str) -> Result<(), Wrong>,
 ) -> Result<(), ServiceError> {
-    let mut results = hosts.map(verify);
-    let decided = results.find(|result| *result != Err(Wrong::Mismatch));
-    decided
-        .unwrap_or(Err(Wrong::Mismatch))
-        .map_err(invalid_credentials)
+    for host in hosts {
+        match verify(host) {
+            Err(Wrong::Mismatch) => {}
+            result => return result.map_err(invalid_credentials),
+        }
+    }
+    Err(invalid_credentials(Wrong::Mismatch))
 }
 
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {

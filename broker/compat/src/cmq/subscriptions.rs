@@ -105,8 +105,9 @@ async fn create_endpoint(
     })?;
     let created = create_subscription(call, topic, name, config(&queue, filter, None)).await;
     if created.is_err() {
-        let any = Precondition::default();
-        let deleted = call.catalog().delete::<Queue>(call.principal, queue, &any);
+        let unconditional = Precondition::default();
+        let catalog = call.catalog();
+        let deleted = catalog.delete::<Queue>(call.principal, queue, &unconditional);
         // The client gets the subscription's error even if this cleanup fails.
         drop(deleted.await);
     }
@@ -114,7 +115,7 @@ async fn create_endpoint(
 }
 
 /// `GetSubscriptionAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
     let mut attributes = describe(call, &subscription).await?;
     // The SDK for Python reads `filterTags`; those for Java, PHP and C++ read `filterTag`.
@@ -133,16 +134,13 @@ async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
 pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result<Value, Fault> {
     let (config, settings) = (&subscription.settings.config, &subscription.settings);
     let endpoint = endpoint::describe(call, subscription);
-    let (mut waiting, mut content) = (0, Content::Simplified);
-    let mut strategy = config
-        .labels
-        .get(&label(STRATEGY))
-        .unwrap_or(Strategy::Decay.text());
+    let (mut waiting_messages, mut content) = (0, Content::Simplified);
+    let stored_strategy = config.labels.get(&label(STRATEGY));
+    let mut strategy = stored_strategy.unwrap_or(Strategy::Decay.text());
     if let Some(queue) = endpoint::push_queue(call, subscription) {
-        let counted = call
-            .catalog()
-            .counted_queue(call.principal, queue.name.as_str());
-        waiting = counted.await?.counters.entries();
+        let catalog = call.catalog();
+        let counted = catalog.counted_queue(call.principal, queue.name.as_str());
+        waiting_messages = counted.await?.counters.entries();
         content = endpoint::content(&queue.settings.config).unwrap_or(content);
         strategy = endpoint::strategy(&queue.settings.config).text();
     }
@@ -153,7 +151,7 @@ pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result
         "subscriptionId": subscription_id(subscription),
         "subscriptionName": subscription.name,
         "topicOwner": call.owner(),
-        "msgCount": waiting,
+        "msgCount": waiting_messages,
         "protocol": endpoint.protocol,
         "endpoint": endpoint.address,
         "notifyStrategy": strategy,
@@ -166,11 +164,11 @@ pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result
 }
 
 /// `SetSubscriptionAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    retry_conflicts(|| change_once(call)).await
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
+    retry_conflicts(|| set_attributes_once(call)).await
 }
 
-async fn change_once(call: &Call) -> Result<Output, Fault> {
+async fn set_attributes_once(call: &Call) -> Result<Output, Fault> {
     let (topic, subscription) = (topic(call).await?, subscription(call).await?);
     let mut config = subscription.settings.config.clone();
     config.filter = match filter(call, &topic) {
@@ -246,8 +244,9 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let topic = Name::new(call.parameters.required("topicName")?);
     let topic =
         topic.map_err(|error| ServiceError::problem("topic", "invalid_name", error.to_string()))?;
-    let any = Precondition::default();
-    let deleted = catalog.delete_subscription(principal, topic, subscription.name.clone(), &any);
+    let unconditional = Precondition::default();
+    let deleted =
+        catalog.delete_subscription(principal, topic, subscription.name.clone(), &unconditional);
     deleted.await?;
     Ok(Output::empty())
 }
@@ -276,12 +275,9 @@ fn check_queue_format(call: &Call) -> Result<(), Fault> {
 /// Parses the request's filter, which has binding keys or tags depending on the topic.
 fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
     let parameters = &call.parameters;
-    let owned = |all: Vec<&str>| all.into_iter().map(str::to_owned).collect::<Vec<_>>();
-    let tags = [
-        parameters.list("filterTag")?,
-        parameters.list("filterTags")?,
-    ]
-    .concat();
+    let owned = |texts: Vec<&str>| texts.into_iter().map(str::to_owned).collect();
+    let mut tags = parameters.list("filterTag")?;
+    tags.extend(parameters.list("filterTags")?);
     let keys = parameters.list("bindingKey")?;
     if filtering(&topic.settings.config) == Filtering::Keys {
         if keys.is_empty() {

@@ -79,11 +79,11 @@ pub(super) async fn topic(call: &Call) -> Result<Arc<Topic>, Fault> {
 }
 
 /// `SetTopicAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
-    retry_conflicts(|| change_once(call)).await
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
+    retry_conflicts(|| set_attributes_once(call)).await
 }
 
-async fn change_once(call: &Call) -> Result<Output, Fault> {
+async fn set_attributes_once(call: &Call) -> Result<Output, Fault> {
     let topic = topic(call).await?;
     let mut config = topic.settings.config.clone();
     set(call, &mut config)?;
@@ -92,7 +92,7 @@ async fn change_once(call: &Call) -> Result<Output, Fault> {
 }
 
 /// `GetTopicAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let topic = topic(call).await?;
     Ok(Output::new(&describe(call, &topic)))
 }
@@ -124,8 +124,9 @@ pub(super) fn describe(call: &Call, topic: &Topic) -> Value {
 /// `DeleteTopic`. Refused while the topic has subscriptions.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let name = call.name("topicName", &Kind::TOPIC_NAME)?;
-    let any = Precondition::default();
-    let deleted = call.catalog().delete::<Topic>(call.principal, name, &any);
+    let unconditional = Precondition::default();
+    let catalog = call.catalog();
+    let deleted = catalog.delete::<Topic>(call.principal, name, &unconditional);
     match deleted.await {
         Ok(()) => Ok(Output::empty()),
         Err(error) if error.code() == "in_use" => {

@@ -64,9 +64,9 @@ pub(super) async fn receive(
         max_per_key: None,
     };
     let started = Instant::now();
-    let left = || request.closed(started);
+    let client_closed = || request.closed(started);
     let messaging = request.service().messaging();
-    let received = messaging.receive(&principal, queue.as_str(), options, left);
+    let received = messaging.receive(&principal, queue.as_str(), options, client_closed);
     let received = received.await?;
     let mut text = Vec::with_capacity(received.bytes);
     text.extend_from_slice(b"{\"value\":[");
@@ -111,8 +111,8 @@ pub(super) async fn settle(
             SettleAction::nack(Some(delay.unwrap_or(0).into()))
         }
         _ => {
-            let known = service.context().known_queue(queue.as_str());
-            let config = known.map(|queue| queue.settings.config.clone());
+            let stored_queue = service.context().known_queue(queue.as_str());
+            let config = stored_queue.map(|queue| queue.settings.config.clone());
             SettleAction::Extend {
                 seconds: config.unwrap_or_default().visibility_seconds,
                 is_late: false,

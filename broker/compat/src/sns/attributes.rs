@@ -85,16 +85,16 @@ pub(super) fn set(
 /// Sets one attribute. An empty value removes it.
 pub(super) fn set_one(
     config: &mut TopicConfig,
-    by: SetBy,
+    set_by: SetBy,
     name: &str,
     value: &str,
 ) -> Result<(), Fault> {
     if name == "ContentBasedDeduplication" {
         let is_on = optional_flag(name, value)?;
-        if is_on && !config.key_required && by == SetBy::Create {
-            return Err(by.unknown(name));
-        }
         if is_on && !config.key_required {
+            if set_by == SetBy::Create {
+                return Err(set_by.unknown_name(name));
+            }
             let reason = format!(
                 "{name} Reason: Content-based deduplication can only be set for FIFO topics"
             );
@@ -109,12 +109,12 @@ pub(super) fn set_one(
     }
     let is_feedback = FEEDBACK.iter().any(|end| name.ends_with(end));
     if !LABEL_NAMES.contains(&name) && !is_feedback {
-        return Err(by.unknown(name));
+        return Err(set_by.unknown_name(name));
     }
     if name == SCOPE {
         config.deduplication_by_key = value == "MessageGroup";
     }
-    let invalid = |why: &str| by.invalid(&format!("{name}: {why}"));
+    let invalid = |why: &str| set_by.invalid_value(&format!("{name}: {why}"));
     let value = match name {
         _ if value.is_empty() => None,
         "ArchivePolicy" if filter::is_empty(value) => None,
@@ -166,36 +166,34 @@ pub(super) fn describe(
 ) -> BTreeMap<String, String> {
     let config = &topic.settings.config;
     let arn = call.topic_arn(topic.name.as_str());
-    let stored = config.labels.0.iter();
-    let stored = stored.filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.clone())));
-    let pending = subscriptions
-        .iter()
-        .filter(|it| it.settings.config.is_pending());
-    let pending = pending.count();
-    let policy = policy(call, topic).map(|policy| (POLICY, policy));
-    let computed = [
-        ("DisplayName", String::new()),
-        (
-            "EffectiveDeliveryPolicy",
-            delivery::effective_topic_policy(config),
-        ),
-        ("Owner", call.settings.account.clone()),
-        (
-            "SubscriptionsConfirmed",
-            (subscriptions.len() - pending).to_string(),
-        ),
-        ("SubscriptionsDeleted", "0".to_owned()),
-        ("SubscriptionsPending", pending.to_string()),
-        ("TopicArn", arn),
-    ];
-    let fifo = [
-        ("ContentBasedDeduplication", config.content_deduplication),
-        ("FifoTopic", true),
-    ];
-    let fifo = fifo.into_iter().filter(|_| config.key_required);
-    let fifo = fifo.map(|(name, value)| (name, value.to_string()));
-    let all = computed.into_iter().chain(policy).chain(fifo).chain(stored);
-    all.map(|(name, value)| (name.to_owned(), value)).collect()
+    let is_pending = |it: &&Arc<Subscription>| it.settings.config.is_pending();
+    let pending = subscriptions.iter().filter(is_pending).count();
+    let confirmed = subscriptions.len() - pending;
+    let delivery_policy = delivery::effective_topic_policy(config);
+    let mut attributes = BTreeMap::new();
+    let mut add = |name: &str, value: String| attributes.insert(name.to_owned(), value);
+    add("DisplayName", String::new());
+    add("EffectiveDeliveryPolicy", delivery_policy);
+    add("Owner", call.settings.account.clone());
+    add("SubscriptionsConfirmed", confirmed.to_string());
+    add("SubscriptionsDeleted", "0".to_owned());
+    add("SubscriptionsPending", pending.to_string());
+    add("TopicArn", arn);
+    if let Some(policy) = policy(call, topic) {
+        add(POLICY, policy);
+    }
+    if config.key_required {
+        let deduplicates = config.content_deduplication;
+        add("ContentBasedDeduplication", deduplicates.to_string());
+        add("FifoTopic", "true".to_owned());
+    }
+    // Stored attributes come last, so that they replace the defaults.
+    for (key, value) in &config.labels.0 {
+        if let Some(name) = key.strip_prefix(PREFIX) {
+            add(name, value.clone());
+        }
+    }
+    attributes
 }
 
 #[cfg(test)]
@@ -206,7 +204,7 @@ mod tests {
     fn attributes_without_a_native_setting_are_stored() {
         let mut config = TopicConfig::default();
         let mut set =
-            |name, value| set_one(&mut config, SetBy::Set, name, value).map_err(|it| it.message);
+            |name, value| set_one(&mut config, SetBy::Update, name, value).map_err(|it| it.message);
         assert_eq!(set("DisplayName", "Orders"), Ok(()));
         assert_eq!(set("HTTPSuccessFeedbackSampleRate", "100"), Ok(()));
         assert_eq!(set("MaximumMessageSize", "1024"), Ok(()));
@@ -220,7 +218,7 @@ mod tests {
         assert!(!is_default(&config, "MaximumMessageSize", "262144"));
         assert_eq!(config.labels.get("aws:sns:DisplayName"), None);
         assert_eq!(
-            set_one(&mut config, SetBy::Set, SCOPE, "MessageGroup").ok(),
+            set_one(&mut config, SetBy::Update, SCOPE, "MessageGroup").ok(),
             Some(())
         );
         assert!(config.deduplication_by_key);

@@ -31,8 +31,8 @@ pub(super) async fn subscriptions(
     call: &Call,
     topic: &str,
 ) -> Result<Vec<Arc<Subscription>>, Fault> {
-    let found = call.catalog().subscriptions(Principal::BROKER, topic, ALL);
-    Ok(found.await?.into_iter().map(|(_, found)| found).collect())
+    let entries = call.catalog().subscriptions(Principal::BROKER, topic, ALL);
+    Ok(entries.await?.into_iter().map(|(_, it)| it).collect())
 }
 
 /// Changes a part of the configuration of a topic, and retries after a concurrent change.

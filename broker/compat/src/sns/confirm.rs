@@ -32,8 +32,8 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let name = endpoint::verify_token(call, topic, token)?;
     let topic = Name::new(topic).map_err(|_| fault::parameter("Topic"))?;
     let is_signed = call.principal.who != Who::Nobody;
-    let authenticates = &request.authenticate_on_unsubscribe;
-    let authenticates = attributes::optional_flag("AuthenticateOnUnsubscribe", authenticates)?;
+    let flag = &request.authenticate_on_unsubscribe;
+    let requires_signature = attributes::optional_flag("AuthenticateOnUnsubscribe", flag)?;
     let arn = call.subscription_arn(topic.as_str(), name.as_str());
     let names = SubscriptionArn { topic, name };
     let principal = call.principal.with_broker_rights();
@@ -41,7 +41,7 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
         if let Some(notification) = &mut config.notification {
             notification.pending = false;
         }
-        if is_signed && authenticates {
+        if is_signed && requires_signature {
             settings::require_signature(config);
         }
         Ok(())
@@ -75,10 +75,9 @@ fn is_missing(fault: &Fault) -> bool {
 /// Deletes a subscription, and the queue of its endpoint.
 async fn delete(call: &Call, principal: Principal, names: &SubscriptionArn) -> Result<(), Fault> {
     let SubscriptionArn { topic, name } = names.clone();
-    let any = Precondition::default();
-    let deleted = call
-        .catalog()
-        .delete_subscription(principal, topic, name, &any);
+    let unconditional = Precondition::default();
+    let catalog = call.catalog();
+    let deleted = catalog.delete_subscription(principal, topic, name, &unconditional);
     if let Err(fault) = deleted.await.map_err(subscriptions::to_fault)
         && !is_missing(&fault)
     {
@@ -100,14 +99,14 @@ async fn unsubscribe_by_link(
         return Err(fault::parameter("Token"));
     }
     let principal = call.principal.with_broker_rights();
-    let found = subscriptions::find(call, principal, names).await?;
-    let config = &found.subscription.settings.config;
+    let current = subscriptions::find(call, principal, names).await?;
+    let config = &current.subscription.settings.config;
     if settings::requires_signature(config) {
         let message = "the subscription was confirmed with AuthenticateOnUnsubscribe: only a \
                        signed request may end it";
         return Err(fault::unauthorized(message));
     }
-    if !endpoint::has_push_queue(call, &found.topic, &found.subscription) {
+    if !endpoint::has_push_queue(call, &current.topic, &current.subscription) {
         return delete(call, principal, names).await;
     }
     if config.is_pending() {
@@ -120,5 +119,5 @@ async fn unsubscribe_by_link(
         Ok(())
     });
     suspended.await?;
-    endpoint::send_confirmation(call, &found.topic, name, Confirmation::Unsubscribe).await
+    endpoint::send_confirmation(call, &current.topic, name, Confirmation::Unsubscribe).await
 }

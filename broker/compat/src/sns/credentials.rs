@@ -11,6 +11,7 @@ const MASK: &str = "****";
 /// The URL of an endpoint, split at its credentials.
 pub(super) struct EndpointUrl<'a> {
     scheme: &'a str,
+    /// The user and the password.
     credentials: Option<(&'a str, &'a str)>,
     /// Host, port, path and query.
     location: &'a str,
@@ -24,11 +25,14 @@ impl<'a> EndpointUrl<'a> {
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let user_info = authority.rsplit_once('@').map(|(user_info, _)| user_info);
         let credentials = user_info.and_then(|it| it.split_once(':'));
-        let skipped = user_info.filter(|_| credentials.is_some());
+        let location = match user_info {
+            Some(user_info) if credentials.is_some() => &rest[user_info.len() + 1..],
+            _ => rest,
+        };
         Self {
             scheme,
             credentials,
-            location: &rest[skipped.map_or(0, |it| it.len() + 1)..],
+            location,
         }
     }
 
@@ -53,7 +57,10 @@ impl<'a> EndpointUrl<'a> {
 
     /// Returns the `Authorization` header, if the URL has a password.
     pub(super) fn authorization(&self) -> Option<String> {
-        let (user, password) = self.credentials.filter(|_| !self.is_masked())?;
+        let (user, password) = self.credentials?;
+        if password == MASK {
+            return None;
+        }
         let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
         Some(format!("Basic {}", STANDARD.encode(pair)))
     }

@@ -92,6 +92,7 @@ struct OfTopic {
     http: Option<Defaults>,
 }
 
+/// A topic's policy for its HTTP subscriptions.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Defaults {
@@ -140,14 +141,14 @@ impl Retries {
     /// delay, a growing delay, and the maximum delay.
     fn delays(self) -> Vec<u64> {
         let (min_delay, max_delay) = (self.min_delay_target, self.max_delay_target);
-        let early = self.num_no_delay_retries + self.num_min_delay_retries;
-        let growing = self.num_retries - early - self.num_max_delay_retries;
+        let early_retries = self.num_no_delay_retries + self.num_min_delay_retries;
+        let growing_retries = self.num_retries - early_retries - self.num_max_delay_retries;
         let delay = |retry: u32| match retry {
             retry if retry < self.num_no_delay_retries => 0,
-            retry if retry < early => min_delay,
-            retry if retry < early + growing => {
-                min_delay
-                    + (max_delay - min_delay) * (retry - early) / growing.saturating_sub(1).max(1)
+            retry if retry < early_retries => min_delay,
+            retry if retry < early_retries + growing_retries => {
+                let steps = growing_retries.saturating_sub(1).max(1);
+                min_delay + (max_delay - min_delay) * (retry - early_retries) / steps
             }
             _ => max_delay,
         };
@@ -184,6 +185,7 @@ impl Policy {
         Ok(())
     }
 
+    /// Returns the retry policy, with SNS's defaults for omitted fields.
     fn retries(&self) -> Retries {
         let policy = self.healthy_retry_policy.unwrap_or_default();
         Retries {
@@ -339,12 +341,8 @@ mod tests {
     fn a_delay_of_more_than_an_hour_is_refused() {
         for (max, is_good) in [(3_600, true), (3_601, false), (u32::MAX, false)] {
             let retries = json!({ "maxDelayTarget": max });
-            let document_text = json!({ "healthyRetryPolicy": retries }).to_string();
-            assert_eq!(
-                Policy::parse(&document_text).is_ok(),
-                is_good,
-                "{document_text}"
-            );
+            let policy = json!({ "healthyRetryPolicy": retries }).to_string();
+            assert_eq!(Policy::parse(&policy).is_ok(), is_good, "{policy}");
             let topic = json!({"http": {"defaultHealthyRetryPolicy": retries}}).to_string();
             assert_eq!(parse_topic_policy(&topic).is_ok(), is_good, "{topic}");
         }

@@ -61,19 +61,17 @@ pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<Strin
     let queue = service.catalog().get::<Queue>(Principal::BROKER, &name);
     let queue = queue.await.ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
-    let sealing = service.auth().sealing_keys();
-    let key = sealing
-        .iter()
-        .find_map(|sealing_key| open(sealing_key, &key.bytes()))?;
+    let sealing_keys = service.auth().sealing_keys();
+    let key = sealing_keys.iter().find_map(|it| open(it, &key.bytes()))?;
     Notary::new(&key)?.certificate()
 }
 
 /// Generates the key that signs an endpoint's notifications. Returns `None` if the nodes share no
 /// secret. In that case `token` fails too, so no confirmation request is sent.
 async fn new_key(service: &Service) -> Option<SigningKey> {
-    let sealing = *service.auth().sealing_keys().first()?;
+    let sealing_key = *service.auth().sealing_keys().first()?;
     let key = tokio::task::spawn_blocking(Notary::new_key).await;
-    Some(SigningKey::sealed(&seal(&sealing, &key.ok()?.ok()?)))
+    Some(SigningKey::sealed(&seal(&sealing_key, &key.ok()?.ok()?)))
 }
 
 /// Stores the `Authorization` header of an endpoint, encrypted. `None` leaves the headers alone.
@@ -125,8 +123,8 @@ pub(super) async fn change(
 /// suffices, unless changing a queue is explicitly denied.
 pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), Fault> {
     let topic: Arc<Topic> = call.catalog().get(Principal::BROKER, topic).await?;
-    let all = catalog::subscriptions(call, topic.name.as_str()).await?;
-    for subscription in all {
+    let subscriptions = catalog::subscriptions(call, topic.name.as_str()).await?;
+    for subscription in subscriptions {
         if !has_push_queue(call, &topic, &subscription) {
             continue;
         }
@@ -169,21 +167,18 @@ async fn edit(
 ) -> Result<(), Fault> {
     let push_queue = queue_name(subscription)?;
     retry_conflicts(|| async {
-        let (current, unchanged) = match call.known_queue(push_queue.as_str()) {
-            Some(queue) => (
-                queue.settings.config.clone(),
-                unchanged(queue.settings.version),
-            ),
-            None => (QueueConfig::default(), absent()),
-        };
+        let (mut current, mut precondition) = (QueueConfig::default(), absent());
+        if let Some(queue) = call.known_queue(push_queue.as_str()) {
+            current = queue.settings.config.clone();
+            precondition = unchanged(queue.settings.version);
+        }
         let mut config = current.clone();
         change(&mut config);
         if config == current {
             return Ok(());
         }
-        let put = call
-            .catalog()
-            .put::<Queue>(principal, push_queue.clone(), config, &unchanged);
+        let catalog = call.catalog();
+        let put = catalog.put::<Queue>(principal, push_queue.clone(), config, &precondition);
         put.await?;
         Ok(())
     })
@@ -201,11 +196,11 @@ fn set(
     let url = settings::consumer(call, config).endpoint;
     queue.dead_letter = settings::dead_letter_queue(call, config).map(|queue| DeadLetter {
         queue,
-        max_receives: 1,
+        max_receives: 1, // Replaced by `set_delivery`.
         expired: false,
     });
-    let new = || Box::new(Push::new(String::new()));
-    let push = queue.push.get_or_insert_with(new);
+    let new_push = || Box::new(Push::new(String::new()));
+    let push = queue.push.get_or_insert_with(new_push);
     push.url = EndpointUrl::new(&url).without_credentials();
     push.format = PushFormat::Sns;
     push.subscription_arn = Some(call.subscription_arn(topic.name.as_str(), name.as_str()));
@@ -237,11 +232,12 @@ pub(super) async fn remove(call: &Call, topic: &Name, subscription: &Name) -> Re
 
 /// Deletes the push queues of a deleted topic.
 pub(super) async fn remove_all(call: &Call, topic: &Name) -> Result<(), Fault> {
-    let all = Span {
+    let span = Span {
         prefix: QUEUE_PREFIX,
         ..ALL
     };
-    for queue in call.catalog().list::<Queue>(Principal::BROKER, all).await? {
+    let catalog = call.catalog();
+    for queue in catalog.list::<Queue>(Principal::BROKER, span).await? {
         remove_queue(call, topic, &queue).await?;
     }
     Ok(())
@@ -258,9 +254,8 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
         return Ok(());
     }
     let principal = call.principal.with_broker_rights();
-    let deleted = call
-        .catalog()
-        .delete_used_queue(principal, queue.name.clone());
+    let catalog = call.catalog();
+    let deleted = catalog.delete_used_queue(principal, queue.name.clone());
     match deleted.await {
         Err(error) if error.code() != "queue_not_found" => Err(error.into()),
         _ => Ok(()),

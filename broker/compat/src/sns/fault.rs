@@ -53,23 +53,23 @@ pub(super) enum SetBy {
     /// `CreateTopic` or `Subscribe`.
     Create,
     /// `SetTopicAttributes` or `SetSubscriptionAttributes`.
-    Set,
+    Update,
 }
 
 impl SetBy {
     /// Creates the error for an invalid attribute value.
-    pub(super) fn invalid(self, why: &str) -> Fault {
+    pub(super) fn invalid_value(self, why: &str) -> Fault {
         match self {
             Self::Create => parameter(format!("Attributes Reason: {why}")),
-            Self::Set => parameter(why),
+            Self::Update => parameter(why),
         }
     }
 
     /// Creates the error for an unknown attribute name.
-    pub(super) fn unknown(self, name: &str) -> Fault {
+    pub(super) fn unknown_name(self, name: &str) -> Fault {
         match self {
-            Self::Create => self.invalid(&format!("Unknown attribute {}", excerpt(name))),
-            Self::Set => parameter("AttributeName"),
+            Self::Create => self.invalid_value(&format!("Unknown attribute {}", excerpt(name))),
+            Self::Update => parameter("AttributeName"),
         }
     }
 }

@@ -42,11 +42,8 @@ const SCALE: f64 = 100_000.0;
 
 /// Returns whether a policy is `{}`, which removes the policy.
 pub(super) fn is_empty(text: &str) -> bool {
-    let inner = text
-        .trim()
-        .strip_prefix('{')
-        .and_then(|it| it.strip_suffix('}'));
-    inner.is_some_and(|inner| inner.trim().is_empty())
+    let rest = text.trim().strip_prefix('{');
+    rest.is_some_and(|rest| rest.trim_start() == "}")
 }
 
 /// Translates a policy into a filter. `None` for the empty policy, which matches every message.
@@ -123,11 +120,12 @@ fn translate(members: Map<String, Value>, is_body: bool) -> Result<Map<String, V
             }
             Value::Array(items) => {
                 let is_or = is_or(&name, &items);
-                let read = |item| match item {
+                let translate_item = |item| match item {
                     Value::Object(inner) if is_or => translate(inner, is_body).map(Value::from),
                     item => condition(item),
                 };
-                items.into_iter().map(read).collect::<Result<_, _>>()?
+                let items = items.into_iter().map(translate_item);
+                items.collect::<Result<_, _>>()?
             }
             _ => return Err(format!("\"{name}\" must be an object or an array")),
         };
@@ -159,14 +157,17 @@ fn condition(item: Value) -> Result<Value, String> {
 fn range_around(number: f64) -> Option<Value> {
     // Count places in the text, because floats are inexact: 19.99 × 100,000 is 1998999.9999999998.
     let text = number.to_string();
-    let (whole, places) = text.split_once('.').filter(|it| it.1.len() > PLACES)?;
-    let step: f64 = format!("{whole}{}", &places[..PLACES]).parse().ok()?;
-    let (from, low, to, high) = if number < 0.0 {
-        (">", step - 1.0, "<=", step)
+    let (whole, places) = text.split_once('.')?;
+    if places.len() <= PLACES {
+        return None;
+    }
+    let scaled: f64 = format!("{whole}{}", &places[..PLACES]).parse().ok()?;
+    let range = if number < 0.0 {
+        json!([">", (scaled - 1.0) / SCALE, "<=", scaled / SCALE])
     } else {
-        (">=", step, "<", step + 1.0)
+        json!([">=", scaled / SCALE, "<", (scaled + 1.0) / SCALE])
     };
-    Some(json!({ "numeric": [from, low / SCALE, to, high / SCALE] }))
+    Some(json!({ "numeric": range }))
 }
 
 fn check_operation(operation: &Map<String, Value>) -> Result<(), String> {
@@ -208,9 +209,9 @@ fn check_cidr(operand: &Value) -> Result<(), String> {
 
 /// Checks the operation that `anything-but` negates.
 fn check_negated(operation: &Map<String, Value>) -> Result<(), String> {
-    let known = ["prefix", "suffix", "wildcard"];
-    let other = operation.keys().find(|it| !known.contains(&it.as_str()));
-    match other {
+    let operators = ["prefix", "suffix", "wildcard"];
+    let mut names = operation.keys();
+    match names.find(|it| !operators.contains(&it.as_str())) {
         Some(other) => Err(format!("Unsupported anything-but pattern: {other}")),
         None => check_operation(operation),
     }
@@ -265,69 +266,59 @@ mod tests {
 
     #[test]
     fn wrong_policies_are_refused_in_the_words_of_sns() {
-        let operation = |operation: Value| json!({ "key": [operation] });
-        for (policy, why) in [
+        let refusal = |operation| refused(&json!({ "key": [operation] }), BODY);
+        for (operation, why) in [
             (
-                operation(json!(["a"])),
+                json!(["a"]),
                 "Match value must be String, number, true, false, or null",
             ),
-            (operation(json!({"x": 1})), "Unrecognized match type x"),
+            (json!({"x": 1}), "Unrecognized match type x"),
             (
-                operation(json!({"suffix": 100})),
+                json!({"suffix": 100}),
                 "suffix match pattern must be a string",
             ),
             (
-                operation(json!({"suffix": "a", "prefix": "b"})),
+                json!({"suffix": "a", "prefix": "b"}),
                 "Only one key allowed in match expression",
             ),
             (
-                operation(json!({"exists": "no"})),
+                json!({"exists": "no"}),
                 "exists match pattern must be either true or false.",
             ),
             (
-                operation(json!({"numeric": []})),
-                "Invalid member in numeric match: ]",
-            ),
-            (
-                operation(json!({"numeric": [1, "<="]})),
-                "Invalid member in numeric match: 1",
-            ),
-            (
-                operation(json!({"numeric": ["=", "000"]})),
-                "Value of equals must be numeric",
-            ),
-            (
-                operation(json!({"numeric": [">="]})),
-                "Value of >= must be numeric",
-            ),
-            (
-                operation(json!({"numeric": ["<", 100, ">", 10]})),
-                "Too many elements in numeric expression",
-            ),
-            (
-                operation(json!({"numeric": [">", 20, 30]})),
-                "Bad value in numeric range: 30",
-            ),
-            (
-                operation(json!({"numeric": [">", 3, "<", 1]})),
-                "Bottom must be less than top",
-            ),
-            (
-                operation(json!({"numeric": [">", 20, "<", 30, "<", 50]})),
-                "Too many terms in numeric range expression",
-            ),
-            (
-                operation(json!({"anything-but": {"cidr": "10.0.0.0/8"}})),
+                json!({"anything-but": {"cidr": "10.0.0.0/8"}}),
                 "Unsupported anything-but pattern: cidr",
             ),
             (
-                operation(json!({"anything-but": {"prefix": false}})),
+                json!({"anything-but": {"prefix": false}}),
                 "prefix match pattern must be a string",
             ),
+        ] {
+            assert_eq!(refusal(operation), why);
+        }
+        for (terms, why) in [
+            (json!([]), "Invalid member in numeric match: ]"),
+            (json!([1, "<="]), "Invalid member in numeric match: 1"),
+            (json!(["=", "000"]), "Value of equals must be numeric"),
+            (json!([">="]), "Value of >= must be numeric"),
+            (
+                json!(["<", 100, ">", 10]),
+                "Too many elements in numeric expression",
+            ),
+            (json!([">", 20, 30]), "Bad value in numeric range: 30"),
+            (json!([">", 3, "<", 1]), "Bottom must be less than top"),
+            (
+                json!([">", 20, "<", 30, "<", 50]),
+                "Too many terms in numeric range expression",
+            ),
+        ] {
+            assert_eq!(refusal(json!({ "numeric": terms })), why);
+        }
+        for (policy, why) in [
             (json!({"key": "x"}), "\"key\" must be an object or an array"),
             (json!({"key": []}), "Empty arrays are not allowed"),
         ] {
-            assert_eq!(refused(&policy, BODY), why, "{policy}");
+            assert_eq!(refused(&policy, BODY), why);
         }
         assert_eq!(refused(&json!({"a": {"b": [1]}}), ATTRIBUTES), NESTED);
         let many = (0..6).map(|at| (at.to_string(), json!([1])));

@@ -49,8 +49,8 @@ impl Message {
     /// Validates the message's content. `path` is its position in a batch request with a trailing
     /// dot, or empty for a single message.
     pub(super) fn check(&self, call: &Call, topic: &Topic, path: &str) -> Result<(), Fault> {
-        let mut all = self.message_attributes.iter();
-        if let Some((name, _)) = all.find(|(_, it)| it.data_type.is_empty()) {
+        let mut attributes = self.message_attributes.iter();
+        if let Some((name, _)) = attributes.find(|(_, it)| it.data_type.is_empty()) {
             let name = excerpt(name.as_str());
             return Err(fault::null(&format!(
                 "{path}messageAttributes.{name}.member.dataType"
@@ -118,19 +118,21 @@ impl Message {
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
         let config = &topic.settings.config;
-        let structure = self.message_structure.as_deref();
-        let structured = structure
-            .map(|it| parse_texts(&self.message, it))
-            .transpose()?;
+        let structured_texts = match &self.message_structure {
+            Some(structure) => Some(parse_texts(&self.message, structure)?),
+            None => None,
+        };
         self.check_fifo_ids(topic)?;
-        let texts = structured.unwrap_or(Texts {
+        let texts = structured_texts.unwrap_or(Texts {
             default: self.message,
             by_protocol: None,
         });
         let content_digest = || message::hex(&Sha256::digest(texts.default.as_bytes()));
         let is_fifo = config.key_required;
-        let deduplication_id = self.message_deduplication_id;
-        let deduplication_id = deduplication_id.or_else(|| is_fifo.then(content_digest));
+        let deduplication_id = match self.message_deduplication_id {
+            None if is_fifo => Some(content_digest()),
+            id => id,
+        };
 
         let source = ["/topics/", topic.name.as_str()].concat();
         let format = call.context().format();
@@ -155,9 +157,10 @@ impl Message {
 fn sequence(now_ms: u64) -> String {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let floor = now_ms * SEQUENCES_PER_MS;
-    let next = |last: u64| Some(floor.max(last + 1));
-    let last = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-    let number = next(last.unwrap_or_else(|last| last)).unwrap_or_default();
+    let next = |last: u64| floor.max(last + 1);
+    let (Ok(last) | Err(last)) =
+        LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(next(it)));
+    let number = next(last);
     format!("{number:020}")
 }
 

@@ -64,10 +64,8 @@ pub(super) fn editor(call: &Call, name: Name) -> PolicyEditor<'_> {
 
 fn requested_editor<'a>(call: &'a Call, request: &Request) -> Result<PolicyEditor<'a>, Fault> {
     let name = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
-    Ok(editor(
-        call,
-        Name::new(name).map_err(|_| fault::no_topic())?,
-    ))
+    let name = Name::new(name).map_err(|_| fault::no_topic())?;
+    Ok(editor(call, name))
 }
 
 /// `AddPermission`.

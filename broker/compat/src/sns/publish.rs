@@ -86,10 +86,8 @@ pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
         let reason = "PhoneNumber Reason: the broker does not support SMS";
         return Err(fault::parameter(reason));
     }
-    let arn = request
-        .topic_arn
-        .as_deref()
-        .or(request.target_arn.as_deref());
+    let arn = request.topic_arn.or(request.target_arn);
+    let arn = arn.as_deref();
     if arn.is_some_and(|arn| arn.contains(":endpoint/")) {
         let reason = "TargetArn Reason: No endpoint found for the target arn specified";
         return Err(fault::parameter(reason));
@@ -178,10 +176,10 @@ async fn send(
     let events = events.into_iter();
     let events = events.map(|it| Ok(Incoming::with_size(it.event, it.bytes)));
     let deduplicates_retries = attributes::deduplicates_retries(&topic.settings.config);
-    let options = Options {
-        deduplication: deduplicates_retries.then(|| call.retry_key(0)).flatten(),
-        ..Options::default()
-    };
+    let mut options = Options::default();
+    if deduplicates_retries {
+        options.deduplication = call.retry_key(0);
+    }
     let events = events.collect();
     let outcome = caller::publish(call.service(), call.principal, topic, events, options).await?;
     let mut results = Vec::new();
@@ -212,11 +210,10 @@ async fn resolve_duplicate(
         return Ok(provisional);
     }
     let name = topic.name.as_str();
-    let original = call
-        .messaging()
-        .topic_event(Principal::BROKER, name, accepted.sequence);
-    let original = original.await.ok();
-    let stored = original.and_then(|original| Some(original.items.into_iter().next()?.1));
-    let original = stored.and_then(|stored| Event::from_json(stored).ok());
+    let messaging = call.messaging();
+    let lookup = messaging.topic_event(Principal::BROKER, name, accepted.sequence);
+    let page = lookup.await.ok();
+    let item = page.and_then(|page| page.items.into_iter().next());
+    let original = item.and_then(|(_, json)| Event::from_json(json).ok());
     Ok(original.as_ref().map_or(provisional, to_result))
 }

@@ -102,10 +102,10 @@ pub(super) fn set(
     topic: &Topic,
     name: &Name,
     config: &mut SubscriptionConfig,
-    by: SetBy,
+    set_by: SetBy,
     attributes: &BTreeMap<String, String>,
 ) -> Result<(), Fault> {
-    let invalid = |attribute: &str, why: &str| by.invalid(&format!("{attribute}: {why}"));
+    let invalid = |attribute: &str, why: &str| set_by.invalid_value(&format!("{attribute}: {why}"));
     let Consumer { protocol, endpoint } = consumer(call, config);
     let is_fifo = topic.settings.config.key_required
         && protocol == SQS_PROTOCOL
@@ -115,12 +115,8 @@ pub(super) fn set(
         match attribute.as_str() {
             RAW => {
                 let is_raw = flag(value).map_err(invalid)?;
-                let default_notification =
-                    || Box::new(notification(call, topic, name, SQS_PROTOCOL));
-                config
-                    .notification
-                    .get_or_insert_with(default_notification)
-                    .raw = is_raw;
+                let default = || Box::new(notification(call, topic, name, SQS_PROTOCOL));
+                config.notification.get_or_insert_with(default).raw = is_raw;
                 continue;
             }
             delivery::NAME if !value.is_empty() => {
@@ -135,7 +131,7 @@ pub(super) fn set(
                 return Err(invalid(format!("Invalid value [{value}]. {why}")));
             }
             other if LABEL_NAMES.contains(&other) => {}
-            _ => return Err(by.unknown(attribute)),
+            _ => return Err(set_by.unknown_name(attribute)),
         }
         if is_unset(attribute, value) {
             config.labels.0.remove(&label(attribute));
@@ -143,15 +139,18 @@ pub(super) fn set(
             config.labels.0.insert(label(attribute), value.clone());
         }
     }
-    let is_set = |name: &&str| attributes.contains_key(*name);
-    if is_set(&redrive::NAME) {
+    if attributes.contains_key(redrive::NAME) {
         let dead_letter = dead_letter_queue(call, config);
-        let notification = config.notification.iter_mut().filter(|it| it.loose);
-        notification.for_each(|it| it.dead_letter.clone_from(&dead_letter));
+        // An HTTP subscription, which is not `loose`, has this setting on its push queue instead.
+        if let Some(notification) = &mut config.notification
+            && notification.loose
+        {
+            notification.dead_letter = dead_letter;
+        }
     }
-    if [filter::NAME, filter::SCOPE].iter().any(is_set) {
+    if attributes.contains_key(filter::NAME) || attributes.contains_key(filter::SCOPE) {
         config.filter = translate_filter(config).map_err(|why| match why.as_str() {
-            filter::NESTED => by.invalid(filter::NESTED),
+            filter::NESTED => set_by.invalid_value(filter::NESTED),
             why => invalid(filter::NAME, why),
         })?;
     }
@@ -195,10 +194,8 @@ fn flag(value: &str) -> Result<bool, String> {
 
 /// Makes unsubscribing require a signed request.
 pub(super) fn require_signature(config: &mut SubscriptionConfig) {
-    config
-        .labels
-        .0
-        .insert(label(SIGNATURE_REQUIRED), "true".to_owned());
+    let key = label(SIGNATURE_REQUIRED);
+    config.labels.0.insert(key, "true".to_owned());
 }
 
 pub(super) fn requires_signature(config: &SubscriptionConfig) -> bool {
@@ -220,8 +217,8 @@ pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> Consumer {
     let from_destinations = || match &config.to {
         Destinations::Queue(queue) => call.queue_arn(queue.as_str()),
         Destinations::Topic(topic) => call.topic_arn(topic.as_str()),
-        Destinations::Destinations(all) => {
-            let names = all.keys().map(Name::as_str);
+        Destinations::Destinations(destinations) => {
+            let names = destinations.keys().map(Name::as_str);
             names.collect::<Vec<_>>().join(",")
         }
     };
@@ -255,8 +252,8 @@ pub(super) fn describe(
     let Consumer { protocol, endpoint } = consumer(call, config);
     let is_http = protocol.starts_with("http");
     let stored_text = |name: &str| stored(config, name).map(str::to_owned);
-    let policy = stored_text(filter::NAME);
-    let scope = policy.as_ref().map(|_| {
+    let filter_policy = stored_text(filter::NAME);
+    let scope = filter_policy.as_ref().map(|_| {
         let scope = stored_text(filter::SCOPE);
         scope.unwrap_or_else(|| filter::ATTRIBUTES.to_owned())
     });
@@ -267,13 +264,13 @@ pub(super) fn describe(
     let was_signed = !is_http || requires_signature(config);
     let arn = call.subscription_arn(topic_name, name);
     let principal = format!("arn:aws:iam::{account}:root");
-    let effective = || delivery_policy(topic, config).to_effective_attribute();
-    let all = [
+    let effective_policy = || delivery_policy(topic, config).to_effective_attribute();
+    let attributes = [
         ("ConfirmationWasAuthenticated", Some(was_signed.to_string())),
         (delivery::NAME, delivery.map(|it| it.to_attribute())),
-        ("EffectiveDeliveryPolicy", is_http.then(effective)),
+        ("EffectiveDeliveryPolicy", is_http.then(effective_policy)),
         (ENDPOINT, Some(endpoint)),
-        (filter::NAME, policy),
+        (filter::NAME, filter_policy),
         (filter::SCOPE, scope),
         ("Owner", Some(account.clone())),
         ("PendingConfirmation", Some(config.is_pending().to_string())),
@@ -285,7 +282,6 @@ pub(super) fn describe(
         ("SubscriptionRoleArn", stored_text("SubscriptionRoleArn")),
         ("TopicArn", Some(call.topic_arn(topic_name))),
     ];
-    let all = all.into_iter();
-    all.filter_map(|(name, value)| Some((name.to_owned(), value?)))
-        .collect()
+    let if_present = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
+    attributes.into_iter().filter_map(if_present).collect()
 }

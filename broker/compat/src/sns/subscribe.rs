@@ -42,6 +42,18 @@ struct Request {
     return_subscription_arn: String,
 }
 
+impl Request {
+    fn apply_attributes(
+        &self,
+        call: &Call,
+        topic: &Topic,
+        name: &Name,
+        config: &mut SubscriptionConfig,
+    ) -> Result<(), Fault> {
+        settings::set(call, topic, name, config, SetBy::Create, &self.attributes)
+    }
+}
+
 /// `Subscribe`. Subscribing the same endpoint again returns the existing subscription.
 pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
@@ -81,16 +93,16 @@ async fn subscribe_queue(
     topic: &Topic,
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
-    let found = parse_queue_arn(&request.endpoint);
-    let found = found.and_then(|it| Some((it.account, Name::new(it.name).ok()?)));
-    let (account, queue) = found.ok_or_else(|| fault::parameter("SQS endpoint ARN"))?;
+    let address = parse_queue_arn(&request.endpoint);
+    let address = address.and_then(|it| Some((it.account, Name::new(it.name).ok()?)));
+    let (account, queue) = address.ok_or_else(|| fault::parameter("SQS endpoint ARN"))?;
     let is_same_account = account == call.settings.account;
-    let known = if is_same_account {
+    let existing_queue = if is_same_account {
         known_queue(call, topic, &queue).await?
     } else {
         None
     };
-    let is_fifo = match known {
+    let is_fifo = match existing_queue {
         Some(queue) => queue.settings.config.kind == QueueKind::Fifo,
         None => queue.as_str().ends_with(".fifo"),
     };
@@ -110,8 +122,9 @@ async fn subscribe_queue(
 /// Returns the name of a queue's SNS subscription. An existing one is looked up first, because an
 /// imported or applied subscription has a different name from the derived one.
 async fn queue_subscription_name(call: &Call, topic: &Topic, queue: &Name) -> Result<Name, Fault> {
-    let all = catalog::subscriptions(call, topic.name.as_str()).await?;
-    let existing = all.iter().find(|subscription| {
+    let subscriptions = catalog::subscriptions(call, topic.name.as_str()).await?;
+    // Only an SNS subscription to a queue is `loose`, which means that it outlives the queue.
+    let existing = subscriptions.iter().find(|subscription| {
         let config = &subscription.settings.config;
         config.notification.as_ref().is_some_and(|it| it.loose)
             && matches!(&config.to, Destinations::Queue(to) if to == queue)
@@ -143,14 +156,7 @@ fn queue_config(
     queue: Name,
 ) -> Result<SubscriptionConfig, Fault> {
     let mut config = settings::new(call, topic, name, SQS_PROTOCOL, &request.endpoint, queue);
-    settings::set(
-        call,
-        topic,
-        name,
-        &mut config,
-        SetBy::Create,
-        &request.attributes,
-    )?;
+    request.apply_attributes(call, topic, name, &mut config)?;
     Ok(config)
 }
 
@@ -167,9 +173,9 @@ async fn subscribe_cross_account(
     let topic_name = topic.name.clone();
     let existing = call.subscription(topic_name.as_str(), name.as_str()).await;
     if existing.is_ok_and(|it| it.settings.config.is_pending()) {
-        let any = Precondition::default();
+        let unconditional = Precondition::default();
         call.catalog()
-            .delete_subscription(call.principal, topic_name, name.clone(), &any)
+            .delete_subscription(call.principal, topic_name, name.clone(), &unconditional)
             .await?;
     }
     // The default account can have a different number for AWS clients. Its native number must not
@@ -203,28 +209,21 @@ async fn subscribe_endpoint(
         return Err(fault::parameter(reason));
     }
     // The name is public, so it must not depend on the password.
-    let parsed = EndpointUrl::new(url);
-    let url = parsed.masked();
+    let endpoint_url = EndpointUrl::new(url);
+    let url = endpoint_url.masked();
     let name = catalog::subscription_name(topic, protocol, &url)?;
     let resource = Resource::Subscription(topic.name.as_str(), name.as_str());
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.authorize(Action::Put, resource).await?;
     endpoint::remove_unconfirmed(call, topic).await?;
     let push_queue = endpoint::queue_name(&name)?;
-    if parsed.is_masked() && call.known_queue(push_queue.as_str()).is_none() {
+    if endpoint_url.is_masked() && call.known_queue(push_queue.as_str()).is_none() {
         let reason = "Endpoint Reason: the password is masked: provide the actual password";
         return Err(fault::parameter(reason));
     }
-    let authorization = parsed.authorization();
+    let authorization = endpoint_url.authorization();
     let mut config = settings::new(call, topic, &name, protocol, &url, push_queue);
-    settings::set(
-        call,
-        topic,
-        &name,
-        &mut config,
-        SetBy::Create,
-        &request.attributes,
-    )?;
+    request.apply_attributes(call, topic, &name, &mut config)?;
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
@@ -252,14 +251,7 @@ async fn create_or_match(
                 .subscription(topic.name.as_str(), name.as_str())
                 .await?;
             let mut config = existing.settings.config.clone();
-            settings::set(
-                call,
-                topic,
-                name,
-                &mut config,
-                SetBy::Create,
-                &request.attributes,
-            )?;
+            request.apply_attributes(call, topic, name, &mut config)?;
             if !settings::have_same_attributes(&config, &existing.settings.config) {
                 let reason =
                     "Attributes Reason: Subscription already exists with different attributes";

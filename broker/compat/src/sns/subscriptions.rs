@@ -51,12 +51,12 @@ pub(super) fn to_fault(error: ServiceError) -> Fault {
 }
 
 /// `GetSubscriptionAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let names = call.subscription_of(request.subscription_arn.as_deref())?;
     let names = names.ok_or_else(fault::no_subscription)?;
-    let found = find(call, call.principal, &names).await?;
-    let description = settings::describe(call, &found.topic, &found.subscription);
+    let current = find(call, call.principal, &names).await?;
+    let description = settings::describe(call, &current.topic, &current.subscription);
     Ok(Output::new(&json!({ "Attributes": description })))
 }
 
@@ -78,13 +78,13 @@ pub(super) async fn find(
 }
 
 /// `SetSubscriptionAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let names = call.subscription_of(request.subscription_arn.as_deref())?;
     let names = names.ok_or_else(fault::no_subscription)?;
     let attributes = BTreeMap::from([(request.attribute_name, request.attribute_value)]);
     let set = |topic: &Topic, config: &mut SubscriptionConfig| {
-        settings::set(call, topic, &names.name, config, SetBy::Set, &attributes)
+        settings::set(call, topic, &names.name, config, SetBy::Update, &attributes)
     };
     let TopicSubscription {
         topic,
@@ -105,14 +105,14 @@ pub(super) async fn edit(
     change: impl Fn(&Topic, &mut SubscriptionConfig) -> Result<(), Fault>,
 ) -> Result<TopicSubscription, Fault> {
     retry_conflicts(|| async {
-        let mut found = find(call, principal, names).await?;
-        let mut config = found.subscription.settings.config.clone();
-        change(&found.topic, &mut config)?;
-        let unchanged = unchanged(found.subscription.settings.version);
+        let mut current = find(call, principal, names).await?;
+        let mut config = current.subscription.settings.config.clone();
+        change(&current.topic, &mut config)?;
+        let unchanged = unchanged(current.subscription.settings.version);
         let (catalog, SubscriptionArn { topic, name }) = (call.catalog(), names.clone());
         let put = catalog.put_subscription(principal, topic, name, config, &unchanged);
-        found.subscription = put.await.map_err(to_fault)?.thing;
-        Ok(found)
+        current.subscription = put.await.map_err(to_fault)?.thing;
+        Ok(current)
     })
     .await
 }
@@ -142,22 +142,21 @@ fn summarize(call: &Call, entry: &ListEntry) -> Value {
 /// follows.
 async fn read_page(call: &Call, topic: &str, after: &str) -> Result<Vec<ListEntry>, Fault> {
     let span = list::span(after);
-    let found = call.catalog().subscriptions(call.principal, topic, span);
-    let found = found.await?.into_iter();
-    Ok(found
-        .map(|(_, subscription)| ListEntry {
-            topic: topic.to_owned(),
-            subscription,
-        })
-        .collect())
+    let listing = call.catalog().subscriptions(call.principal, topic, span);
+    let to_entry = |(_, subscription)| ListEntry {
+        topic: topic.to_owned(),
+        subscription,
+    };
+    Ok(listing.await?.into_iter().map(to_entry).collect())
 }
 
-fn page(call: &Call, mut found: Vec<ListEntry>) -> Output {
-    let has_more = found.len() > list::PAGE;
-    found.truncate(list::PAGE);
-    let all = found.iter().map(|entry| summarize(call, entry));
-    let mut page = json!({ "Subscriptions": all.collect::<Vec<_>>() });
-    if let Some(last) = found.last().filter(|_| has_more) {
+/// Builds the response for the first page of `entries`. Its token encodes `TOPIC/SUBSCRIPTION`.
+fn page(call: &Call, mut entries: Vec<ListEntry>) -> Output {
+    let has_more = entries.len() > list::PAGE;
+    entries.truncate(list::PAGE);
+    let summaries = entries.iter().map(|entry| summarize(call, entry));
+    let mut page = json!({ "Subscriptions": summaries.collect::<Vec<_>>() });
+    if has_more && let Some(last) = entries.last() {
         let after = format!("{}/{}", last.topic, last.subscription.name);
         page["NextToken"] = list::encode_token(&after).into();
     }
@@ -178,7 +177,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let after = list::decode_token(request.next_token.as_deref())?;
     let (topic, name) = after.split_once('/').unwrap_or_default();
-    let mut found = match topic {
+    let mut entries = match topic {
         "" => Vec::new(),
         // The topic may have been deleted since the previous page.
         topic => read_page(call, topic, name).await.unwrap_or_default(),
@@ -190,10 +189,10 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let catalog = call.catalog();
     let topics = catalog.list::<Topic>(call.principal, span).await?;
     for topic in topics.iter().filter(|it| catalog.has_subscriptions(it)) {
-        if found.len() > list::PAGE {
+        if entries.len() > list::PAGE {
             break;
         }
-        found.extend(read_page(call, topic.name.as_str(), "").await?);
+        entries.extend(read_page(call, topic.name.as_str(), "").await?);
     }
-    Ok(page(call, found))
+    Ok(page(call, entries))
 }

@@ -43,8 +43,10 @@ impl Request {
 /// `CreateTopic`. If the topic exists already, it must have the requested attributes and tags.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let is_fifo = request.attributes.get("FifoTopic");
-    let is_fifo = attributes::optional_flag("FifoTopic", is_fifo.map_or("", String::as_str))?;
+    let is_fifo = match request.attributes.get("FifoTopic") {
+        Some(text) => attributes::optional_flag("FifoTopic", text)?,
+        None => false,
+    };
     let name = topic_name(&request.name, is_fifo)?;
     let mut config = TopicConfig {
         key_required: is_fifo,
@@ -52,7 +54,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     };
     for (name, value) in &request.attributes {
         if let Some(why) = strict::attribute_problem(call, is_fifo, name, value) {
-            return Err(SetBy::Create.invalid(&why));
+            return Err(SetBy::Create.invalid_value(&why));
         }
     }
     strict::check_tags(call, &request.tags)?;
@@ -81,28 +83,30 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
 
 /// Validates the name of a new topic, which must end in `.fifo` exactly if it is a FIFO topic.
 fn topic_name(name: &str, is_fifo: bool) -> Result<Name, Fault> {
-    let stem = name.strip_suffix(FIFO).filter(|_| is_fifo);
+    let invalid = || fault::parameter("Topic Name");
+    let suffix = if is_fifo { FIFO } else { "" };
+    let stem = name.strip_suffix(suffix).ok_or_else(invalid)?;
     let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
-    let is_name = |it: &str| !it.is_empty() && it.bytes().all(is_allowed);
-    let is_valid = is_name(stem.unwrap_or(name)) && stem.is_some() == is_fifo;
-    let valid = Name::new(name).ok().filter(|_| is_valid);
-    valid.ok_or_else(|| fault::parameter("Topic Name"))
+    if stem.is_empty() || !stem.bytes().all(is_allowed) {
+        return Err(invalid());
+    }
+    Name::new(name).map_err(|_| invalid())
 }
 
 /// Checks that an existing topic has the attributes and tags of a `CreateTopic` request.
 fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> Result<(), Fault> {
     let existing = &topic.settings.config;
     let mut config = existing.clone();
-    let mut requested = request.attributes.clone();
-    requested.retain(|name, value| !attributes::is_default(existing, name, value));
-    attributes::set(&mut config, &requested)?;
-    let read = |text: &str| document::value(text.as_bytes()).ok();
-    let existing_policy = || attributes::policy(call, topic).and_then(|text| read(&text));
-    let policy = request.attributes.get(POLICY);
-    if config != *existing
-        || policy.is_some_and(|text| read(text) != existing_policy())
-        || (request.attributes.contains_key("FifoTopic") && is_fifo != existing.key_required)
-    {
+    let mut requested_attributes = request.attributes.clone();
+    requested_attributes.retain(|name, value| !attributes::is_default(existing, name, value));
+    attributes::set(&mut config, &requested_attributes)?;
+    let parse_json = |text: &str| document::value(text.as_bytes()).ok();
+    let policy_differs = request.attributes.get(POLICY).is_some_and(|text| {
+        parse_json(text) != attributes::policy(call, topic).and_then(|it| parse_json(&it))
+    });
+    let kind_differs =
+        request.attributes.contains_key("FifoTopic") && is_fifo != existing.key_required;
+    if config != *existing || policy_differs || kind_differs {
         let reason = "Attributes Reason: Topic already exists with different attributes";
         return Err(fault::parameter(reason));
     }
@@ -115,7 +119,7 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
 }
 
 /// `GetTopicAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     let topic = call.get::<Topic>(name).await?;
@@ -125,7 +129,7 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
 }
 
 /// `SetTopicAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.topic(call)?;
     if request.attribute_name == POLICY {
@@ -138,8 +142,8 @@ pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
     let (attribute, value) = (&request.attribute_name, &request.attribute_value);
     catalog::edit_topic(call, name, |config| {
         match strict::attribute_problem(call, config.key_required, attribute, value) {
-            Some(why) => Err(SetBy::Set.invalid(&why)),
-            None => attributes::set_one(config, SetBy::Set, attribute, value),
+            Some(why) => Err(SetBy::Update.invalid_value(&why)),
+            None => attributes::set_one(config, SetBy::Update, attribute, value),
         }
     })
     .await?;
@@ -155,11 +159,11 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     let after = list::decode_token(request.next_token.as_deref())?;
     let span = list::span(&after);
     let topics = call.catalog().list::<Topic>(call.principal, span).await?;
-    let listed = topics.iter().take(list::PAGE).map(|topic| {
+    let entries = topics.iter().take(list::PAGE).map(|topic| {
         let arn = call.topic_arn(topic.name.as_str());
         json!({ "TopicArn": arn })
     });
-    let mut page = json!({ "Topics": listed.collect::<Vec<_>>() });
+    let mut page = json!({ "Topics": entries.collect::<Vec<_>>() });
     if topics.len() > list::PAGE {
         let last = &topics[list::PAGE - 1].name;
         page["NextToken"] = list::encode_token(last.as_str()).into();
@@ -174,10 +178,9 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let Ok(name) = Name::new(name) else {
         return Ok(Output::empty());
     };
-    let any = Precondition::default();
-    let deleted = call
-        .catalog()
-        .delete_topic_cascading(call.principal, name.clone(), &any);
+    let unconditional = Precondition::default();
+    let catalog = call.catalog();
+    let deleted = catalog.delete_topic_cascading(call.principal, name.clone(), &unconditional);
     if let Err(error) = deleted.await
         && error.code() != "topic_not_found"
     {

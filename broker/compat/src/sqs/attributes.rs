@@ -101,9 +101,9 @@ pub(super) fn set(
 
 /// Parses `FifoQueue`, if it is given.
 pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> {
-    let mut all = attributes.iter();
-    let given = all.find(|(name, _)| name.trim() == "FifoQueue");
-    given.map(|(_, it)| boolean("FifoQueue", it)).transpose()
+    let mut entries = attributes.iter();
+    let entry = entries.find(|(name, _)| name.trim() == "FifoQueue");
+    entry.map(|(_, it)| boolean("FifoQueue", it)).transpose()
 }
 
 /// Keeps at most one kind of encryption enabled. The kind in the request replaces the other.
@@ -140,6 +140,7 @@ pub(super) fn check_kind(config: &QueueConfig, attributes: &Attributes) -> Resul
     }
 }
 
+/// Validates and sets one attribute. The numeric ranges are those of SQS.
 fn set_one(
     call: &Call,
     queue: &str,
@@ -183,6 +184,7 @@ fn set_one(
         }
         policy::REDRIVE => policy::set_redrive(call, queue, config, value)?,
         policy::ALLOW => policy::set_allow(call, config, value)?,
+        // A standard queue accepts only `false`.
         "ContentBasedDeduplication" if is_fifo || !boolean(name, value)? => {
             config.content_deduplication = boolean(name, value)?;
         }
@@ -251,8 +253,9 @@ pub(super) fn unknown(name: &str) -> Fault {
 
 /// Checks the attribute names in a `GetQueueAttributes` request.
 pub(super) fn check_names(names: &[String]) -> Result<(), Fault> {
-    let all = [&LABEL_NAMES[..], &READ_ONLY_NAMES, &NATIVE_NAMES, &["All"]].concat();
-    match names.iter().find(|name| !all.contains(&name.as_str())) {
+    let valid_names = [&LABEL_NAMES[..], &READ_ONLY_NAMES, &NATIVE_NAMES, &["All"]].concat();
+    let is_valid = |name: &str| valid_names.contains(&name);
+    match names.iter().find(|name| !is_valid(name)) {
         Some(name) => Err(unknown(name)),
         None => Ok(()),
     }
@@ -300,7 +303,10 @@ pub(super) fn describe(
     let deduplicates = config.content_deduplication.to_string();
     let number = |it: u64| Some(it.to_string());
     let name = queue.name.as_str();
-    let all = [
+    let retry_deduplication = stored_or(RETRY_DEDUPLICATION, "false");
+    let bytes_max = config.event_bytes_max() as u64;
+    let visibility = config.visibility_seconds.into();
+    let attributes = [
         ("ApproximateNumberOfMessages", number(counters.ready)),
         (DELAYED, number(counters.delayed)),
         (NOT_VISIBLE, number(counters.leased)),
@@ -312,15 +318,9 @@ pub(super) fn describe(
         (LIMIT, is_fifo.then(|| stored_or(LIMIT, PER_QUEUE))),
         (KMS_SECONDS, reuse_period(config)),
         (KMS_KEY, stored(KMS_KEY)),
-        (
-            RETRY_DEDUPLICATION,
-            Some(stored_or(RETRY_DEDUPLICATION, "false")),
-        ),
+        (RETRY_DEDUPLICATION, Some(retry_deduplication)),
         ("LastModifiedTimestamp", Some(seconds(settings.updated_at))),
-        (
-            "MaximumMessageSize",
-            number(config.event_bytes_max() as u64),
-        ),
+        ("MaximumMessageSize", number(bytes_max)),
         ("MessageRetentionPeriod", retention),
         (POLICY, document(call, queue)),
         ("QueueArn", Some(call.queue_arn(name))),
@@ -328,14 +328,10 @@ pub(super) fn describe(
         (policy::ALLOW, policy::allow(call, config)),
         (policy::REDRIVE, policy::redrive(call, name, config)),
         (SSE, Some(stored_flag(config, SSE).to_string())),
-        (
-            "VisibilityTimeout",
-            number(config.visibility_seconds.into()),
-        ),
+        ("VisibilityTimeout", number(visibility)),
     ];
-    let all = all.into_iter();
-    all.filter_map(|(name, value)| Some((name.to_owned(), value?)))
-        .collect()
+    let if_present = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
+    attributes.into_iter().filter_map(if_present).collect()
 }
 
 /// Adds tags to the configuration of the queue `name`. Fails if the queue would have too many tags,

@@ -130,7 +130,7 @@ pub(super) fn not_allowed(target: &str) -> String {
 fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
     let is_exempt = call.known_queue(target.as_str()).is_some_and(|target| {
         let config = &target.settings.config;
-        stored_allow(call, config).is_some() && exempt(config).any(|name| name == queue)
+        stored_allow(call, config).is_some() && exempt_sources(config).any(|name| name == queue)
     });
     let is_source = call.known_queue(queue).is_some_and(|source| {
         let dead_letter = source.settings.config.dead_letter.as_ref();
@@ -146,14 +146,13 @@ pub(super) fn redrive(call: &Call, queue: &str, config: &QueueConfig) -> Option<
         Some(it) => it.queue == policy.target && it.max_receives == policy.max_receives,
         None => policy.target.as_str() == queue,
     };
-    let stored = config.labels.get(&label(REDRIVE));
-    let stored = stored.and_then(|text| Redrive::parse(call, text).ok());
-    match stored.filter(agrees) {
-        Some(policy) => Some(redrive_text(&policy.arn, policy.max_receives)),
-        None => {
-            dead_letter.map(|it| redrive_text(&call.queue_arn(it.queue.as_str()), it.max_receives))
-        }
+    if let Some(text) = config.labels.get(&label(REDRIVE))
+        && let Ok(policy) = Redrive::parse(call, text)
+        && agrees(&policy)
+    {
+        return Some(redrive_text(&policy.arn, policy.max_receives));
     }
+    dead_letter.map(|it| redrive_text(&call.queue_arn(it.queue.as_str()), it.max_receives))
 }
 
 /// Returns whether the `RedrivePolicy` of `queue` names that queue itself.
@@ -218,22 +217,22 @@ pub(super) fn keep_sources(call: &Call, config: &mut QueueConfig, sources: &[Nam
     listed.extend(excluded);
 }
 
-fn exempt(config: &QueueConfig) -> impl Iterator<Item = &str> {
+fn exempt_sources(config: &QueueConfig) -> impl Iterator<Item = &str> {
     let names = config.labels.get(&label(EXEMPT));
     names.into_iter().flat_map(|names| names.split(','))
 }
 
 /// Returns the allowed sources without the exempt ones. `None` means all.
-fn allowed(config: &QueueConfig) -> Option<Vec<Name>> {
+fn allowed_sources(config: &QueueConfig) -> Option<Vec<Name>> {
     let mut sources = config.dead_letter_sources.clone()?;
-    sources.retain(|source| exempt(config).all(|name| name != source.as_str()));
+    sources.retain(|source| exempt_sources(config).all(|name| name != source.as_str()));
     Some(sources)
 }
 
 /// Returns the stored `RedriveAllowPolicy`, unless the native API has changed the sources since.
 fn stored_allow<'a>(call: &Call, config: &'a QueueConfig) -> Option<&'a str> {
     let text = config.labels.get(&label(ALLOW))?;
-    (parse_allow(call, text).ok()? == allowed(config)).then_some(text)
+    (parse_allow(call, text).ok()? == allowed_sources(config)).then_some(text)
 }
 
 /// Returns the `RedriveAllowPolicy` of a queue.
@@ -253,7 +252,7 @@ pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
 
 /// Reduces the policies to their meaning, for comparing two configurations.
 pub(super) fn normalize(call: &Call, queue: &str, config: &mut QueueConfig) {
-    config.dead_letter_sources = allowed(config);
+    config.dead_letter_sources = allowed_sources(config);
     config.labels.0.remove(&label(ALLOW));
     config.labels.0.remove(&label(EXEMPT));
     if !targets_itself(call, queue, config) {

@@ -52,13 +52,13 @@ struct Request {
 /// `CreateQueue`. If the queue exists already, it must have the requested attributes.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let given = request.queue_name.as_deref().unwrap_or("");
-    let name = queue_name(given, &request.attributes)?;
+    let requested_name = request.queue_name.as_deref().unwrap_or("");
+    let name = queue_name(requested_name, &request.attributes)?;
     let mut config = QueueConfig::default();
-    attributes::set(call, given, &mut config, &request.attributes)?;
+    attributes::set(call, requested_name, &mut config, &request.attributes)?;
     strict::check_attributes(call, &config, &request.attributes)?;
     strict::check_tags(call, &request.tags)?;
-    attributes::set_tags(given, &mut config, &request.tags)?;
+    attributes::set_tags(requested_name, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
     strict::check_create(call, &name).await?;
     match call.create::<Queue>(name.clone(), config).await {
@@ -67,7 +67,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
             let existing = call.get::<Queue>(name.as_str()).await?;
             check_same(call, &existing, &request.attributes)?;
         }
-        Err(error) => return Err(config_fault(error, given, &request.attributes)),
+        Err(error) => return Err(config_fault(error, requested_name, &request.attributes)),
     }
     let shape = json!({ "QueueUrl": call.queue_url(name.as_str()) });
     Ok(Output::new(&shape))
@@ -107,14 +107,16 @@ fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     };
     let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
     let is_name = !stem.is_empty() && stem.bytes().all(is_allowed) && name.len() <= NAME_BYTES_MAX;
-    let name = Name::new(name).ok().filter(|_| is_name);
+    if is_name && let Ok(name) = Name::new(name) {
+        return Ok(name);
+    }
     let message = if is_fifo {
         "The name of a FIFO queue can only include alphanumeric characters, hyphens, or \
          underscores, must end with .fifo suffix and be 1 to 80 in length."
     } else {
         "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length"
     };
-    name.ok_or_else(|| Fault::parameter(message))
+    Err(Fault::parameter(message))
 }
 
 /// Checks that an existing queue has the attributes of a `CreateQueue` request.
@@ -126,7 +128,7 @@ fn check_same(call: &Call, queue: &Queue, requested: &Attributes) -> Result<(), 
         let single = [(name.clone(), value.clone())].into();
         attributes::set(call, queue_name, &mut config, &single)?;
         let config = attributes::normalized(call, queue_name, config);
-        if config != existing || name == POLICY && !has_policy(call, queue, value) {
+        if config != existing || (name == POLICY && !has_policy(call, queue, value)) {
             let message = format!(
                 "A queue already exists with the same name and a different value for attribute \
                  {name}"
@@ -139,9 +141,9 @@ fn check_same(call: &Call, queue: &Queue, requested: &Attributes) -> Result<(), 
 
 /// Compares a queue's policy with `requested`, ignoring JSON formatting.
 fn has_policy(call: &Call, queue: &Queue, requested: &str) -> bool {
-    let read = |text: &str| document::value(text.as_bytes()).ok();
+    let parse_json = |text: &str| document::value(text.as_bytes()).ok();
     let current = attributes::document(call, queue);
-    current.and_then(|text| read(&text)) == read(requested)
+    current.and_then(|text| parse_json(&text)) == parse_json(requested)
 }
 
 /// Translates the broker's refusal of these attributes of `queue` to an AWS error.
@@ -173,7 +175,7 @@ fn config_fault(error: ServiceError, queue: &str, attributes: &Attributes) -> Fa
 }
 
 /// `GetQueueUrl`.
-pub(super) async fn find(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_url(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.queue_name;
     let name = name.ok_or_else(|| Fault::missing("QueueName"))?;
@@ -194,7 +196,7 @@ fn to_fault(error: ServiceError) -> Fault {
 }
 
 /// `GetQueueAttributes`.
-pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     let counted = call.catalog().counted_queue(call.principal, name).await;
@@ -206,9 +208,9 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
         let mut names = request.attribute_names.iter();
         names.any(|it| it == name || (it == "All" && attributes::is_of_aws(name)))
     };
-    let all = attributes::describe(call, &counted.queue, &counted.counters).into_iter();
-    let selected = all.filter(|(name, _)| is_requested(name));
-    let selected: BTreeMap<_, _> = selected.collect();
+    let mut selected = attributes::describe(call, &counted.queue, &counted.counters);
+    selected.retain(|(name, _)| is_requested(name));
+    let selected = BTreeMap::from_iter(selected);
     if selected.is_empty() {
         return Ok(Output::empty());
     }
@@ -216,7 +218,7 @@ pub(super) async fn show(call: &Call) -> Result<Output, Fault> {
 }
 
 /// `SetQueueAttributes`.
-pub(super) async fn change(call: &Call) -> Result<Output, Fault> {
+pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = call.queue_name(request.queue_url.as_deref())?;
     let queue_name = Name::new(name).map_err(|_| missing_queue())?;
@@ -269,19 +271,22 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     };
     let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
     let page = page_size(max) as usize;
-    let next = (queues.len() > page).then(|| queues[page - 1].name.to_string());
+    // SQS returns a token only if the request has `MaxResults`.
+    let has_token = max.is_some() && queues.len() > page;
+    let next = has_token.then(|| queues[page - 1].name.to_string());
     queues.truncate(page);
     let urls = queues.iter().map(|it| call.queue_url(it.name.as_str()));
-    let next = next.filter(|_| max.is_some());
     Ok(Output::new(&build_page("QueueUrls", urls.collect(), next)))
 }
 
 fn check_page(max: Option<i64>) -> Result<(), Fault> {
-    let Some(max) = max.filter(|max| !(1..=PAGE_MAX).contains(max)) else {
-        return Ok(());
-    };
-    let reason = format!("MaxResults must be between 1 and {PAGE_MAX}.");
-    Err(Fault::value("MaxResults", max, &reason))
+    if let Some(max) = max
+        && !(1..=PAGE_MAX).contains(&max)
+    {
+        let reason = format!("MaxResults must be between 1 and {PAGE_MAX}.");
+        return Err(Fault::value("MaxResults", max, &reason));
+    }
+    Ok(())
 }
 
 fn page_size(max: Option<i64>) -> u32 {
@@ -327,7 +332,8 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     let page = page_size(request.max_results) as usize;
     let has_more = sources.len() > page;
     sources.truncate(page);
-    let next = sources.last().filter(|_| has_more).map(Name::to_string);
+    let last = if has_more { sources.last() } else { None };
+    let next = last.map(Name::to_string);
     let urls = sources.iter().map(|name| call.queue_url(name.as_str()));
     // Unlike `ListQueues`, this action returns its list even when it is empty.
     let mut response = build_page("queueUrls", Vec::new(), next);

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE, SQS_ID, SQS_SOURCE};
 use millrace_model::ports::Message as Leased;
-use millrace_model::{Event, Feature, QueueId, Receipt, Stamp};
+use millrace_model::{Event, Feature, QueueId, Receipt, Stamp, Timestamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
@@ -80,8 +80,9 @@ fn as_map<S: Serializer>(pairs: &[(&'static str, String)], to: S) -> Result<S::O
     to.collect_map(pairs.iter().map(|(name, value)| (name, value)))
 }
 
-/// Derives a message id from the queue, sequence number and stamp, so that a duplicate gets the id
-/// of the original. `event` may be empty for the stamp of a send.
+/// Derives a message id from the queue, the sequence number and the entry's stored [`Stamp`], so
+/// that a duplicate gets the id of the original. A send passes an empty `event`, because the stamp
+/// of a sent message does not need it.
 pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u8]) -> String {
     let bytes = match stamp {
         // The dead letter of a message without a stamp keeps the id of that message.
@@ -134,15 +135,15 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let queue = call.queue_name(receive.queue_url.as_deref())?;
     let request = receive.request()?;
     let started = Instant::now();
-    let left = || call.request.closed(started);
+    let closed = || call.request.closed(started);
     let (messaging, principal) = (call.messaging(), &call.principal);
     let Received {
         messages, charge, ..
     } = match &receive.receive_request_attempt_id {
-        None => messaging.receive(principal, queue, request, left).await?,
+        None => messaging.receive(principal, queue, request, closed).await?,
         Some(name) => {
             let attempt = Attempt::new(name)?;
-            let again = messaging.receive_again(attempt, principal, queue, request, left);
+            let again = messaging.receive_again(attempt, principal, queue, request, closed);
             again.await?
         }
     };
@@ -221,12 +222,11 @@ impl AttributeSelection {
     /// Returns whether a message attribute is requested by name, by `All`, or by a prefix like
     /// `shop.*`.
     fn selects(&self, name: &str) -> bool {
-        self.custom
-            .iter()
-            .any(|pattern| match pattern.strip_suffix(".*") {
-                Some(prefix) => name.starts_with(prefix),
-                None => pattern == name || pattern == "All" || pattern == "*",
-            })
+        let mut patterns = self.custom.iter();
+        patterns.any(|pattern| match pattern.strip_suffix(".*") {
+            Some(prefix) => name.starts_with(prefix),
+            None => pattern == name || pattern == "All" || pattern == "*",
+        })
     }
 
     /// Returns the requested system attributes. A dead letter continues the counts and times of the
@@ -245,32 +245,39 @@ impl AttributeSelection {
         let letter = lease.dead_letter.as_deref();
         let earlier_receives = letter.map_or(0, |letter| letter.receive_count);
         let was_sent_earlier = letter.is_some() || event.extension(SQS_ID).is_some();
-        let sent_at = event.time.as_deref().filter(|_| was_sent_earlier);
-        let sent_at = sent_at.and_then(millrace_model::Timestamp::read);
-        let sent_at = sent_at.unwrap_or(lease.enqueued_at);
+        let sent_at = match &event.time {
+            Some(time) if was_sent_earlier => Timestamp::read(time).unwrap_or(lease.enqueued_at),
+            _ => lease.enqueued_at,
+        };
         let first_received_at = letter.and_then(|letter| letter.first_received_at);
         let first_received_at = first_received_at.unwrap_or(lease.first_received_at);
         let is_requested = |name: &str| self.system.iter().any(|it| it == name || it == "All");
         let attribute = |name: &str| event.attribute(name).map(std::borrow::Cow::into_owned);
         let content_digest = || message::hex(&Sha256::digest(body.as_bytes()));
         // The digest is computed only on request, because it costs more than all other attributes.
-        let has_digest = self.is_fifo && is_requested("MessageDeduplicationId");
+        let needs_deduplication_id = self.is_fifo && is_requested("MessageDeduplicationId");
         // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
         let shows_fifo_ids = self.is_fifo || event.extension(SEQUENCE).is_none();
-        let fifo_attribute = |name: &str| attribute(name).filter(|_| shows_fifo_ids);
-        // SQS replaces the deduplication id of a FIFO dead letter with its message id.
-        let deduplication_id = letter
-            .filter(|_| has_digest)
-            .map(|_| received_id(leased, event));
-        let deduplication_id = deduplication_id.or_else(|| fifo_attribute("deduplicationid"));
-        let deduplication_id = deduplication_id.or_else(|| attribute(IGNORED_ID));
-        let deduplication_id = deduplication_id.or_else(|| has_digest.then(content_digest));
+        let fifo_attribute = |name| {
+            if shows_fifo_ids {
+                attribute(name)
+            } else {
+                None
+            }
+        };
+        let deduplication_id = if needs_deduplication_id && letter.is_some() {
+            // SQS replaces the deduplication id of a FIFO dead letter with its message id.
+            Some(received_id(leased, event))
+        } else {
+            let explicit_id = fifo_attribute("deduplicationid").or_else(|| attribute(IGNORED_ID));
+            explicit_id.or_else(|| needs_deduplication_id.then(content_digest))
+        };
         let count = lease.receipt.receive_count + earlier_receives;
         let sequence = || format!("{:020}", lease.receipt.sequence);
         let source = letter.map(|letter| call.queue_arn(&letter.name));
         let source = source.or_else(|| attribute(SQS_SOURCE));
         let sender = || call.settings.account.clone();
-        let all = [
+        let attributes = [
             ("SenderId", Some(attribute("authid").unwrap_or_else(sender))),
             ("SentTimestamp", Some(sent_at.0.to_string())),
             ("ApproximateReceiveCount", Some(count.to_string())),
@@ -284,8 +291,10 @@ impl AttributeSelection {
             ("AWSTraceHeader", attribute("awstraceheader")),
             ("DeadLetterQueueSourceArn", source),
         ];
-        let all = all.into_iter().filter(|(name, _)| is_requested(name));
-        all.filter_map(|(name, value)| Some((name, value?)))
+        attributes
+            .into_iter()
+            .filter(|(name, _)| is_requested(name))
+            .filter_map(|(name, value)| Some((name, value?)))
             .collect()
     }
 }

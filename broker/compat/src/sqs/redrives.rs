@@ -51,12 +51,11 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         let reason = format!("Must be between 1 and {PER_SECOND_MAX}.");
         return Err(Fault::value("MaxNumberOfMessagesPerSecond", rate, &reason));
     }
-    let to = request.destination_arn.as_deref();
-    let to = match to {
+    let to = match &request.destination_arn {
         Some(arn) => Some(destination(call, arn).await?),
         None => None,
     };
-    let order = BackgroundRedrive {
+    let redrive = BackgroundRedrive {
         to,
         per_second: per_second.and_then(|rate| u32::try_from(rate).ok()),
         max: None,
@@ -68,10 +67,8 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         ));
     }
     let jobs = call.service().jobs();
-    let task = jobs
-        .start_redrive(call.principal, queue, &order, None)
-        .await;
-    let task = task.map_err(to_fault)?;
+    let task = jobs.start_redrive(call.principal, queue, &redrive, None);
+    let task = task.await.map_err(to_fault)?;
     let shape = json!({ "TaskHandle": encode_handle(call, queue, &task) });
     Ok(Output::new(&shape))
 }
@@ -86,10 +83,8 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         return Err(Fault::value("MaxResults", max, &reason));
     }
     let jobs = call.service().jobs();
-    let tasks = jobs
-        .redrives(call.principal, queue)
-        .await
-        .map_err(to_fault)?;
+    let tasks = jobs.redrives(call.principal, queue).await;
+    let tasks = tasks.map_err(to_fault)?;
     let tasks = tasks.iter().rev().take(usize::try_from(max).unwrap_or(1));
     let tasks: Vec<_> = tasks.map(|task| describe(call, queue, task)).collect();
     Ok(Output::new(&json!({ "Results": tasks })))

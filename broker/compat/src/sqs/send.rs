@@ -58,7 +58,7 @@ struct Several {
     entries: Vec<Message>,
 }
 
-/// The result for a sent message.
+/// The result for a sent message. `body` and the attribute fields are MD5 digests.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Sent {
@@ -123,9 +123,9 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
         return Err(Fault::new(&Kind::BATCH_TOO_LONG, message));
     }
     for message in &request.entries {
-        let order = message.check_fifo_ids(&queue);
+        let checked = message.check_fifo_ids(&queue);
         // In a batch, SQS reports all of these errors as `InvalidParameterValue`.
-        order.map_err(|fault| Fault::parameter(fault.message))?;
+        checked.map_err(|fault| Fault::parameter(fault.message))?;
     }
     let sender = call.user();
     let (mut prepared, mut results) = (Vec::new(), Vec::new());
@@ -135,8 +135,8 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
             Err(fault) => results.push(Err(Failed::new(message.id().to_owned(), fault))),
         }
     }
-    let all = send_all(call, &queue, prepared).await.into_iter();
-    results.extend(all.map(|result| result.map_err(|it| Failed::new(it.id, it.fault))));
+    let outcomes = send_all(call, &queue, prepared).await.into_iter();
+    results.extend(outcomes.map(|result| result.map_err(|it| Failed::new(it.id, it.fault))));
     Ok(Output::new(&batch::partition(results)))
 }
 
@@ -147,13 +147,15 @@ async fn queue(call: &Call, url: Option<&str>) -> Result<std::sync::Arc<Queue>, 
 }
 
 /// Sends messages, with one command for each distinct delay.
-async fn send_all(call: &Call, queue: &Queue, all: Vec<Prepared>) -> Vec<Result<Sent, Refused>> {
+async fn send_all(
+    call: &Call,
+    queue: &Queue,
+    messages: Vec<Prepared>,
+) -> Vec<Result<Sent, Refused>> {
     let mut by_delay = BTreeMap::<_, Vec<_>>::new();
-    for prepared in all {
-        by_delay
-            .entry(prepared.delay_seconds)
-            .or_default()
-            .push(prepared);
+    for prepared in messages {
+        let same_delay = by_delay.entry(prepared.delay_seconds).or_default();
+        same_delay.push(prepared);
     }
     let mut results = Vec::new();
     let deduplicates_retries = attributes::deduplicates_retries(&queue.settings.config);
@@ -163,12 +165,14 @@ async fn send_all(call: &Call, queue: &Queue, all: Vec<Prepared>) -> Vec<Result<
             .map(|it| (Ok(Incoming::with_size(it.event, it.bytes)), it.sent))
             .unzip();
         let delay_ms = delay_seconds.and_then(|seconds| u64::try_from(seconds * 1_000).ok());
-        let retry_key = || call.retry_key(delay_seconds.unwrap_or(-1));
-        let options = Options {
-            deduplication: deduplicates_retries.then(retry_key).flatten(),
+        let mut options = Options {
             delay_ms,
             ..Options::default()
         };
+        if deduplicates_retries {
+            // The delay tells the commands of one request apart. No valid delay is -1.
+            options.deduplication = call.retry_key(delay_seconds.unwrap_or(-1));
+        }
         // Held until the messages are stored.
         let permit = call.admit();
         let published = match &permit {
@@ -248,7 +252,7 @@ impl Message {
         let trace = trace.or_else(|| call.head.trace.clone());
         // In a FIFO queue, a message cannot override the delay of the queue.
         let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
-        let delay_seconds = self.delay_seconds.filter(|_| !is_fifo);
+        let delay_seconds = if is_fifo { None } else { self.delay_seconds };
         // Every queue of the broker acts on `deduplicationid`, but in SQS only FIFO queues do.
         let id_name = if is_fifo {
             "deduplicationid"
@@ -332,11 +336,8 @@ impl Message {
     fn check_fifo_ids(&self, queue: &Queue) -> Result<(), Fault> {
         let deduplication_id = self.message_deduplication_id.as_deref();
         let checked = message::check_ids(deduplication_id, self.message_group_id.as_deref());
-        if let Err(message::InvalidId {
-            parameter: name,
-            id,
-        }) = checked
-        {
+        if let Err(invalid) = checked {
+            let (name, id) = (invalid.parameter, invalid.id);
             return Err(Fault::parameter(format!(
                 "Value {id} for parameter {name} is invalid. Reason: {name} can only include \
                  alphanumeric and punctuation characters. 1 to 128 in length."

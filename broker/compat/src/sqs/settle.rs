@@ -160,10 +160,9 @@ impl Entry {
         let receipt = self.receipt();
         let receipts = vec![receipt.as_ref().ok().copied()];
         // Called even with an invalid receipt: an unknown queue is reported first.
-        let settled = call
-            .messaging()
-            .settle(call.principal, queue, receipts, action)
-            .await?;
+        let messaging = call.messaging();
+        let settle = messaging.settle(call.principal, queue, receipts, action);
+        let settled = settle.await?;
         receipt?;
         match settled.failed.into_iter().next() {
             Some((_, Refusal::ReceiptExpired)) if seconds.is_some() && !is_fifo(call, queue) => {
@@ -174,6 +173,7 @@ impl Entry {
         }
     }
 
+    /// Translates the broker's refusal of this entry's receipt.
     fn fault(&self, error: ServiceError) -> Fault {
         match error {
             ServiceError::Refused(Refusal::ReceiptInvalid) => self.malformed(),
@@ -189,6 +189,7 @@ impl Entry {
         Fault::value("ReceiptHandle", handle, &format!("{reason}."))
     }
 
+    /// Builds the result of a refused batch entry, in which SQS always quotes an invalid handle.
     fn failed(self, error: ServiceError) -> Failed {
         let mut fault = self.fault(error);
         if fault.kind == &Kind::RECEIPT {

@@ -79,25 +79,24 @@ pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
     call.authorize(Action::Purge, Resource::Queue(name)).await?;
     let queue = call.catalog().get::<Queue>(Principal::BROKER, name).await?;
     let (mut config, now) = (queue.settings.config.clone(), call.now());
-    let last = config.labels.get(&label(PURGED_AT));
-    let last = last.and_then(|text| text.parse().ok()).map(Timestamp);
-    let refused = || {
+    let last_purge = config.labels.get(&label(PURGED_AT));
+    let last_purge = last_purge.and_then(|text| text.parse().ok()).map(Timestamp);
+    let too_soon = || {
         let message =
             format!("Only one PurgeQueue operation on {name} is allowed every 60 seconds.");
         Fault::new(&Kind::PURGE_IN_PROGRESS, message)
     };
-    if last.is_some_and(|last| now.since(last) < COOLDOWN_MS) {
-        return Err(refused());
+    if last_purge.is_some_and(|at| now.since(at) < COOLDOWN_MS) {
+        return Err(too_soon());
     }
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
     let unchanged = unchanged(queue.settings.version);
     let principal = call.principal.with_broker_rights();
-    let put = call
-        .catalog()
-        .put::<Queue>(principal, queue.name.clone(), config, &unchanged);
+    let catalog = call.catalog();
+    let put = catalog.put::<Queue>(principal, queue.name.clone(), config, &unchanged);
     match put.await {
         // The conflicting change is most likely a concurrent purge.
-        Err(error) if error.code() == "precondition_failed" => Err(refused()),
+        Err(error) if error.code() == "precondition_failed" => Err(too_soon()),
         Err(error) => Err(error.into()),
         Ok(_) => Ok(()),
     }
@@ -113,10 +112,9 @@ pub(super) async fn check_create(call: &Call, name: &Name) -> Result<(), Fault> 
     if call.known_queue(name.as_str()).is_some() {
         return Ok(());
     }
-    let log = call
-        .auth()
-        .audit_log(Principal::BROKER, None, AUDIT_RECORDS_MAX);
-    let changes = log.await?;
+    let auth = call.auth();
+    let changes = auth.audit_log(Principal::BROKER, None, AUDIT_RECORDS_MAX);
+    let changes = changes.await?;
     let (audit_name, now) = (format!("queue/{name}"), call.now());
     let records = changes.iter().map(|it| &it.record);
     let mut recent = records.take_while(|it| now.since(it.at) < COOLDOWN_MS);

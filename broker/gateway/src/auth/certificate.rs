@@ -41,10 +41,8 @@ fn user(certificate: &Certificate) -> Option<Name> {
     if certificate.is_of_node() {
         return None;
     }
-    let mut uris = certificate.uris.iter();
-    let mut users = uris
-        .by_ref()
-        .filter_map(|uri| uri.strip_prefix(USER_URI_PREFIX));
+    let uris = certificate.uris.iter();
+    let mut users = uris.filter_map(|uri| uri.strip_prefix(USER_URI_PREFIX));
     let name = match (users.next(), users.next()) {
         (None, _) => certificate.common_name.as_deref()?,
         (Some(name), None) => name,

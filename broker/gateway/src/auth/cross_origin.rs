@@ -27,51 +27,54 @@ const API_PREFIX: &str = "/v1/";
 /// 403 `foreign_page`.
 pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     match head.uri.path() {
-        path if path.starts_with(API_PREFIX) => check_adapter(config, head),
+        path if path.starts_with(API_PREFIX) => check_origin(config, head),
         path if token::is_open(path) => Ok(()),
         _ => check_host_name(config, head),
     }
 }
 
-/// Like [`check`], but for any path. Protocol adapters use this.
+/// Rejects a request from a foreign web page, whatever its path.
 ///
 /// # Errors
 /// 403 `foreign_page`.
-pub(crate) fn check_adapter(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
+pub(crate) fn check_origin(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let text = |name| head.headers.get(name)?.to_str().ok();
     let (origin, site) = (text(ORIGIN), text(SITE));
     if origin.is_none() && site.is_none() {
         return check_host_name(config, head);
     }
-    let allowed = &config.cors_origins;
-    if allowed
-        .iter()
-        .any(|it| it == "*" || Some(it.as_str()) == origin)
-    {
+    let is_allowed = |allowed: &String| allowed == "*" || Some(allowed.as_str()) == origin;
+    if config.cors_origins.iter().any(is_allowed) {
         return Ok(());
     }
-    let host = host::requested(head);
-    // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
-    let is_own_host = !config.is_local || is_local(host);
-    let is_own = match origin {
-        Some(origin) => origin
-            .split_once("://")
-            .is_some_and(|(scheme, origin_host)| {
-                let is_public_url = host::public_origin(config)
-                    .is_some_and(|public| public.scheme == scheme && public.host == origin_host);
-                is_public_url || (origin_host == host && is_own_host)
-            }),
-        None => {
-            site.is_none_or(|site| ["same-origin", "none"].contains(&site))
-                && (is_own_host || is_public(config, host))
-        }
-    };
-    if is_own {
+    if is_same_origin(config, host::requested(head), origin, site) {
         return Ok(());
     }
     let detail = "cross-origin request denied: allow the origin with `serve --cors-origins`; \
                   behind a proxy, set the broker's own origin with `serve --public-url`";
     Err(Failure::new("foreign_page", detail).at(ORIGIN.as_str()))
+}
+
+/// Whether a request to `host` comes from one of the broker's own pages, judging by its `Origin`
+/// or else by its `Sec-Fetch-Site`.
+fn is_same_origin(
+    config: &GatewayConfig,
+    host: &str,
+    origin: Option<&str>,
+    site: Option<&str>,
+) -> bool {
+    // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
+    let may_be_rebound = config.is_local && !is_loopback(host);
+    let Some(origin) = origin else {
+        let is_cross_site = site.is_some_and(|it| it != "same-origin" && it != "none");
+        return !is_cross_site && (!may_be_rebound || is_public_host(config, host));
+    };
+    let Some((scheme, origin_host)) = origin.split_once("://") else {
+        return false;
+    };
+    let is_public_origin =
+        host::public_origin(config).is_some_and(|it| it.scheme == scheme && it.host == origin_host);
+    is_public_origin || (origin_host == host && !may_be_rebound)
 }
 
 /// Guards against DNS rebinding: refuses reads under a foreign host name that resolves to this
@@ -81,11 +84,12 @@ fn check_host_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> 
     let is_read = [Method::GET, Method::HEAD].contains(&head.method);
     let host = host::requested(head);
     let is_guarded = is_read && config.is_local && config.tokens.is_none();
-    if !is_guarded || is_local(host) || is_public(config, host) {
+    if !is_guarded || is_loopback(host) || is_public_host(config, host) {
         return Ok(());
     }
-    let mut allowed = config.cors_origins.iter();
-    if allowed.any(|it| it == "*" || it.split_once("://").is_some_and(|(_, it)| it == host)) {
+    let has_host = |origin: &str| origin.split_once("://").is_some_and(|(_, it)| it == host);
+    let mut allowed_origins = config.cors_origins.iter();
+    if allowed_origins.any(|it| it == "*" || has_host(it)) {
         return Ok(());
     }
     let detail = format!(
@@ -96,7 +100,7 @@ fn check_host_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> 
 }
 
 /// Whether a `Host` has the name in the public URL. Proxies often drop the port.
-fn is_public(config: &GatewayConfig, host: &str) -> bool {
+fn is_public_host(config: &GatewayConfig, host: &str) -> bool {
     let name = host::without_port(host);
     host::public_origin(config)
         .is_some_and(|it| host::without_port(it.host).eq_ignore_ascii_case(name))
@@ -104,7 +108,7 @@ fn is_public(config: &GatewayConfig, host: &str) -> bool {
 
 /// Whether a `Host` names this machine. An empty one counts: only HTTP/1.0 clients omit it, and
 /// browsers never do.
-fn is_local(host: &str) -> bool {
+fn is_loopback(host: &str) -> bool {
     let name = host::without_port(host);
     let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
     name.is_empty()

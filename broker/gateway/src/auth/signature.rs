@@ -59,8 +59,8 @@ fn authorization(head: &Parts) -> Result<Authorization<'_>, ServiceError> {
     let header = head.headers.get(AUTHORIZATION);
     let header = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
     let incomplete = Wrong::Incomplete("the Authorization header is not a valid AWS signature");
-    let read = Authorization::read(header);
-    read.unwrap_or(Err(incomplete)).map_err(invalid_credentials)
+    let parsed = Authorization::read(header).unwrap_or(Err(incomplete));
+    parsed.map_err(invalid_credentials)
 }
 
 fn request<'a>(
@@ -80,15 +80,19 @@ fn request<'a>(
 /// Returns `X-Amz-Date`, or an empty string if the header is missing or repeated.
 fn date(head: &Parts) -> &str {
     let mut dates = head.headers.get_all("x-amz-date").iter();
-    let date = dates.next().filter(|_| dates.next().is_none());
-    date.and_then(|it| it.to_str().ok()).unwrap_or_default()
+    match (dates.next(), dates.next()) {
+        (Some(date), None) => date.to_str().unwrap_or_default(),
+        _ => "",
+    }
 }
 
 /// Returns the headers as text. For HTTP/2, adds the URI's authority as `Host`.
 fn headers(head: &Parts) -> Vec<(&str, &str)> {
     let mut headers = Vec::with_capacity(head.headers.len() + 1);
     for (name, value) in &head.headers {
-        headers.extend(value.to_str().ok().map(|value| (name.as_str(), value)));
+        if let Ok(value) = value.to_str() {
+            headers.push((name.as_str(), value));
+        }
     }
     if let (None, Some(authority)) = (head.headers.get(HOST), head.uri.authority()) {
         headers.push((HOST.as_str(), authority.as_str()));

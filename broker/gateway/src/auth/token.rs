@@ -69,30 +69,33 @@ pub(crate) fn caller(
     head: &Parts,
     is_open: bool,
 ) -> Result<Caller, Failure> {
-    let tokens = &gateway.config().tokens;
-    if !is_open && is_signed(head) {
+    if is_open {
+        return Ok(Caller::Known(Who::Anybody));
+    }
+    if is_signed(head) {
         return Ok(Caller::Unverified(Credential::Signature));
     }
-    let sent = from_headers(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
-    if let (None, false, Some(login)) = (&sent, is_open, &client.login) {
-        let who = gateway.service().auth().known_login(login.id());
-        let unverified = || Caller::Unverified(Credential::Certificate(login.id()));
-        return Ok(who.map_or_else(unverified, Caller::Known));
-    }
-    let Some(token) = sent.filter(|_| !is_open) else {
-        match tokens {
-            _ if is_open => {}
-            Some(_) => return Err(unauthenticated()),
-            None => gateway.metrics().count_anonymous(),
+    let tokens = &gateway.config().tokens;
+    let token = from_headers(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
+    let Some(token) = token else {
+        if let Some(login) = &client.login {
+            let who = gateway.service().auth().known_login(login.id());
+            let unverified = || Caller::Unverified(Credential::Certificate(login.id()));
+            return Ok(who.map_or_else(unverified, Caller::Known));
         }
+        if tokens.is_some() {
+            return Err(unauthenticated());
+        }
+        gateway.metrics().count_anonymous();
         return Ok(Caller::Known(Who::Anybody));
     };
     if let Some(number) = tokens.as_ref().and_then(|tokens| tokens.find(&token)) {
         return Ok(Caller::Known(Who::Operator(number)));
     }
     if let Some(providers) = &gateway.config().providers {
-        let known = providers.cached_login(&token);
-        if let Some(who) = known.and_then(|login| gateway.service().auth().known_login(login)) {
+        if let Some(login) = providers.cached_login(&token)
+            && let Some(who) = gateway.service().auth().known_login(login)
+        {
             return Ok(Caller::Known(who));
         }
         if providers.is_issuer_of(&token) {
@@ -122,9 +125,7 @@ pub fn challenged(failure: Failure) -> Failure {
 
 /// Returns the token in the request's `Authorization` header.
 pub fn from_headers(head: &Parts) -> Option<Cow<'_, [u8]>> {
-    head.headers
-        .get(AUTHORIZATION)
-        .and_then(parse_authorization)
+    parse_authorization(head.headers.get(AUTHORIZATION)?)
 }
 
 /// Extracts the token of `Bearer TOKEN`, or the password of `Basic` with any user name. Azure SDKs
@@ -136,10 +137,10 @@ fn parse_authorization(value: &HeaderValue) -> Option<Cow<'_, [u8]>> {
     if schemes.iter().any(|it| scheme.eq_ignore_ascii_case(it)) {
         return Some(rest.as_bytes().into());
     }
-    let pair = scheme
-        .eq_ignore_ascii_case("basic")
-        .then(|| STANDARD.decode(rest));
-    let pair = pair?.ok()?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let pair = STANDARD.decode(rest).ok()?;
     let colon = pair.iter().position(|byte| *byte == b':')?;
     Some(pair[colon + 1..].to_vec().into())
 }

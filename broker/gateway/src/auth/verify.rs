@@ -19,7 +19,9 @@ const PENALTY: Duration = Duration::from_secs(1);
 
 /// Lifts the limits for unauthenticated clients from the connection, unless `who` is anonymous.
 pub(crate) fn mark_authenticated(client: &Client, who: Who) {
-    if let Some(preauth) = client.preauth().filter(|_| who != Who::Anybody) {
+    if let Some(preauth) = client.preauth()
+        && who != Who::Anybody
+    {
         preauth.mark_authenticated();
     }
 }
@@ -50,26 +52,22 @@ pub(crate) async fn authenticate(
 /// Verifies a token, and counts a failure against the client's network.
 async fn verify_token(call: &Call, token: &[u8]) -> Result<Who, Failure> {
     let gateway = call.gateway.clone();
-    let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from) else {
+    let Some((limits, address)) = gateway.preauth_limits().zip(call.principal.from) else {
         return token_owner(&gateway, token).await;
     };
     // A valid token is never delayed, even if others at the same address send invalid ones.
-    let is_throttled =
-        preauth_limits.is_throttled(address) && call.service().auth().owner(token).is_none();
+    let is_throttled = limits.is_throttled(address) && call.service().auth().owner(token).is_none();
     if is_throttled {
         // Each delayed request holds its head in memory, so their number is limited.
-        let _slot = preauth_limits
+        let _slot = limits
             .try_penalty_slot()
             .ok_or_else(too_many_wrong_tokens)?;
         wait_penalty(call.exchange.client()).await;
     }
-    let _verification = preauth_limits
-        .try_verification_slot()
-        .ok_or_else(overloaded)?;
-    let result = token_owner(&gateway, token).await;
-    match result {
+    let _verification = limits.try_verification_slot().ok_or_else(overloaded)?;
+    match token_owner(&gateway, token).await {
         Err(failure) if failure.code() == "invalid_credentials" => {
-            preauth_limits.count_failure(address);
+            limits.count_failure(address);
             Err(if is_throttled {
                 too_many_wrong_tokens()
             } else {
@@ -92,17 +90,17 @@ async fn wait_penalty(client: &Client) {
 async fn verify_signature(call: &mut Call, body_kind: BodyKind) -> Result<Who, Failure> {
     let result = with_challenge(call.verify_signature(body_kind).await);
     let gateway = call.gateway.clone();
-    if let Some((preauth_limits, address)) = gateway.preauth_limits().zip(call.principal.from)
+    if let Some((limits, address)) = gateway.preauth_limits().zip(call.principal.from)
         && let Err(failure) = &result
         && failure.code() == "invalid_credentials"
     {
-        if preauth_limits.is_throttled(address) {
-            let _slot = preauth_limits
+        if limits.is_throttled(address) {
+            let _slot = limits
                 .try_penalty_slot()
                 .ok_or_else(too_many_wrong_tokens)?;
             wait_penalty(call.exchange.client()).await;
         }
-        preauth_limits.count_failure(address);
+        limits.count_failure(address);
     }
     result
 }
@@ -114,33 +112,29 @@ pub(crate) async fn discard(
     client: &Client,
     pending_body: &PendingBody,
 ) -> bool {
-    let preauth_limits = gateway
-        .preauth_limits()
-        .filter(|_| client.preauth().is_some());
-    let Some(preauth_limits) = preauth_limits.filter(|_| !pending_body.is_read()) else {
-        return pending_body.discard(Duration::ZERO).await;
+    let limits = match gateway.preauth_limits() {
+        Some(limits) if client.preauth().is_some() && !pending_body.is_read() => limits,
+        _ => return pending_body.discard(Duration::ZERO).await,
     };
-    let read = async {
-        let _turn = preauth_limits.drain_slot().await;
+    let drain = async {
+        let _turn = limits.drain_slot().await;
         pending_body.discard(BODY_PAUSE).await
     };
-    Box::pin(timeout(DISCARD_TIMEOUT, read))
-        .await
-        .unwrap_or(false)
+    Box::pin(timeout(DISCARD_TIMEOUT, drain)).await == Ok(true)
 }
 
 /// Counts invalid credentials of a webhook or another protocol against the client's network. If the
 /// network is throttled, delays the response.
 pub(crate) async fn record_failure(gateway: &GatewayState, client: &Client) {
-    let Some((preauth_limits, address)) = gateway.preauth_limits().zip(client.address) else {
+    let Some((limits, address)) = gateway.preauth_limits().zip(client.address) else {
         return;
     };
-    if preauth_limits.is_throttled(address)
-        && let Some(_slot) = preauth_limits.try_penalty_slot()
+    if limits.is_throttled(address)
+        && let Some(_slot) = limits.try_penalty_slot()
     {
         wait_penalty(client).await;
     }
-    preauth_limits.count_failure(address);
+    limits.count_failure(address);
 }
 
 /// Returns the owner of a user's token, or of a token that an identity provider has signed.

@@ -169,12 +169,9 @@ pub(crate) async fn read_encoded(
         }
         BodyState::Consumed | BodyState::Lost => return Ok(Bytes::new()),
     };
-    let whole = with_timeout(
-        timeout,
-        collect(read_options.permit, &mut body, limit, code),
-    )
-    .await;
-    match whole {
+    let reading = collect(read_options.permit, &mut body, limit, code);
+    let result = with_timeout(timeout, reading).await;
+    match result {
         Some(Ok(bytes)) => Ok(bytes),
         Some(Err(failure)) => {
             let is_lost = failure.status() == StatusCode::BAD_REQUEST;
@@ -193,45 +190,46 @@ pub(crate) async fn read_encoded(
     }
 }
 
-/// Awaits `whole`, or returns `None` after `time`. Most bodies arrive with the request head, so the
-/// first poll runs without a timer.
-async fn with_timeout<T>(timeout: Duration, whole: impl Future<Output = T>) -> Option<T> {
-    let mut whole = pin!(whole);
-    match futures::poll!(&mut whole) {
-        Poll::Ready(whole) => Some(whole),
-        Poll::Pending => tokio::time::timeout(timeout, whole).await.ok(),
+/// Awaits `future` for up to `timeout`. Most bodies arrive with the request head, so the first poll
+/// runs without a timer.
+async fn with_timeout<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = pin!(future);
+    match futures::poll!(&mut future) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => tokio::time::timeout(timeout, future).await.ok(),
     }
 }
 
+/// Reads `body` into one buffer, and charges `permit` before the buffer grows.
 async fn collect(
     permit: &mut Permit,
     body: &mut Body,
     limit: usize,
     code: &'static str,
 ) -> Result<Bytes, Failure> {
-    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    if announced > limit {
+    let announced_bytes = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if announced_bytes > limit {
         return Err(too_large(limit, code));
     }
-    permit.grow_to(announced)?;
+    permit.grow_to(announced_bytes)?;
     let Some(first) = next_chunk(body).await? else {
         return Ok(Bytes::new());
     };
-    if first.len() == announced && body.is_end_stream() {
+    if first.len() == announced_bytes && body.is_end_stream() {
         // The usual case: the body came whole, and needs no copy.
         return Ok(first);
     }
-    let mut whole = BytesMut::with_capacity(announced.max(first.len()));
+    let mut buffer = BytesMut::with_capacity(announced_bytes.max(first.len()));
     let mut frame = Some(first);
     while let Some(bytes) = frame {
-        if whole.len() + bytes.len() > limit {
+        if buffer.len() + bytes.len() > limit {
             return Err(too_large(limit, code));
         }
-        permit.grow_to(whole.len() + bytes.len())?;
-        whole.extend_from_slice(&bytes);
+        permit.grow_to(buffer.len() + bytes.len())?;
+        buffer.extend_from_slice(&bytes);
         frame = next_chunk(body).await?;
     }
-    Ok(whole.freeze())
+    Ok(buffer.freeze())
 }
 
 /// Returns the next chunk of data, or `None` at the end of the body or at its trailers.

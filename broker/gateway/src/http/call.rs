@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Uri};
 use millrace_model::{Account, Name};
-use millrace_service::{Permit, Principal, Service, ServiceError, SubscriptionName};
+use millrace_service::{Messaging, Permit, Principal, Service, ServiceError, SubscriptionName};
 
 use crate::http::body::{self, PendingBody, ReadOptions};
 use crate::http::exchange::Exchange;
@@ -49,13 +49,11 @@ impl Call {
     pub(crate) fn enter(&mut self) -> Result<(), Failure> {
         let from_header = account_header(&self.head.headers)?;
         let from_path = self.params.take_account(self.head.uri.path());
-        if let Some(param) =
-            from_path.and_then(|_| self.params.prefixed_param(self.head.uri.path()))
+        if from_path.is_some()
+            && let Some(param) = self.params.prefixed_param(self.head.uri.path())
         {
-            return Err(bad_name(
-                param,
-                "a name may have at most one account prefix",
-            ));
+            let detail = "a name may have at most one account prefix";
+            return Err(bad_name(param, detail));
         }
         if from_path.is_some() && from_header.is_some() && from_path != from_header {
             let detail = "the path and the header name different accounts: omit one of them";
@@ -69,6 +67,10 @@ impl Call {
     /// The service, scoped to the account of the request.
     pub fn service(&self) -> &Service {
         &self.service
+    }
+
+    pub(crate) fn messaging(&self) -> Messaging<'_> {
+        self.service.messaging()
     }
 
     /// Returns the decoded path parameter `name`, or an empty string if the route has none.
@@ -112,13 +114,11 @@ impl Call {
     /// # Errors
     /// 400 `invalid_sequence`.
     pub fn sequence(&self) -> Result<u64, Failure> {
-        let sequence = self.param("sequence").parse().ok();
-        sequence
-            .filter(|sequence| *sequence <= SEQUENCE_MAX)
-            .ok_or_else(|| {
-                let detail = "the sequence must be a whole number, as shown in the list of events";
-                Failure::new("invalid_sequence", detail).at("sequence")
-            })
+        if let Ok(sequence @ ..=SEQUENCE_MAX) = self.param("sequence").parse::<u64>() {
+            return Ok(sequence);
+        }
+        let detail = "the sequence must be a whole number, as shown in the list of events";
+        Err(Failure::new("invalid_sequence", detail).at("sequence"))
     }
 
     /// Parses the query, and refuses parameters that the route does not declare.

@@ -35,6 +35,9 @@ const STEP_BYTES: usize = 64 * 1024;
 /// Maximum gzip input that may produce almost no output: headers, empty blocks and empty members.
 const IDLE_BYTES_MAX: usize = 128 * 1024;
 
+/// A chunk of gzip input that produces less counts towards [`IDLE_BYTES_MAX`].
+const CHUNK_OUTPUT_BYTES_MIN: usize = CHUNK_BYTES / 64;
+
 /// After this much decoding time, a body moves to [`LANE`]. Ordinary bodies finish sooner.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(50);
 
@@ -66,24 +69,20 @@ pub(crate) enum Coding {
 /// # Errors
 /// 415 `unsupported_encoding`.
 pub(crate) fn request_coding(headers: &HeaderMap) -> Result<Option<Coding>, Failure> {
-    let mut found = None;
+    let mut coding_so_far = None;
     for name in tokens(headers, &CONTENT_ENCODING) {
         let coding = match name {
             name if name.eq_ignore_ascii_case("identity") => continue,
-            name if ["gzip", "x-gzip"]
-                .iter()
-                .any(|it| name.eq_ignore_ascii_case(it)) =>
-            {
-                Coding::Gzip
-            }
+            name if name.eq_ignore_ascii_case("gzip") => Coding::Gzip,
+            name if name.eq_ignore_ascii_case("x-gzip") => Coding::Gzip,
             name if name.eq_ignore_ascii_case("zstd") => Coding::Zstd,
             _ => return Err(unsupported()),
         };
-        if found.replace(coding).is_some() {
+        if coding_so_far.replace(coding).is_some() {
             return Err(unsupported());
         }
     }
-    Ok(found)
+    Ok(coding_so_far)
 }
 
 /// The items of a comma-separated header. A value that is not ASCII counts as an unknown item.
@@ -183,7 +182,7 @@ impl Decoding {
                 reader
             }
         };
-        let before = self.text.len();
+        let length_before = self.text.len();
         match io::Read::take(reader, STEP_BYTES as u64).read_to_end(&mut self.text) {
             Ok(bytes) => return Ok(bytes < STEP_BYTES),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
@@ -191,7 +190,7 @@ impl Decoding {
         }
         // zstd holds back a whole window, so its output says nothing about its progress.
         let is_gzip = matches!(self.decoder, Decoder::Gzip(_));
-        if is_gzip && self.text.len() - before < CHUNK_BYTES / 64 {
+        if is_gzip && self.text.len() - length_before < CHUNK_OUTPUT_BYTES_MIN {
             self.idle_bytes += CHUNK_BYTES;
         }
         if self.idle_bytes > IDLE_BYTES_MAX {
@@ -219,11 +218,8 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let mut accepts_any = false;
     for word in tokens(headers, &ACCEPT_ENCODING) {
         let (name, weight) = word.split_once(';').unwrap_or((word, ""));
-        let is_accepted = weight
-            .trim()
-            .strip_prefix("q=")
-            .and_then(|q| q.parse().ok())
-            != Some(0.0);
+        let quality = weight.trim().strip_prefix("q=");
+        let is_accepted = quality.and_then(|it| it.parse().ok()) != Some(0.0);
         match name.trim() {
             "*" => accepts_any = is_accepted,
             name if name.eq_ignore_ascii_case("gzip") => return is_accepted,
@@ -235,14 +231,10 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
 
 /// Whether a response is worth compressing.
 pub(crate) fn is_large(response: &Response) -> bool {
-    let is_text = || {
-        response
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_some_and(|it| it != WASM)
-    };
-    let is_encoded = response.headers().contains_key(CONTENT_ENCODING);
-    response.body().len() >= ENCODED_BYTES_MIN && !is_encoded && is_text()
+    let headers = response.headers();
+    response.body().len() >= ENCODED_BYTES_MIN
+        && !headers.contains_key(CONTENT_ENCODING)
+        && headers.get(CONTENT_TYPE).is_some_and(|it| it != WASM)
 }
 
 /// Compresses a large response with gzip if the client accepts it and resources allow.

@@ -34,8 +34,8 @@ fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Vec<Tag>, Failure> {
     let mut tags = Vec::new();
     for value in headers.get_all(name) {
         let text = value.to_str().map_err(|_| malformed(name))?;
-        for one in text.split(',') {
-            tags.push(tag(one.trim()).ok_or_else(|| malformed(name))?);
+        for item in text.split(',') {
+            tags.push(tag(item.trim()).ok_or_else(|| malformed(name))?);
         }
     }
     Ok(tags)
@@ -48,11 +48,11 @@ fn tag(text: &str) -> Option<Tag> {
     // A proxy that compresses makes our tags weak; the tag still names the same version.
     let quoted = text.strip_prefix("W/").unwrap_or(text);
     let inner = quoted.strip_prefix('"')?.strip_suffix('"')?;
-    let version = inner
-        .parse()
-        .ok()
-        .filter(|version: &u64| version.to_string() == inner);
-    Some(version.map_or(Tag::Foreign, |version| Tag::Version(Revision(version))))
+    // Only the canonical spelling is a version, so "07" is not.
+    match inner.parse::<u64>() {
+        Ok(version) if version.to_string() == inner => Some(Tag::Version(Revision(version))),
+        _ => Some(Tag::Foreign),
+    }
 }
 
 fn malformed(name: &HeaderName) -> Failure {

@@ -86,9 +86,9 @@ async fn full_response(file: File, accepts_gzip: bool) -> Response {
 async fn gzipped(file: &File) -> Option<Bytes> {
     static ENCODED: Mutex<BTreeMap<String, Bytes>> = Mutex::new(BTreeMap::new());
     let files = || ENCODED.lock().unwrap_or_else(PoisonError::into_inner);
-    let known = files().get(&file.digest).cloned();
-    if known.is_some() {
-        return known;
+    let cached = files().get(&file.digest).cloned();
+    if cached.is_some() {
+        return cached;
     }
     let encoded = encoding::gzip_best(into_bytes(file.bytes.clone())).await?;
     files().insert(file.digest.clone(), encoded.clone());
@@ -105,8 +105,8 @@ fn into_bytes(bytes: Cow<'static, [u8]>) -> Bytes {
 
 /// Whether `If-None-Match` contains `tag`, by weak comparison.
 fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
-    let known = headers.get_all(IF_NONE_MATCH).into_iter();
-    let mut known = known.flat_map(|value| value.to_str().unwrap_or("").split(','));
-    let bare = tag.trim_start_matches("W/");
-    known.any(|one| one.trim().trim_start_matches("W/") == bare)
+    let tags = headers.get_all(IF_NONE_MATCH).into_iter();
+    let mut tags = tags.flat_map(|value| value.to_str().unwrap_or("").split(','));
+    let strong_tag = tag.trim_start_matches("W/");
+    tags.any(|it| it.trim().trim_start_matches("W/") == strong_tag)
 }

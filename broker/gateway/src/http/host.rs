@@ -82,14 +82,12 @@ pub(crate) fn without_port(host: &str) -> &str {
 
 /// Whether `text` matches `uri-host [ ":" port ]` of RFC 3986. The host may be empty.
 fn is_host(text: &[u8]) -> bool {
-    let (host, rest) = match text.iter().position(|byte| *byte == b']') {
-        Some(end) => text.split_at(end + 1),
-        None => text.split_at(
-            text.iter()
-                .position(|byte| *byte == b':')
-                .unwrap_or(text.len()),
-        ),
+    let position = |wanted: u8| text.iter().position(|byte| *byte == wanted);
+    let host_end = match position(b']') {
+        Some(bracket) => bracket + 1,
+        None => position(b':').unwrap_or(text.len()),
     };
+    let (host, rest) = text.split_at(host_end);
     let is_port = match rest {
         [] => true,
         [b':', port @ ..] => port.iter().all(u8::is_ascii_digit),
@@ -119,11 +117,10 @@ fn is_reg_name(host: &[u8]) -> bool {
 
 /// Whether `host` is an IPv6 address in brackets.
 fn is_ipv6_literal(host: &[u8]) -> bool {
-    let inner = host
-        .strip_prefix(b"[")
-        .and_then(|rest| rest.strip_suffix(b"]"));
-    let text = inner.and_then(|inner| std::str::from_utf8(inner).ok());
-    text.is_some_and(|text| text.parse::<Ipv6Addr>().is_ok())
+    let [b'[', inner @ .., b']'] = host else {
+        return false;
+    };
+    std::str::from_utf8(inner).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok())
 }
 
 #[cfg(test)]

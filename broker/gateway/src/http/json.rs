@@ -182,10 +182,8 @@ pub fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Failure> {
         return Err(not_an_object(text));
     }
     // The plain parser is faster. Only after an error is the text parsed again, to find the path.
-    serde_json::from_slice(text).map_err(|error| match locate_error::<T>(text) {
-        Some(failure) => failure,
-        None => malformed(&error),
-    })
+    serde_json::from_slice(text)
+        .map_err(|error| locate_error::<T>(text).unwrap_or_else(|| malformed(&error)))
 }
 
 fn not_an_object(text: &[u8]) -> Failure {
@@ -207,12 +205,8 @@ fn locate_error<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Option<Failure> {
     let pointer = pointer(error.path());
     let message = error.inner().to_string();
     // The pointer replaces serde's line and column.
-    let message = message
-        .split(" at line ")
-        .next()
-        .unwrap_or_default()
-        .to_owned();
-    let problem = Problem::new(pointer, code(&message), serde_errors::rewrite(&message));
+    let message = message.split(" at line ").next().unwrap_or_default();
+    let problem = Problem::new(pointer, code(message), serde_errors::rewrite(message));
     Some(ServiceError::Problems(vec![problem]).into())
 }
 
@@ -228,8 +222,8 @@ fn code(message: &str) -> &'static str {
         ("duplicate field", "duplicate_field"),
         ("unknown variant", "unsupported_value"),
     ];
-    let found = kinds.iter().find(|(prefix, _)| message.starts_with(prefix));
-    found.map_or("invalid_value", |(_, code)| code)
+    let kind = kinds.iter().find(|(prefix, _)| message.starts_with(prefix));
+    kind.map_or("invalid_value", |(_, code)| code)
 }
 
 fn pointer(path: &Path) -> String {

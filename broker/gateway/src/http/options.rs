@@ -34,12 +34,12 @@ pub(crate) fn response(
     let mut response = Response::default();
     *response.status_mut() = StatusCode::NO_CONTENT;
     response.headers_mut().insert(ALLOW, allow.clone());
-    if cors.is_some_and(|cors| cors.allowed.is_some())
+    if cors.is_some_and(|cors| cors.allowed_origin.is_some())
         && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
     {
         preflight(headers, allow, response.headers_mut());
     }
-    if let (true, Some(origin)) = (takes_events, headers.get(WEBHOOK_REQUEST_ORIGIN)) {
+    if takes_events && let Some(origin) = headers.get(WEBHOOK_REQUEST_ORIGIN) {
         // Webhook senders expect 200. Every origin and rate is allowed, because deliveries are
         // authorized and rate-limited like any other publish.
         *response.status_mut() = StatusCode::OK;
@@ -61,7 +61,7 @@ fn preflight(request_headers: &HeaderMap, allow: &HeaderValue, headers: &mut Hea
 /// The CORS headers for the response to one request.
 pub(crate) struct Cors {
     /// The value of `Access-Control-Allow-Origin`; `None` if the origin is absent or not allowed.
-    allowed: Option<HeaderValue>,
+    allowed_origin: Option<HeaderValue>,
     /// Whether the response needs `Vary: Origin`.
     varies: bool,
 }
@@ -73,19 +73,18 @@ impl Cors {
         if origins.is_empty() {
             return None;
         }
-        let is_any = origins.iter().any(|origin| origin == "*");
-        let origin = headers.get(ORIGIN);
-        let is_named = |origin: &&HeaderValue| origins.iter().any(|it| *origin == it.as_str());
-        let allowed = match origin {
-            Some(_) if is_any => Some(HeaderValue::from_static("*")),
-            // Copied, because a slice of the head would keep hyper's read buffer in memory.
-            origin => origin
-                .filter(is_named)
-                .and_then(|origin| HeaderValue::from_bytes(origin.as_bytes()).ok()),
+        let allows_any = origins.iter().any(|origin| origin == "*");
+        let allowed_origin = match headers.get(ORIGIN) {
+            Some(_) if allows_any => Some(HeaderValue::from_static("*")),
+            Some(origin) if origins.iter().any(|it| origin == it.as_str()) => {
+                // Copied, because a slice of the head would keep hyper's read buffer in memory.
+                HeaderValue::from_bytes(origin.as_bytes()).ok()
+            }
+            _ => None,
         };
         Some(Self {
-            allowed,
-            varies: !is_any,
+            allowed_origin,
+            varies: !allows_any,
         })
     }
 
@@ -94,8 +93,8 @@ impl Cors {
         if self.varies {
             headers.append(VARY, HeaderValue::from_static("origin"));
         }
-        if let Some(allowed) = self.allowed {
-            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
+        if let Some(allowed_origin) = self.allowed_origin {
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed_origin);
             headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
         }
     }

@@ -34,8 +34,8 @@ impl Params {
 
     /// Returns the value of the parameter `name`.
     pub fn get<'a>(&'a self, path: &'a str, name: &str) -> Option<&'a str> {
-        let mut named = self.iter(path).filter(|(key, _)| *key == name);
-        named.next().map(|(_, text)| text)
+        let (_, text) = self.iter(path).find(|(key, _)| *key == name)?;
+        Some(text)
     }
 
     /// Removes and returns the account prefix of the first parameter, as in `123456789012:orders`.

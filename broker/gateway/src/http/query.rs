@@ -102,11 +102,11 @@ pub const AFTER_SEQUENCE: Param = Param {
 pub struct Query(Vec<(&'static str, String)>);
 
 impl Query {
-    /// Parses a query string. Only the `known` parameters are allowed, each at most once.
+    /// Parses a query string. Only `params` are allowed, each at most once.
     ///
     /// # Errors
     /// 400 `unknown_parameter` or `invalid_parameter`.
-    pub fn parse(text: &str, known: &'static [Param]) -> Result<Self, Failure> {
+    pub fn parse(text: &str, params: &'static [Param]) -> Result<Self, Failure> {
         let mut query = Self::default();
         if text.is_empty() {
             return Ok(query);
@@ -114,15 +114,13 @@ impl Query {
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(value)?);
-            let param = known.iter().find(|param| param.name == name);
-            let param = param.ok_or_else(|| unknown(&name, known))?;
+            let param = params.iter().find(|param| param.name == name);
+            let param = param.ok_or_else(|| unknown(&name, params))?;
             if query.get(param.name).is_some() {
                 return Err(invalid(param.name, "must be given once"));
             }
-            param
-                .kind
-                .check(&value)
-                .map_err(|detail| invalid(param.name, &detail))?;
+            let checked = param.kind.check(&value);
+            checked.map_err(|detail| invalid(param.name, &detail))?;
             query.0.push((param.name, value));
         }
         Ok(query)
@@ -130,8 +128,8 @@ impl Query {
 
     /// The value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let found = self.0.iter().find(|(key, _)| *key == name);
-        found.map(|(_, value)| value.as_str())
+        let (_, value) = self.0.iter().find(|(key, _)| *key == name)?;
+        Some(value)
     }
 
     /// Whether a flag is `true`.
@@ -161,22 +159,20 @@ impl Query {
 
 impl Kind {
     fn check(self, value: &str) -> Result<(), String> {
-        let word = |words: &[&str], value: &str| words.contains(&value);
         match self {
             Self::Text => Ok(()),
-            Self::Flag if word(&["true", "false"], value) => Ok(()),
+            Self::Flag if value == "true" || value == "false" => Ok(()),
             Self::Flag => Err("must be true or false".to_owned()),
             Self::Positive(max) => Self::Number(0, max).check(value),
             Self::Number(min, max) => {
-                let digits = value.bytes().all(|byte| byte.is_ascii_digit());
-                let number = value.parse().ok().filter(|_| digits);
-                match number {
-                    Some(number) if (min..=max).contains(&number) => Ok(()),
+                let is_digits = value.bytes().all(|byte| byte.is_ascii_digit());
+                match value.parse() {
+                    Ok(number) if is_digits && (min..=max).contains(&number) => Ok(()),
                     _ => Err(format!("must be a whole number, {min} to {max}")),
                 }
             }
-            Self::Word(words) if word(words, value) => Ok(()),
-            Self::Words(words) if value.split(',').all(|one| word(words, one)) => Ok(()),
+            Self::Word(words) if words.contains(&value) => Ok(()),
+            Self::Words(words) if value.split(',').all(|it| words.contains(&it)) => Ok(()),
             Self::Word(words) => Err(format!("must be one of {}", words.join(", "))),
             Self::Words(words) => Err(format!(
                 "must be a comma-separated list of {}",
@@ -188,18 +184,15 @@ impl Kind {
 
 fn decode(text: &str) -> Result<String, Failure> {
     let spaced = text.replace('+', " ");
-    let decoded = percent_decode_str(&spaced).decode_utf8();
-    let decoded = decoded.map_err(|_| {
-        Failure::new(
-            "invalid_parameter",
-            "the query is not valid percent-encoded UTF-8",
-        )
-    })?;
+    let Ok(decoded) = percent_decode_str(&spaced).decode_utf8() else {
+        let detail = "the query is not valid percent-encoded UTF-8";
+        return Err(Failure::new("invalid_parameter", detail));
+    };
     Ok(decoded.into_owned())
 }
 
-fn unknown(name: &str, known: &[Param]) -> Failure {
-    let names: Vec<_> = known.iter().map(|param| param.name).collect();
+fn unknown(name: &str, params: &[Param]) -> Failure {
+    let names: Vec<_> = params.iter().map(|param| param.name).collect();
     let detail = match &names[..] {
         [] => format!("unknown parameter {name:?}: the route takes no parameters"),
         _ => format!(

@@ -31,9 +31,9 @@ impl Shape {
 
     /// Adds the schema, and all schemas that it refers to, to `schemas`.
     pub fn collect(self, schemas: &mut BTreeMap<String, RefOr<Schema>>) {
-        let mut found = vec![((self.name)().into_owned(), (self.schema)())];
-        (self.nested)(&mut found);
-        schemas.extend(found);
+        let mut entries = vec![((self.name)().into_owned(), (self.schema)())];
+        (self.nested)(&mut entries);
+        schemas.extend(entries);
     }
 }
 

@@ -400,9 +400,9 @@ pub(crate) fn find(name: &str) -> Option<(usize, &'static Code)> {
 
 /// Returns the status of a code. An unknown code panics in debug builds, and otherwise gives 500.
 pub(crate) fn status(name: &str) -> StatusCode {
-    let found = find(name);
-    debug_assert!(found.is_some(), "problem/codes.rs does not name {name}");
-    let status = found.and_then(|(_, code)| StatusCode::from_u16(code.status).ok());
+    let entry = find(name);
+    debug_assert!(entry.is_some(), "problem/codes.rs does not name {name}");
+    let status = entry.and_then(|(_, code)| StatusCode::from_u16(code.status).ok());
     status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 

@@ -184,13 +184,10 @@ impl Failure {
     /// Builds the problem document.
     pub fn document(&self) -> ProblemDocument {
         let (details, status) = (&*self.0, self.status());
+        let is_listed = |problem: &Problem| codes::find(&problem.code).is_some();
         debug_assert!(
             // Admission plugins define their own codes.
-            details.code == "refused_by_admission"
-                || details
-                    .errors
-                    .iter()
-                    .all(|item| codes::find(&item.code).is_some()),
+            details.code == "refused_by_admission" || details.errors.iter().all(is_listed),
             "problem/codes.rs does not name all codes of {:?}",
             details.errors,
         );

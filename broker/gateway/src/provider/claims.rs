@@ -24,20 +24,21 @@ pub(super) struct ClaimRule {
 }
 
 impl ClaimRule {
-    fn matches(&self, claims: &Map<String, Value>) -> bool {
-        let found = match self.claim.strip_prefix('/') {
-            None => claims.get(&self.claim),
-            Some(path) => {
-                let (first, rest) = path.split_once('/').unwrap_or((path, ""));
-                let first = first.replace("~1", "/").replace("~0", "~");
-                let rest = if rest.is_empty() {
-                    String::new()
-                } else {
-                    format!("/{rest}")
-                };
-                claims.get(&first).and_then(|value| value.pointer(&rest))
-            }
+    /// Returns the value of the rule's claim.
+    fn find<'a>(&self, claims: &'a Map<String, Value>) -> Option<&'a Value> {
+        let Some(path) = self.claim.strip_prefix('/') else {
+            return claims.get(&self.claim);
         };
+        // A map has no `pointer` method, so the first segment is unescaped here (RFC 6901).
+        let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+        let value = claims.get(&first.replace("~1", "/").replace("~0", "~"))?;
+        match rest {
+            "" => Some(value),
+            _ => value.pointer(&format!("/{rest}")),
+        }
+    }
+
+    fn matches(&self, claims: &Map<String, Value>) -> bool {
         let matches = |text: &str| self.values.iter().any(|value| value.matches(text));
         let value_matches = |value: &Value| match value {
             Value::String(text) => matches(text),
@@ -46,7 +47,7 @@ impl ClaimRule {
             Value::Bool(true) | Value::Number(_) => matches(&value.to_string()),
             _ => false,
         };
-        match found {
+        match self.find(claims) {
             // Rules written for release 0.3.0 match the whole list, and remain valid.
             Some(Value::String(text)) if SCOPE_CLAIMS.contains(&self.claim.as_str()) => {
                 matches(text) || text.split_ascii_whitespace().any(matches)

@@ -60,11 +60,8 @@ fn check(providers: &[ProviderConfig]) -> Result<(), String> {
     }
     for (at, provider) in providers.iter().enumerate() {
         let name = &provider.name;
-        let others = &providers[..at];
-        if others
-            .iter()
-            .any(|it| it.name == *name || it.issuer == provider.issuer)
-        {
+        let collides = |it: &ProviderConfig| it.name == *name || it.issuer == provider.issuer;
+        if providers[..at].iter().any(collides) {
             return Err(format!(
                 "{name}: another provider has the same name or issuer"
             ));
@@ -94,12 +91,10 @@ impl ProviderConfig {
             _ => return Err("set either jwks_url or jwks_file".to_owned()),
         }
         let is_within_limit = |count: usize| (1..=ITEMS_MAX).contains(&count);
-        let mut rules = self.rules.iter();
-        if !is_within_limit(self.rules.len())
-            || !rules.all(|rule| {
-                is_within_limit(rule.values.len()) && is_within_limit(rule.policies.len())
-            })
-        {
+        let is_valid_rule = |rule: &ClaimRule| {
+            is_within_limit(rule.values.len()) && is_within_limit(rule.policies.len())
+        };
+        if !is_within_limit(self.rules.len()) || !self.rules.iter().all(is_valid_rule) {
             return Err(format!(
                 "there must be 1 to {ITEMS_MAX} rules, each with 1 to {ITEMS_MAX} values and \
                  policies"

@@ -43,7 +43,7 @@ enum Source {
     Url {
         url: Uri,
         route: Route,
-        authority: Option<PathBuf>,
+        ca_file: Option<PathBuf>,
         token_file: Option<PathBuf>,
     },
     File(PathBuf),
@@ -78,7 +78,7 @@ impl Keys {
                         guard,
                         proxy: proxy.clone(),
                     },
-                    authority: config.ca.clone(),
+                    ca_file: config.ca.clone(),
                     token_file: config.jwks_token_file.clone(),
                 }
             }
@@ -147,7 +147,7 @@ impl Keys {
             Source::Url {
                 url,
                 route,
-                authority,
+                ca_file,
                 token_file,
             } => {
                 // Kubernetes replaces the token in its file before it expires.
@@ -156,7 +156,7 @@ impl Keys {
                     None => None,
                 };
                 let token = token.as_deref().map(str::trim);
-                let fetched = fetch(url, route, authority.as_deref(), token, DOCUMENT_BYTES_MAX);
+                let fetched = fetch(url, route, ca_file.as_deref(), token, DOCUMENT_BYTES_MAX);
                 let bytes = fetched.await?;
                 // The document may be a hand-edited file with a byte order mark or in UTF-16.
                 millrace_trust::text::decode(url, &bytes)?
@@ -192,8 +192,9 @@ impl Keys {
                     state.fetched_at = Some((Instant::now(), SystemTime::now()));
                 }
                 Err(_) => {
-                    let age = state.fetched_at.map(|(at, _)| at.elapsed());
-                    state.keys.take_if(|_| age.is_some_and(|age| age > GRACE));
+                    if state.fetched_at.is_some_and(|(at, _)| at.elapsed() > GRACE) {
+                        state.keys = None;
+                    }
                 }
             }
         });

@@ -141,8 +141,10 @@ impl AdapterRequest {
 
     /// Returns those of [`AdapterRequest::hosts`] that have a port, with the port removed.
     pub fn hosts_without_port(&self) -> impl Iterator<Item = &str> {
-        self.hosts()
-            .filter_map(|host| Some(host::without_port(host)).filter(|name| *name != host))
+        self.hosts().filter_map(|host| {
+            let name = host::without_port(host);
+            (name != host).then_some(name)
+        })
     }
 
     /// Drops the headers and the URI. They share the connection's read buffer, and would keep all
@@ -200,8 +202,8 @@ impl AdapterRequest {
             limit: config.request_bytes_max,
             code: "body_too_large",
         };
-        let read = body::read_encoded(&self.pending_body, &mut read_options).await;
-        read.map_err(Failure::into_service_error)
+        let result = body::read_encoded(&self.pending_body, &mut read_options).await;
+        result.map_err(Failure::into_service_error)
     }
 
     /// Decodes the events and publish options, in any format that the native API accepts.
@@ -318,25 +320,25 @@ pub(crate) async fn dispatch(adapter: &dyn ProtocolAdapter, request: AdapterRequ
     let span = span::begin(&request.head, &id, None);
     let exchange = Arc::clone(&request.exchange);
     let handler = async { adapter.handle(request).await }.instrument(span.clone());
-    let handled = match AssertUnwindSafe(handler).catch_unwind().await {
-        Ok(handled) => handled,
+    let outcome = match AssertUnwindSafe(handler).catch_unwind().await {
+        Ok(outcome) => outcome,
         Err(panic) => return refused(&gateway, &id, &Failure::panicked(&*panic)),
     };
-    if let Some(code) = &handled.problem {
+    if let Some(code) = &outcome.problem {
         gateway.metrics().count_error(code);
         problem::log(code, &id);
         if code == "invalid_credentials" {
             Box::pin(verify::record_failure(&gateway, exchange.client())).await;
         }
     }
-    let status = handled.response.status();
-    span::end(&span, status, handled.problem.as_deref());
-    if let Some(action) = handled.action {
+    let status = outcome.response.status();
+    span::end(&span, status, outcome.problem.as_deref());
+    if let Some(action) = outcome.action {
         span.record("otel.name", action);
         let metrics = gateway.metrics().action(action);
         metrics.record(status, began.elapsed());
     }
-    handled.response.map(Body::from)
+    outcome.response.map(Body::from)
 }
 
 /// Returns the cluster whose link sent the request, if any.

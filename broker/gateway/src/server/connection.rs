@@ -92,8 +92,9 @@ impl Connection {
     fn intercepts(&mut self, bytes: &[u8]) -> bool {
         if self.is_flushed && bytes.len() <= HYPER_RESPONSE_BYTES_MAX {
             let is_too_large = self.preauth_head.is_too_large();
-            let replacement = Replacement::new(bytes, &self.gateway, is_too_large).map(Box::new);
-            self.replacement = replacement.or(self.replacement.take());
+            if let Some(replacement) = Replacement::new(bytes, &self.gateway, is_too_large) {
+                self.replacement = Some(Box::new(replacement));
+            }
         }
         self.is_flushed = false;
         self.replacement.is_some()

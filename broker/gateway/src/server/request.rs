@@ -75,9 +75,8 @@ where
         .and_then(|()| token::check_once(&head.headers))
         .map(|()| gateway.router.find(&head.method, head.uri.path()));
     if let Some(adapter) = find_adapter(gateway, matched.as_ref().ok(), &head) {
-        return Either::Right(Either::Left(Box::pin(run_adapter(
-            responder, adapter, head,
-        ))));
+        let response = Box::pin(run_adapter(responder, adapter, head));
+        return Either::Right(Either::Left(response));
     }
     let response = match matched {
         Ok(RouteMatch::Route(route, params)) => match authenticate(&responder, route, &head) {
@@ -122,7 +121,7 @@ async fn run_adapter(
     adapter: Arc<dyn ProtocolAdapter>,
     head: Parts,
 ) -> Response {
-    let response = match cross_origin::check_adapter(responder.gateway.config(), &head) {
+    let response = match cross_origin::check_origin(responder.gateway.config(), &head) {
         Ok(()) => {
             let request = AdapterRequest::new(
                 responder.gateway.clone(),
@@ -143,10 +142,8 @@ fn authenticate(responder: &Responder, route: &Route, head: &Parts) -> Result<Ca
     let client = responder.exchange.client();
     // With HTTP/1, hyper has already refused an oversized head.
     if head.version == Version::HTTP_2 && client.preauth().is_some() {
-        let bytes = head
-            .headers
-            .iter()
-            .map(|(name, value)| name.as_str().len() + value.len());
+        let headers = head.headers.iter();
+        let bytes = headers.map(|(name, value)| name.as_str().len() + value.len());
         if bytes.sum::<usize>() > preauth::HEAD_BYTES_MAX {
             let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return Err(parse_failure(responder.gateway.config(), status));
@@ -175,10 +172,8 @@ fn run_route(
 ) -> impl Future<Output = Response> + Send {
     let began = Instant::now();
     let span = span::begin(&head, &responder.id, Some(route));
-    let handler = span::instrument(
-        span,
-        start_handler(&mut responder, route, params, head, caller),
-    );
+    let handler = start_handler(&mut responder, route, params, head, caller);
+    let handler = span::instrument(span, handler);
     let is_read = route.method == Method::GET;
     async move {
         let outcome = AssertUnwindSafe(handler).catch_unwind().await;
@@ -311,12 +306,8 @@ impl Responder {
         if !is_read || is_charged || bytes <= SMALL_BYTES_MAX {
             return Ok(response);
         }
-        let charge = self
-            .gateway
-            .service()
-            .context()
-            .responses()
-            .try_take(self.payer.holder(), bytes)?;
+        let budget = self.gateway.service().context().responses();
+        let charge = budget.try_take(self.payer.holder(), bytes)?;
         Ok(response.map(|body| match body {
             Body::Whole(text) => Body::Whole(charge.hold(text)),
             stream @ Body::Stream(_) => stream,
@@ -346,12 +337,12 @@ impl Responder {
         if let Some(cors) = self.cors {
             cors.add_to(headers);
         }
-        let is_read =
+        let is_reusable =
             verify::discard(&self.gateway, self.exchange.client(), &self.pending_body).await;
-        if !is_read {
+        if !is_reusable {
             self.exchange.mark_request_unread();
         }
-        if !is_read || self.exchange.client().connection.is_refused() {
+        if !is_reusable || self.exchange.client().connection.is_refused() {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
@@ -400,17 +391,14 @@ pub(crate) fn parse_failure(config: &GatewayConfig, status: StatusCode) -> Failu
 
 /// The client's own id if it is valid, else a new one from the node's start time and a counter.
 fn request_id(gateway: &GatewayState, headers: &HeaderMap) -> HeaderValue {
-    let client_id = headers.get(X_REQUEST_ID);
-    let is_valid = |id: &&HeaderValue| {
-        let bytes = id.as_bytes();
-        (1..=REQUEST_ID_BYTES_MAX).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_graphic)
-    };
-    // Copied, because a slice of the head would keep hyper's read buffer in memory.
-    client_id
-        .filter(is_valid)
-        .and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok())
-        .unwrap_or_else(|| {
-            let id = gateway.service().context().entropy().request_id();
-            HeaderValue::from_bytes(&id).expect("hex digits")
-        })
+    if let Some(id) = headers.get(X_REQUEST_ID).map(HeaderValue::as_bytes)
+        && (1..=REQUEST_ID_BYTES_MAX).contains(&id.len())
+        && id.iter().all(u8::is_ascii_graphic)
+        && let Ok(copy) = HeaderValue::from_bytes(id)
+    {
+        // A copy, because a slice of the head would keep hyper's read buffer in memory.
+        return copy;
+    }
+    let id = gateway.service().context().entropy().request_id();
+    HeaderValue::from_bytes(&id).expect("the id has only hex digits")
 }

@@ -148,11 +148,8 @@ async fn serve_probe(stream: TcpStream, tls: Option<Arc<ServerTls>>) -> Option<(
 
 async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     let (status, media_type, body) = if request.uri().path() == "/livez" {
-        (
-            StatusCode::OK,
-            "application/json",
-            br#"{"status":"ok"}"#.to_vec(),
-        )
+        let body = br#"{"status":"ok"}"#.to_vec();
+        (StatusCode::OK, "application/json", body)
     } else {
         let failure = Failure::new("not_ready", "the node is opening its data: retry shortly");
         (failure.status(), "application/problem+json", failure.text())
@@ -183,29 +180,24 @@ mod tests {
             connect("GET /v1/queues HTTP/1.1\r\n").await,
             connect("").await,
         );
-        let (mut probe, mut response) =
-            (connect("GET /livez HTTP/1.1\r\n\r\n").await, String::new());
-        probe
-            .read_to_string(&mut response)
-            .await
-            .expect("a response");
+        let probe = async |request: &str| {
+            let (mut stream, mut text) = (connect(request).await, String::new());
+            stream.read_to_string(&mut text).await.expect("a response");
+            text
+        };
+        let response = probe("GET /livez HTTP/1.1\r\n\r\n").await;
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         assert!(response.ends_with(r#"{"status":"ok"}"#), "{response}");
-        let mut probe = connect("GET /readyz HTTP/1.1\r\n\r\n").await;
-        response.clear();
-        probe
-            .read_to_string(&mut response)
-            .await
-            .expect("a response");
+        let response = probe("GET /readyz HTTP/1.1\r\n\r\n").await;
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
         assert!(response.contains("opening its data"), "{response}");
         let waiting = starting.end().await.waiting;
         assert_eq!(waiting.len(), 2);
-        let pending_body = waiting
+        let unread_bytes = waiting
             .iter()
             .filter_map(|it| it.try_read(&mut [0; 64]).ok());
         assert_eq!(
-            pending_body.sum::<usize>(),
+            unread_bytes.sum::<usize>(),
             "GET /v1/queues HTTP/1.1\r\n".len()
         );
     }

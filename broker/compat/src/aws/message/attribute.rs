@@ -33,11 +33,11 @@ pub(crate) struct Attribute {
 impl Attribute {
     #[cfg(test)]
     pub(crate) fn new(kind: &str, value: &str) -> Self {
-        Self {
-            data_type: kind.to_owned(),
-            string_value: Some(value.to_owned()),
-            binary_value: None,
-        }
+        Self::from_model(MessageAttribute {
+            name: String::new(),
+            kind: kind.to_owned(),
+            value: value.to_owned(),
+        })
     }
 
     #[cfg(test)]
@@ -47,11 +47,7 @@ impl Attribute {
 
     #[cfg(test)]
     pub(crate) fn binary(kind: &str, value: &[u8]) -> Self {
-        Self {
-            data_type: kind.to_owned(),
-            string_value: None,
-            binary_value: Some(STANDARD.encode(value)),
-        }
+        Self::new(kind, &STANDARD.encode(value))
     }
 
     pub(super) fn from_model(attribute: MessageAttribute) -> Self {
@@ -82,10 +78,8 @@ impl Attribute {
     pub(crate) fn is_number_or_text(&self) -> bool {
         let value = self.string_value.as_deref().unwrap_or("").trim();
         // `f64` also parses words such as `inf` and `NaN`.
-        let is_digits = value
-            .bytes()
-            .all(|it| it.is_ascii_digit() || b"+-.eE".contains(&it));
-        self.kind() != "Number" || is_digits && value.parse::<f64>().is_ok()
+        let is_numeric = |it: u8| it.is_ascii_digit() || b"+-.eE".contains(&it);
+        self.kind() != "Number" || (value.bytes().all(is_numeric) && value.parse::<f64>().is_ok())
     }
 
     /// Returns the decoded value, or `None` if it is missing, empty or invalid base64.
@@ -116,11 +110,11 @@ impl Attribute {
 
     /// Returns the stored form with a string value in base64, which needs no JSON escapes.
     pub(super) fn packed(&self) -> Value {
-        match self.string_value.as_ref().filter(|_| !self.is_binary()) {
-            Some(text) => {
+        match &self.string_value {
+            Some(text) if !self.is_binary() => {
                 json!({ "DataType": self.data_type, "StringBase64": STANDARD.encode(text) })
             }
-            None => json!({ "DataType": self.data_type, "BinaryValue": self.binary_value }),
+            _ => json!({ "DataType": self.data_type, "BinaryValue": self.binary_value }),
         }
     }
 

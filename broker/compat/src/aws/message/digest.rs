@@ -60,21 +60,14 @@ mod tests {
         assert_eq!(attributes_md5(&one).as_deref(), Some(digest));
         let bytes = Attribute::binary("Binary", b"kekchebukek");
         let long = "Number.java.lang.Long";
+        let id = Attribute::text("453ae55e-f03b-21a6-a4b1-70c2e2e8fe71");
         let several = [
-            (
-                "id".to_owned(),
-                Attribute::text("453ae55e-f03b-21a6-a4b1-70c2e2e8fe71"),
-            ),
-            ("mybin".to_owned(), bytes),
-            (
-                "timestamp".to_owned(),
-                Attribute::new(long, "1603134247654"),
-            ),
-            (
-                "contentType".to_owned(),
-                Attribute::text("application/json"),
-            ),
-        ];
+            ("id", id),
+            ("mybin", bytes),
+            ("timestamp", Attribute::new(long, "1603134247654")),
+            ("contentType", Attribute::text("application/json")),
+        ]
+        .map(|(name, attribute)| (name.to_owned(), attribute));
         let digest = "049075255ebc53fb95f7f9f3cedf3c50";
         assert_eq!(attributes_md5(&several.into()).as_deref(), Some(digest));
     }

@@ -141,37 +141,34 @@ pub(crate) struct ImportRefusal {
 /// Imports messages into a queue.
 pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
     let (service, principal) = (call.service().clone(), call.principal);
-    let allowed = service
-        .messaging()
-        .may_import_messages(principal, call.param("queue"));
-    allowed.await?;
+    let messaging = service.messaging();
+    messaging
+        .may_import_messages(principal, call.param("queue"))
+        .await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: MessageImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
     for (index, item) in enumerate_within_limit(body.items)? {
-        let optional = |text: Option<String>, field| text.map(|it| parse_time(&it, index, field));
+        let optional_time =
+            |text: Option<String>, field| text.map(|it| parse_time(&it, index, field));
+        let letter = item.dead_letter.map(|it| dead_letter_origin(it, index));
         let state = MessageState {
-            deliver_at: optional(item.deliver_at, "deliver_at").transpose()?,
-            leased_until: optional(item.leased_until, "leased_until").transpose()?,
-            letter: item
-                .dead_letter
-                .map(|it| dead_letter_origin(it, index))
-                .transpose()?,
+            deliver_at: optional_time(item.deliver_at, "deliver_at").transpose()?,
+            leased_until: optional_time(item.leased_until, "leased_until").transpose()?,
+            letter: letter.transpose()?,
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
     let imported =
-        service
-            .messaging()
-            .import_messages(principal, call.param("queue"), &body.origin, &entries);
+        messaging.import_messages(principal, call.param("queue"), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
 
 /// Imports events into a parked list.
 pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
     let (service, principal) = (call.service().clone(), call.principal);
-    service
-        .messaging()
+    let messaging = service.messaging();
+    messaging
         .may_import_parked(principal, parked_list(&call))
         .await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
@@ -186,10 +183,7 @@ pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
-    let imported =
-        service
-            .messaging()
-            .import_parked(principal, parked_list(&call), &body.origin, &entries);
+    let imported = messaging.import_parked(principal, parked_list(&call), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
 
@@ -243,10 +237,10 @@ fn parse_time(text: &str, index: usize, field: &str) -> Result<Timestamp, Failur
 
 fn respond(result: ImportResult) -> Response {
     let ImportResult { imported, refusals } = result;
-    let reached = refusals
+    let reached_refusals = refusals
         .iter()
         .filter(|(sequence, _)| *sequence <= imported.position);
-    let refusals = reached.map(|(sequence, error)| {
+    let refusals = reached_refusals.map(|(sequence, error)| {
         let problem = error.to_declined().shortened();
         let detail = match problem.pointer.filter(|it| !it.is_empty()) {
             Some(pointer) => format!("{pointer}: {}", problem.detail),

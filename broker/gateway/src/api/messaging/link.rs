@@ -32,30 +32,23 @@ pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
         None => Destination::Queue(call.name("queue")?),
     };
     let service = call.service().clone();
-    service
-        .messaging()
+    let messaging = service.messaging();
+    messaging
         .may_accept_batch(call.principal, to.as_ref())
         .await?;
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let LinkBatch { head, events } = json::parse(&text)?;
-    let events = events
-        .map(|it| {
-            batch::read(
-                &text.slice_ref(it.get().as_bytes()),
-                limit::REQUEST_EVENTS_MAX,
-            )
-        })
-        .transpose()?;
+    let events = match events {
+        Some(events) => {
+            let json = text.slice_ref(events.get().as_bytes());
+            batch::read(&json, limit::REQUEST_EVENTS_MAX)?
+        }
+        None => Vec::new(),
+    };
     let exchange = Arc::clone(&call.exchange);
-    let receipt = service
-        .messaging()
-        .accept_batch(
-            to.as_ref(),
-            head,
-            events.unwrap_or_default(),
-            &mut call.permit,
-            &|| exchange.is_closed(),
-        )
+    let is_closed = || exchange.is_closed();
+    let receipt = messaging
+        .accept_batch(to.as_ref(), head, events, &mut call.permit, &is_closed)
         .await?;
     Ok(json::response(StatusCode::OK, &receipt))
 }

@@ -55,32 +55,25 @@ pub(crate) struct PurgedAnswer {
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
-    let moved =
-        call.service()
-            .messaging()
-            .redrive(call.principal, call.param("queue"), &request, key);
-    let moved = moved.await?;
+    let (messaging, queue) = (call.messaging(), call.param("queue"));
+    let moved = messaging
+        .redrive(call.principal, queue, &request, key)
+        .await?;
     Ok(json::response(StatusCode::OK, &MovedAnswer { moved }))
 }
 
 /// Deletes all messages of a queue.
 pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
     let (NoFields {}, key) = json::keyed_body(&mut call).await?;
-    let purged = call
-        .service()
-        .messaging()
-        .purge(call.principal, call.param("queue"), key)
-        .await?;
+    let queue = call.param("queue");
+    let purged = call.messaging().purge(call.principal, queue, key).await?;
     Ok(json::response(StatusCode::OK, &PurgedAnswer { purged }))
 }
 
 /// Deletes one message that is not leased.
 pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
     let sequence = call.sequence()?;
-    let cancelled =
-        call.service()
-            .messaging()
-            .cancel(call.principal, call.param("queue"), sequence);
-    cancelled.await?;
+    let (messaging, queue) = (call.messaging(), call.param("queue"));
+    messaging.cancel(call.principal, queue, sequence).await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

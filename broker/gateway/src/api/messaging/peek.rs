@@ -58,14 +58,8 @@ pub struct PeekedMessage<'a> {
 
 pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
-    let requested = query
-        .get("state")
-        .map(|text| text.split(',').collect::<Vec<_>>());
-    let includes = |state| {
-        requested
-            .as_ref()
-            .is_none_or(|states| states.contains(&state))
-    };
+    let states = query.get("state");
+    let includes = |state| states.is_none_or(|list| list.split(',').any(|it| it == state));
     let request = PeekRequest {
         states: States {
             ready: includes("ready"),
@@ -75,19 +69,14 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
         after: query.number("after"),
         limit: query.limit(),
     };
-    let listed = call
-        .service()
-        .messaging()
-        .peek(call.principal, call.param("queue"), request);
-    let listed = listed.await?;
-    let items = listed
-        .items
-        .iter()
-        .map(|(entry, event)| peeked_message(entry, event));
+    let (messaging, queue) = (call.messaging(), call.param("queue"));
+    let listing = messaging.peek(call.principal, queue, request).await?;
+    let items = listing.items.iter();
+    let items = items.map(|(entry, event)| peeked_message(entry, event));
     let items = items.collect::<Result<Vec<_>, _>>()?;
-    let next = listed.next.map(|sequence| sequence.to_string());
-    let text = json::text(&Page { items, next }, listed.bytes);
-    Ok(json::charged(listed.charge, text))
+    let next = listing.next.map(|sequence| sequence.to_string());
+    let text = json::text(&Page { items, next }, listing.bytes);
+    Ok(json::charged(listing.charge, text))
 }
 
 /// Converts an entry and its stored event to the form that responses use.

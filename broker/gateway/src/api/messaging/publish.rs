@@ -14,20 +14,15 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let explain = query.flag("explain");
     let is_ordered = query.flag("ordered");
     let service = call.service().clone();
-    let topic = service
-        .messaging()
-        .topic_for_events(call.principal, call.param("topic"));
+    let messaging = service.messaging();
+    let topic = messaging.topic_for_events(call.principal, call.param("topic"));
     let topic = topic.await?;
     let resource_path = ["/topics/", topic.name.as_str()].concat();
     let decoded = decode::read(&mut call, &resource_path).await?;
     let (events, mut options) = (decoded.events, decoded.options);
     options.is_ordered = is_ordered;
-    let published = service
-        .messaging()
-        .publish(&topic, events, options, explain, &mut call.permit);
-    let published = service
-        .messaging()
-        .redact_published(call.principal, &topic, published.await?);
+    let published = messaging.publish(&topic, events, options, explain, &mut call.permit);
+    let published = messaging.redact_published(call.principal, &topic, published.await?);
     let response = respond(&published, decoded.is_batch, Target::Topic)?;
     Ok(leader::add_header(
         service.context().topic_leader(&topic),

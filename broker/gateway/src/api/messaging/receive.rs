@@ -117,15 +117,11 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     };
     let closed = || call.exchange.closed_after_grace(waiting.begun);
     let received = {
-        let (service, principal, queue) = (call.service(), &call.principal, call.param("queue"));
+        let (messaging, principal, queue) =
+            (call.messaging(), &call.principal, call.param("queue"));
         match waiting.attempt {
-            None => Either::Left(service.messaging().receive(
-                principal,
-                queue,
-                waiting.request,
-                closed,
-            )),
-            Some(attempt) => Either::Right(Box::pin(service.messaging().receive_again(
+            None => Either::Left(messaging.receive(principal, queue, waiting.request, closed)),
+            Some(attempt) => Either::Right(Box::pin(messaging.receive_again(
                 attempt,
                 principal,
                 queue,
@@ -152,6 +148,7 @@ struct Waiting {
     begun: Instant,
     /// The JSON members `acked` and `failed`; empty if the request has no `ack`.
     ack_members: Vec<u8>,
+    /// Whether a failure to lease is replaced by an empty response that reports the acks.
     has_acked: bool,
 }
 
@@ -175,8 +172,7 @@ async fn parse_and_ack(
         let (settled, received) = if ack.is_empty() {
             Default::default()
         } else {
-            call.service()
-                .messaging()
+            call.messaging()
                 .ack_before_receive(
                     call.principal,
                     call.param("queue"),
@@ -194,6 +190,7 @@ async fn parse_and_ack(
         }
         // A request with an `attempt` id must get the error, so that the client retries it.
         has_acked = !ack.is_empty() && attempt.is_none();
+        // The body's memory is released before the wait, unless failed receipts must be kept.
         if settled.failed.is_empty() {
             call.permit = Permit::default();
         }

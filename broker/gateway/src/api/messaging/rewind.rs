@@ -33,23 +33,17 @@ pub(crate) struct RewindAnswer {
 
 pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
     let (body, key) = json::keyed_body::<RewindBody>(&mut call).await?;
-    let parse_time = |text: &String| {
-        let invalid_time =
-            || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z");
-        Timestamp::read(text).ok_or_else(|| invalid_time().at("/to"))
-    };
+    let invalid_time =
+        || Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z").at("/to");
     let to = match (&body.to, body.sequence) {
-        (Some(to), None) => RewindTo::Time(parse_time(to)?),
+        (Some(to), None) => RewindTo::Time(Timestamp::read(to).ok_or_else(invalid_time)?),
         (None, Some(sequence)) => RewindTo::Sequence(sequence),
         _ => {
             let detail = "set either `to` (a time) or `sequence`";
             return Err(Failure::new("out_of_range", detail).at(""));
         }
     };
-    let rewound = call
-        .service()
-        .messaging()
-        .rewind(call.principal, call.param("queue"), to, key);
-    let rewound = rewound.await?;
+    let (messaging, queue) = (call.messaging(), call.param("queue"));
+    let rewound = messaging.rewind(call.principal, queue, to, key).await?;
     Ok(json::response(StatusCode::OK, &RewindAnswer { rewound }))
 }

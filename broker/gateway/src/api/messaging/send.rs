@@ -9,17 +9,13 @@ use crate::response::Response;
 pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
     let is_ordered = call.query()?.flag("ordered");
     let service = call.service().clone();
-    let queue = service
-        .messaging()
-        .queue_for_events(call.principal, call.param("queue"));
+    let messaging = service.messaging();
+    let queue = messaging.queue_for_events(call.principal, call.param("queue"));
     let queue = queue.await?;
     let resource_path = ["/queues/", queue.name.as_str()].concat();
     let mut decoded = decode::read(&mut call, &resource_path).await?;
     decoded.options.is_ordered = is_ordered;
-    let sent = service
-        .messaging()
-        .send(&queue, decoded.events, decoded.options)
-        .await?;
-    let response = respond(&sent, decoded.is_batch, Target::Queue)?;
+    let published = messaging.send(&queue, decoded.events, decoded.options);
+    let response = respond(&published.await?, decoded.is_batch, Target::Queue)?;
     Ok(leader::add_for_queue(&call, response))
 }

@@ -232,7 +232,6 @@ async fn settle<'a>(
     action: SettleAction,
 ) -> Result<Settlement<'a>, Failure> {
     let settled = call
-        .service()
         .messaging()
         .settle(call.principal, call.param("queue"), parse(texts), action)
         .await?;

@@ -65,19 +65,16 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
             .await?;
         return Ok(stream_response(Body::default()));
     }
-    let messages = call
-        .service()
-        .messaging()
-        .stream(call.principal, queue, request);
-    let open = OpenStream {
+    let messages = call.messaging().stream(call.principal, queue, request);
+    let state = OpenStream {
         messages: messages.await?,
         exchange: Arc::clone(&call.exchange),
         serving: None,
         has_failed: false,
     };
-    let chunks = stream::unfold(open, |mut open| async move {
-        let chunk = open.next().await?;
-        Some((chunk, open))
+    let chunks = stream::unfold(state, |mut state| async move {
+        let chunk = state.next().await?;
+        Some((chunk, state))
     });
     Ok(stream_response(Body::Stream(Box::pin(chunks))))
 }

@@ -77,11 +77,9 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
         let event = decode::structured(text).map_err(|refused| refused.error.below(&pointer))?;
         messages.push((to, Incoming::new(event)));
     }
-    let (service, queue) = (call.service(), call.param("queue"));
+    let (messaging, queue) = (call.messaging(), call.param("queue"));
     let key = json::idempotency_key(&call, &text);
-    let prepared = service
-        .messaging()
-        .prepare_transaction(call.principal, queue, messages, key);
+    let prepared = messaging.prepare_transaction(call.principal, queue, messages, key);
     let prepared = prepared.await?;
     let response = PrepareAnswer {
         id: prepared.sequence,
@@ -92,11 +90,9 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
 
 /// Delivers the events of a prepared transaction.
 pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
-    let (service, sequence) = (call.service(), call.sequence()?);
-    let accepted =
-        service
-            .messaging()
-            .commit_transaction(call.principal, call.param("queue"), sequence);
+    let (queue, sequence) = (call.param("queue"), call.sequence()?);
+    let messaging = call.messaging();
+    let accepted = messaging.commit_transaction(call.principal, queue, sequence);
     let messages = accepted.await?.into_iter().map(|accepted| CommittedEvent {
         sequence: accepted.sequence,
         deliveries: accepted.deliveries,
@@ -107,11 +103,9 @@ pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
 
 /// Discards the events of a prepared transaction.
 pub(crate) async fn roll_back(call: Call) -> Result<Response, Failure> {
-    let (service, sequence) = (call.service(), call.sequence()?);
-    let ended =
-        service
-            .messaging()
-            .roll_back_transaction(call.principal, call.param("queue"), sequence);
-    ended.await?;
+    let (queue, sequence) = (call.param("queue"), call.sequence()?);
+    call.messaging()
+        .roll_back_transaction(call.principal, queue, sequence)
+        .await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

@@ -33,7 +33,7 @@ struct VerifiedDelivery {
 /// Verifies a delivery, and publishes it.
 pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
     let verified = read(&mut call).await.inspect_err(|failure| {
-        let messaging = call.service().messaging();
+        let messaging = call.messaging();
         messaging.note_webhook_refused(call.param("topic"), failure.code());
     })?;
     let published = verified.service.messaging().publish_webhook(
@@ -92,7 +92,7 @@ async fn check_signature(
     call: &Call,
     body: &[u8],
 ) -> Result<Option<(Arc<Topic>, Signature)>, Failure> {
-    let messaging = call.service().messaging();
+    let messaging = call.messaging();
     let topic = messaging.topic_for_webhook(call.param("topic")).await?;
     Ok(topic.and_then(|topic| {
         let webhook = topic.settings.config.webhook.as_deref()?;

@@ -31,9 +31,8 @@ pub(super) fn strip(
             return Err(name_mismatch(name));
         }
     }
-    Ok(Some(object(
-        members.iter().filter(|(member, _)| !is_read_only(member)),
-    )))
+    let writable_members = members.iter().filter(|(member, _)| !is_read_only(member));
+    Ok(Some(object(writable_members)))
 }
 
 fn name_mismatch(name: &Name) -> Failure {

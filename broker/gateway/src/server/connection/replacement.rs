@@ -28,11 +28,8 @@ impl Replacement {
         }
         let (_, headers) = head.split_once("\r\n")?;
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-        Some(with_problem(
-            gateway,
-            &format!("HTTP/1.1 {status}\r\n{headers}"),
-            status,
-        ))
+        let head = format!("HTTP/1.1 {status}\r\n{headers}");
+        Some(with_problem(gateway, &head, status))
     }
 
     /// Returns the bytes that are not written yet.

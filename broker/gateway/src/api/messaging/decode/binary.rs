@@ -103,9 +103,7 @@ fn decode(value: &HeaderValue) -> Option<String> {
 }
 
 fn hex_digit(digit: u8) -> Option<u8> {
-    char::from(digit)
-        .to_digit(16)
-        .and_then(|digit| u8::try_from(digit).ok())
+    u8::try_from(char::from(digit).to_digit(16)?).ok()
 }
 
 /// Unquotes a quoted-string (RFC 9110), and returns other text unchanged. Returns `None` if the
@@ -128,17 +126,13 @@ fn unquote(text: &str) -> Option<Cow<'_, str>> {
 }
 
 fn check_no_duplicates(headers: &HeaderMap) -> Result<(), ServiceError> {
-    let repeated = headers
-        .keys()
-        .find(|name| name.as_str().starts_with("ce-") && headers.get_all(*name).iter().count() > 1);
-    match repeated {
-        None => Ok(()),
-        Some(name) => Err(header_error(
-            name.as_str(),
-            "duplicate_attribute",
-            "must be given only once",
-        )),
+    for name in headers.keys() {
+        if name.as_str().starts_with("ce-") && headers.get_all(name).iter().count() > 1 {
+            let detail = "must be given only once";
+            return Err(header_error(name.as_str(), "duplicate_attribute", detail));
+        }
     }
+    Ok(())
 }
 
 fn check_specversion(specversion: Option<&str>) -> Result<(), ServiceError> {
@@ -158,6 +152,7 @@ fn check_specversion(specversion: Option<&str>) -> Result<(), ServiceError> {
     }
 }
 
+/// Changes a problem's pointer from an attribute to the header that carried the attribute.
 fn point_to_header(problem: &mut Problem) {
     if let Some(attribute) = problem.pointer.strip_prefix('/') {
         problem.pointer = match attribute {

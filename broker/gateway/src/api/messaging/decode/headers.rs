@@ -32,6 +32,7 @@ impl PublishHeaders {
         Ok(Self {
             options: Options {
                 deduplication: key.map(|key| deduplication(&key, headers, body)),
+                // The first 16 bytes of the digest are the stored key, and the rest is the secret.
                 key_secret: key.map(|key| std::array::from_fn(|at| key[16 + at])),
                 delay_ms: delay_ms(headers)?,
                 ..Options::default()
@@ -49,10 +50,8 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
     let text = value.to_str().unwrap_or("");
     if !(1..=limit::IDEMPOTENCY_KEY_BYTES_MAX).contains(&text.len()) {
         let max = limit::IDEMPOTENCY_KEY_BYTES_MAX;
-        return Err(invalid_header(
-            &NAME,
-            &format!("must be 1 to {max} visible ASCII characters"),
-        ));
+        let detail = format!("must be 1 to {max} visible ASCII characters");
+        return Err(invalid_header(&NAME, &detail));
     }
     Ok(Some(text))
 }
@@ -68,9 +67,9 @@ fn deduplication(key: &[u8; 32], headers: &HeaderMap, body: &Bytes) -> Deduplica
         .collect();
     // A proxy may change the order of headers between two attempts.
     parts.sort_unstable();
-    parts
-        .iter()
-        .for_each(|(name, value)| request.row(name.as_bytes(), value));
+    for (name, value) in parts {
+        request.row(name.as_bytes(), value);
+    }
     request.row(b"", body);
     let request = request.finish().0;
     DeduplicationKey {
@@ -86,15 +85,12 @@ fn delay_ms(headers: &HeaderMap) -> Result<Option<u64>, Failure> {
     };
     let text = value.to_str().unwrap_or("");
     let is_digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let seconds = text.parse::<u64>().ok().filter(|_| is_digits);
-    match seconds {
-        Some(seconds) if seconds <= limit::DURATION_SECONDS_MAX => Ok(Some(seconds * 1_000)),
+    let max = limit::DURATION_SECONDS_MAX;
+    match text.parse::<u64>() {
+        Ok(seconds) if is_digits && seconds <= max => Ok(Some(seconds * 1_000)),
         _ => {
-            let max = limit::DURATION_SECONDS_MAX;
-            Err(invalid_header(
-                &NAME,
-                &format!("must be a whole number, 0 to {max}"),
-            ))
+            let detail = format!("must be a whole number, 0 to {max}");
+            Err(invalid_header(&NAME, &detail))
         }
     }
 }

@@ -62,9 +62,10 @@ pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
             events.into_iter().map(finish).collect()
         }
-        Mode::Structured => vec![finish(structured(json::to_utf8(
-            call, body, bytes_max, code,
-        )?))],
+        Mode::Structured => {
+            let body = json::to_utf8(call, body, bytes_max, code)?;
+            vec![finish(structured(body))]
+        }
         Mode::Binary => {
             let event = binary::read(&call.head.headers, body, call.gateway.config().ce_headers);
             vec![finish(event.map_err(Refused::from))]
@@ -91,7 +92,8 @@ fn with_trace(event: Event, publish_headers: &PublishHeaders) -> Incoming {
 }
 
 fn mode(call: &Call) -> Result<Mode, Failure> {
-    let content_type = match call.head.headers.get(CONTENT_TYPE) {
+    let headers = &call.head.headers;
+    let content_type = match headers.get(CONTENT_TYPE) {
         Some(value) => value.to_str().map_err(|_| bad_content_type())?,
         None => "",
     };
@@ -109,12 +111,7 @@ fn mode(call: &Call) -> Result<Mode, Failure> {
             "the supported CloudEvents formats are application/cloudevents+json and \
              application/cloudevents-batch+json",
         ))
-    } else if call
-        .head
-        .headers
-        .keys()
-        .any(|name| name.as_str().starts_with("ce-"))
-    {
+    } else if headers.keys().any(|name| name.as_str().starts_with("ce-")) {
         Ok(Mode::Binary)
     } else {
         Ok(Mode::Plain)

@@ -44,34 +44,34 @@ impl Trace {
 
     /// Adds the trace to an event, unless the event has a `traceparent` or too many extensions.
     pub(super) fn add_to(&self, event: &mut Event) {
-        let has_own = |name: &HeaderName| event.extension(name.as_str()).is_some();
-        let added = self.attributes();
-        let added: Vec<_> = added.filter(|(name, _)| !has_own(name)).collect();
-        let fits = event.extensions.len() + added.len() <= limit::EXTENSIONS_MAX;
-        if has_own(&TRACEPARENT) || !fits {
+        let has_extension = |name: &HeaderName| event.extension(name.as_str()).is_some();
+        let attributes = self.attributes().filter(|(name, _)| !has_extension(name));
+        let attributes: Vec<_> = attributes.collect();
+        let fits = event.extensions.len() + attributes.len() <= limit::EXTENSIONS_MAX;
+        if has_extension(&TRACEPARENT) || !fits {
             return;
         }
-        let can_splice = |text: &[u8]| {
-            !added
-                .iter()
-                .any(|(name, _)| may_have_member(text, name.as_str()))
+        let may_collide = |text: &[u8]| {
+            let mut names = attributes.iter().map(|(name, _)| name.as_str());
+            names.any(|name| may_have_member(text, name))
         };
-        let text = event.text.take().filter(|text| can_splice(text));
-        event.text = text.map(|text| {
-            // The text was parsed as a non-empty object, so members can be inserted before its
-            // closing brace.
+        // If the original JSON cannot be extended, it is dropped and serialized again later.
+        if let Some(text) = event.text.take()
+            && !may_collide(&text)
+        {
+            // The text is a non-empty object, so members can be inserted before its closing brace.
             let mut spliced = text.strip_suffix(b"}").unwrap_or(&text).to_vec();
-            for (name, value) in &added {
+            for (name, value) in &attributes {
                 let value = serde_json::Value::from(value.as_str());
                 spliced.extend_from_slice(format!(",\"{name}\":{value}").as_bytes());
             }
             spliced.push(b'}');
-            spliced.into()
-        });
-        let attribute = |(name, value): (HeaderName, &String)| {
-            (name.as_str().to_owned(), Attribute::Text(value.clone()))
-        };
-        event.extensions.extend(added.into_iter().map(attribute));
+            event.text = Some(spliced.into());
+        }
+        let extensions = attributes
+            .into_iter()
+            .map(|(name, value)| (name.as_str().to_owned(), Attribute::Text(value.clone())));
+        event.extensions.extend(extensions);
     }
 
     fn attributes(&self) -> impl Iterator<Item = (HeaderName, &String)> {
@@ -84,10 +84,10 @@ impl Trace {
 /// leading fields.
 fn is_traceparent(text: &str) -> bool {
     let bytes = text.as_bytes();
-    let Some((known, more)) = bytes.split_at_checked(PARENT_BYTES) else {
+    let Some((fields, suffix)) = bytes.split_at_checked(PARENT_BYTES) else {
         return false;
     };
-    let mut parts = known.split(|byte| *byte == b'-');
+    let mut parts = fields.split(|byte| *byte == b'-');
     let mut hex = |length| {
         let part = parts.next().unwrap_or_default();
         let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
@@ -97,10 +97,9 @@ fn is_traceparent(text: &str) -> bool {
     else {
         return false;
     };
-    let has_ids = [trace, parent]
-        .iter()
-        .all(|id| id.iter().any(|it| *it != b'0'));
-    let is_valid_version = match more {
+    let is_nonzero = |id: &[u8]| id.iter().any(|it| *it != b'0');
+    let has_ids = is_nonzero(trace) && is_nonzero(parent);
+    let is_valid_version = match suffix {
         [] => version != b"ff",
         [first, ..] => *first == b'-' && version != b"00" && version != b"ff",
     };
@@ -110,14 +109,9 @@ fn is_traceparent(text: &str) -> bool {
 /// Joins all `tracestate` headers in order. Returns `None` if any member is malformed, or a limit
 /// is exceeded.
 fn state(headers: &HeaderMap) -> Option<String> {
-    let values = headers
-        .get_all(TRACESTATE)
-        .iter()
-        .map(|value| value.to_str());
-    let values = values.collect::<Result<Vec<_>, _>>().ok()?.join(",");
-    let members = values
-        .split(',')
-        .map(|member| member.trim_matches([' ', '\t']));
+    let values = headers.get_all(TRACESTATE).iter().map(|it| it.to_str());
+    let list = values.collect::<Result<Vec<_>, _>>().ok()?.join(",");
+    let members = list.split(',').map(|it| it.trim_matches([' ', '\t']));
     let members: Vec<_> = members.filter(|member| !member.is_empty()).collect();
     let is_valid = members.len() <= STATE_MEMBERS_MAX && members.iter().all(|it| is_member(it));
     let state = members.join(",");
@@ -135,9 +129,7 @@ fn is_member(text: &str) -> bool {
     let is_value = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'=';
     let has_valid_start =
         key.starts_with(|first: char| first.is_ascii_lowercase() || first.is_ascii_digit());
-    let fits = [key, value]
-        .iter()
-        .all(|part| part.len() <= STATE_PART_BYTES_MAX);
+    let fits = key.len() <= STATE_PART_BYTES_MAX && value.len() <= STATE_PART_BYTES_MAX;
     has_valid_start && fits && key.bytes().all(is_key) && value.bytes().all(is_value)
 }
 

@@ -79,11 +79,14 @@ impl<'a> MessageResult<'a> {
     fn new(id: Option<&'a str>, event: &'a EventResult, target: Target) -> Self {
         let accepted = event.result.as_ref().ok();
         let error = event.result.as_ref().err();
-        let deliveries = accepted.map(|it| it.deliveries);
+        let deliveries = match target {
+            Target::Topic => accepted.map(|it| it.deliveries),
+            Target::Queue => None,
+        };
         Self {
             id,
             sequence: accepted.map(|it| it.sequence),
-            deliveries: deliveries.filter(|_| target == Target::Topic),
+            deliveries,
             duplicate: accepted.is_some_and(|it| it.is_duplicate),
             subscriptions: event.explained.iter().map(subscription).collect(),
             error: error.map(|it| Failure::from(it.clone()).document()),

@@ -108,15 +108,15 @@ fn default_ids(
     signature: &Signature,
     body: &[u8],
 ) -> Vec<String> {
-    let mut plain = Digester::default();
-    plain.row(signature.signed_prefix.as_bytes(), body);
-    let plain = plain.finish();
+    let mut digester = Digester::default();
+    digester.row(signature.signed_prefix.as_bytes(), body);
+    let content = digester.finish();
     let mut ids = Vec::new();
     if call.service().context().format().has(Feature::KeyedDigests) {
         let keys = webhook_keys(call.service(), webhook).into_iter();
-        ids.extend(keys.map(|key| digest::keyed(&digest::of(&key).0, &plain.0).to_string()));
+        ids.extend(keys.map(|key| digest::keyed(&digest::of(&key).0, &content.0).to_string()));
     }
-    ids.push(plain.to_string());
+    ids.push(content.to_string());
     ids
 }
 
@@ -151,6 +151,7 @@ impl Delivery<'_> {
     /// attribute.
     fn attribute(&self, location: &str) -> Option<String> {
         let text = match self.data.pointer(location) {
+            // `lossless` represents a number as a string that starts with a NUL.
             Some(literal @ Value::String(text)) if text.starts_with('\0') => {
                 lossless::text(literal)
             }

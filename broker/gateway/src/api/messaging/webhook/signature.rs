@@ -32,20 +32,18 @@ impl Signature {
             }
             WebhookScheme::Stripe => {
                 let items = header(headers, "stripe-signature")?.split(',');
-                let values = |name| {
-                    items
-                        .clone()
-                        .filter_map(move |it| it.trim().strip_prefix(name))
-                };
-                let time = values("t=").next()?;
-                let signatures = values("v1=").filter_map(from_hex).collect();
+                let items = items.map(str::trim);
+                let time = items.clone().find_map(|it| it.strip_prefix("t="))?;
+                let signatures = items
+                    .filter_map(|it| from_hex(it.strip_prefix("v1=")?))
+                    .collect();
                 (format!("{time}."), signatures, Some(time))
             }
             WebhookScheme::Standard => {
-                let [id, time, all] =
+                let [id, time, list] =
                     ["id", "timestamp", "signature"].map(|it| standard_header(headers, it));
-                let all = all?.split(' ').filter_map(|it| it.strip_prefix("v1,"));
-                let signatures = all.filter_map(|it| STANDARD.decode(it).ok()).collect();
+                let items = list?.split(' ').filter_map(|it| it.strip_prefix("v1,"));
+                let signatures = items.filter_map(|it| STANDARD.decode(it).ok()).collect();
                 (format!("{}.{}.", id?, time?), signatures, time)
             }
             WebhookScheme::Hmac => return Self::read_hmac(webhook.hmac.as_ref()?, headers),
@@ -59,17 +57,16 @@ impl Signature {
             None => None,
         };
         let decode = |text: &str| {
-            let text = text
-                .trim()
-                .strip_prefix(hmac.prefix.as_deref().unwrap_or(""))?;
+            let prefix = hmac.prefix.as_deref().unwrap_or("");
+            let text = text.trim().strip_prefix(prefix)?;
             match hmac.encoding {
                 HmacEncoding::Hex => from_hex(text),
                 HmacEncoding::Base64 => STANDARD.decode(text).ok(),
             }
         };
         // Some senders list a signature for each secret, and others have a comma in the prefix.
-        let whole = header(headers, &hmac.header)?;
-        let signatures = whole.split(',').chain([whole]).filter_map(decode).collect();
+        let value = header(headers, &hmac.header)?;
+        let signatures = value.split(',').chain([value]).filter_map(decode).collect();
         let hash = match hmac.algorithm {
             HmacAlgorithm::Sha1 => Hash::Sha1,
             HmacAlgorithm::Sha256 => Hash::Sha256,
@@ -93,12 +90,8 @@ impl Signature {
     }
 
     pub(super) fn is_valid(&self, keys: &[Vec<u8>], body: &[u8]) -> bool {
-        is_signed(
-            self.hash,
-            keys,
-            &[self.signed_prefix.as_bytes(), body],
-            &self.signatures,
-        )
+        let message = [self.signed_prefix.as_bytes(), body];
+        is_signed(self.hash, keys, &message, &self.signatures)
     }
 
     /// Refuses a delivery that may have been recorded and replayed.
