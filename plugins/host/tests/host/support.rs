@@ -203,6 +203,7 @@ impl World {
             deployments: Vec::new(),
             versions: Versions::default(),
             has_filter_of_format_3: false,
+            owner: None,
         };
         let route = self.catalog.topics.remove(&name(topic));
         let mut route = route.map_or_else(|| new_route(topic, number), |route| (*route).clone());
@@ -228,6 +229,7 @@ impl World {
         let revision = self.next_revision();
         let queue = Queue {
             partitioning: Default::default(),
+            owner: None,
             id: QueueId(u32::try_from(revision.0).unwrap()),
             group: GroupId::DATA,
             name: name(queue),
