@@ -33,7 +33,7 @@ impl Machine<dyn Tables> {
         // Only deliveries from other groups can arrive out of the order of acceptance.
         let is_ordered = self.inboxes.is_empty();
         for (id, queue) in self.queues.iter() {
-            let dead = self.sweeps.dead(keys::ENTRY, id.0);
+            let dead = self.sweeps.unswept_range(keys::ENTRY, id.0);
             violations.extend(queue.audit(&self.tables, dead.as_ref(), is_ordered)?);
         }
         if !self.queues.is_consistent() {
@@ -116,7 +116,8 @@ impl Machine<dyn Tables> {
     /// event.
     fn audit_cursors(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         for (id, cursor, last) in self.cursors() {
-            let (topic, next) = (cursor.topic, cursor.next);
+            let topic = cursor.topic;
+            let next = cursor.next;
             let range = self.topics.first(topic)..=last + 1;
             let row_start = self.topics.row_start(&self.tables, topic, next)?;
             if !range.contains(&next) || row_start != cursor.needs {
@@ -140,7 +141,7 @@ impl Machine<dyn Tables> {
         let mut expiring_values = 0;
         for (space, (size, expiring)) in values::sizes(&self.tables)? {
             expiring_values += expiring;
-            if self.sweeps.dead(keys::VALUE, space).is_none() {
+            if self.sweeps.unswept_range(keys::VALUE, space).is_none() {
                 stored_sizes.insert(space, size);
             }
         }
@@ -181,7 +182,7 @@ impl Machine<dyn Tables> {
     /// being swept.
     fn audit_owners(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
         let is_dead = |tag, id, sequence| {
-            let dead_range = self.sweeps.dead(tag, id);
+            let dead_range = self.sweeps.unswept_range(tag, id);
             dead_range.is_some_and(|range| range.contains(&sequence))
         };
         for tag in [keys::ENTRY, keys::DELAY, keys::LATE, keys::EXPIRES] {

@@ -7,7 +7,7 @@ use millrace_model::base::row;
 use millrace_model::{Fault, QueueId, Tables};
 
 use crate::Machine;
-use crate::moves::queue::{DepartedRow, Moves};
+use crate::moves::queue::{Moves, OutgoingMoveRow};
 use crate::moves::topic::TopicMoves;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
@@ -16,15 +16,16 @@ impl Machine<dyn Tables> {
     /// Checks that the moves in memory match their rows, and that no queue is both local and
     /// moving.
     pub(crate) fn audit_moves(&self, violations: &mut Vec<String>) -> Result<(), Fault> {
-        let (moves, stored) = (&self.moves, Moves::open(&self.tables)?);
-        let departed_rows = |moves: &Moves| -> Vec<(QueueId, DepartedRow)> {
-            let departed = moves.departed().iter();
+        let moves = &self.moves;
+        let stored = Moves::open(&self.tables)?;
+        let departed_rows = |moves: &Moves| -> Vec<(QueueId, OutgoingMoveRow)> {
+            let departed = moves.outgoing().iter();
             departed.map(|(id, it)| (*id, it.record.clone())).collect()
         };
         if departed_rows(&stored) != departed_rows(moves) || stored.awaited() != moves.awaited() {
             violations.push(format!("moves are {moves:?}, but their rows {stored:?}"));
         }
-        for (id, departed) in self.moves.departed() {
+        for (id, departed) in self.moves.outgoing() {
             // A queue may be awaited back, but not while its old copy is still frozen here.
             let returns_early = moves.awaited().contains_key(id) && departed.frozen.is_some();
             let is_local = self.queues.get(*id).is_some() || returns_early;
@@ -32,7 +33,7 @@ impl Machine<dyn Tables> {
                 violations.push(format!("queue {id} has departed, but is in this group"));
             }
             if let Some(frozen) = &departed.frozen {
-                let dead = self.sweeps.dead(keys::ENTRY, id.0);
+                let dead = self.sweeps.unswept_range(keys::ENTRY, id.0);
                 violations.extend(frozen.audit(&self.tables, dead.as_ref(), false)?);
             }
         }

@@ -86,7 +86,8 @@ impl LimitedKind {
         let Some(config) = catalog.account(account) else {
             return Ok(());
         };
-        let (size, limits) = (catalog.sizes.of(account), &config.limits);
+        let size = catalog.sizes.of(account);
+        let limits = &config.limits;
         let (what, count, max) = match self {
             Self::Topics => ("topics", size.topics, limits.topics),
             Self::Queues => ("queues", size.queues, limits.queues),

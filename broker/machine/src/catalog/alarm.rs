@@ -91,8 +91,10 @@ impl CatalogEdit<'_> {
         if status.map_or(0, |it| it.last) != evaluation.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
-        let (name, rule) = (&evaluation.alarm, &alarm.settings.config);
-        let (firing, mut last) = (evaluation.firing, evaluation.last);
+        let name = &evaluation.alarm;
+        let rule = &alarm.settings.config;
+        let firing = evaluation.firing;
+        let mut last = evaluation.last;
         for changes in evaluation.news {
             last = self.append_record(name, rule, evaluation.at, changes, &rule.notify);
         }
@@ -252,7 +254,7 @@ impl CatalogEdit<'_> {
     /// Returns the catalog for a change of alarm state. No plan depends on such a change, so it
     /// takes no revision.
     fn edit_alarm_state(&mut self) -> &mut Catalog {
-        self.state.alarms += 1;
+        self.state.alarm_changes += 1;
         Arc::make_mut(self.catalog)
     }
 

@@ -34,7 +34,7 @@ impl CatalogState {
         user::audit(catalog, violations);
         account::audit(catalog, violations);
         audit_log::audit(tables, state, violations)?;
-        audit_former(catalog, state.former, violations);
+        audit_archive(catalog, state.last_archive_number, violations);
         violations.extend(subscription::audit_chains(catalog));
         cursor::audit(catalog, violations);
         component::audit(catalog, tables, violations)
@@ -45,7 +45,8 @@ impl CatalogState {
 fn audit_ids(catalog: &Catalog, state: &GroupState, violations: &mut Vec<String>) {
     let mut topic_ids = catalog.topics.values().map(|route| route.topic.id.0);
     let mut queue_ids = catalog.queues.values().map(|queue| queue.id.0);
-    if topic_ids.any(|id| id > state.topic) || queue_ids.any(|id| id > state.queue) {
+    if topic_ids.any(|id| id > state.last_topic_id) || queue_ids.any(|id| id > state.last_queue_id)
+    {
         violations.push("a topic or queue has an id that was never assigned".to_owned());
     }
 }
@@ -86,7 +87,7 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
 
 /// Checks that the archive of replaced and deleted subscriptions ends with the number `last` and
 /// has no gap, and that no subscription changed after the last change that its topic has recorded.
-fn audit_former(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
+fn audit_archive(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
     let first = 1 + last.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
     if !catalog.former.keys().copied().eq(first..=last) {
         violations.push("the archive of subscriptions has missing or extra rows".to_owned());

@@ -24,10 +24,10 @@ impl Machine<dyn Tables> {
     pub fn copy_catalog(catalog: Arc<Catalog>) -> Box<dyn CatalogCopy> {
         let state = GroupState {
             revision: catalog.revision,
-            topic: COPY_IDS_FROM,
-            queue: COPY_IDS_FROM,
-            subscription: COPY_IDS_FROM,
-            former: catalog.former.get_max().map_or(0, |(number, _)| *number),
+            last_topic_id: COPY_IDS_FROM,
+            last_queue_id: COPY_IDS_FROM,
+            last_subscription_id: COPY_IDS_FROM,
+            last_archive_number: catalog.former.get_max().map_or(0, |(number, _)| *number),
             ..GroupState::default()
         };
         let catalog = CatalogState {
@@ -49,7 +49,8 @@ impl Machine<dyn Tables> {
                 "this is a data group",
             ));
         }
-        let (tables, state) = (&mut self.tables, &mut self.state);
+        let tables = &mut self.tables;
+        let state = &mut self.state;
         let outcome = self
             .catalog
             .change(tables, state, command, payloads, body)?;
@@ -94,7 +95,7 @@ fn clear_component(command: &mut CatalogCommand) {
 
 impl CatalogCopy for DetachedCatalog {
     fn change(&mut self, mut command: CatalogCommand, at: Timestamp) -> Result<Outcome, Fault> {
-        self.state.at = at;
+        self.state.time = at;
         // The rows are dropped after each command, so its audit record has no predecessor.
         self.state.audit_sequence = 0;
         let rows: &mut dyn Tables = &mut MemoryTables::default();

@@ -53,7 +53,8 @@ pub(super) fn record(
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
-    let (mut history, config) = (old_history.to_vec(), &settings.config);
+    let mut history = old_history.to_vec();
+    let config = &settings.config;
     if matches_last(old_history, config) && !cause.deploys_routing {
         // This is not a deployment. But plugins refer to destinations by name, so if the names
         // change, a rollback of the last deployment must also restore the old destinations.

@@ -12,7 +12,7 @@ impl CatalogEdit<'_> {
     /// Raises the format version. Does nothing unless `to` is higher.
     pub(super) fn raise_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
         if to > self.catalog.version {
-            self.revise();
+            self.start_revision();
         }
         self.set_version(to)
     }

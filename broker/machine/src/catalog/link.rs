@@ -66,7 +66,8 @@ impl CatalogEdit<'_> {
                 if route.topic.moving.is_some() {
                     return Err(Refusal::TopicMoving);
                 }
-                let (buffer, group) = (parts.buffer.clone(), route.topic.group);
+                let buffer = parts.buffer.clone();
+                let group = route.topic.group;
                 edit.put_queue(buffer, LinkConfig::buffer(), group, &[], Expect::Any)?;
             }
             let mut subscription = config.subscription(&parts);

@@ -189,7 +189,7 @@ impl CatalogEdit<'_> {
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::SetLayout(layout) => self.set_layout(layout),
-            C::Hold { is_on } => Ok(self.hold(is_on)),
+            C::Hold { is_on } => Ok(self.set_hold(is_on)),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Move { resources, to } => self.move_all(&resources, to),
             C::RaisePartitions { name, count, among } => {
@@ -282,7 +282,7 @@ impl CatalogEdit<'_> {
             } => self.add_key(user, digest, config),
             C::DeleteKey { user, key } => self.delete_key(&user, key),
             C::Before { deadline, command } if self.at() > deadline => {
-                Err(self.missed_deadline(&command))
+                Err(self.deadline_refusal(&command))
             }
             C::Before { command, .. } => return self.run(*command, payloads, body),
             C::ForProject { record, command } => {
@@ -302,7 +302,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Starts the next revision.
-    fn revise(&mut self) -> Revision {
+    fn start_revision(&mut self) -> Revision {
         self.state.revision.0 += 1;
         let revision = self.state.revision;
         Arc::make_mut(self.catalog).revision = revision;
@@ -318,7 +318,7 @@ impl CatalogEdit<'_> {
     }
 
     fn at(&self) -> Timestamp {
-        self.state.at
+        self.state.time
     }
 
     /// Returns whether a put of `config` would change nothing.
@@ -331,12 +331,12 @@ impl CatalogEdit<'_> {
     }
 
     /// Starts a revision, and returns `config` as the successor of `before`.
-    fn versioned<C>(&mut self, before: Option<&Versioned<C>>, config: C) -> Versioned<C> {
+    fn next_version<C>(&mut self, before: Option<&Versioned<C>>, config: C) -> Versioned<C> {
         let at = self.at();
         // A built-in resource has version 0, and no creation time to keep.
         let before = before.filter(|before| before.version > Revision(0));
         Versioned {
-            version: self.revise(),
+            version: self.start_revision(),
             created_at: before.map_or(at, |before| before.created_at),
             updated_at: at,
             config,

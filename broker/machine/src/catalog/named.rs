@@ -58,7 +58,7 @@ impl CatalogEdit<'_> {
         }
         let resource = Arc::new(Named {
             name,
-            settings: self.versioned(settings, config),
+            settings: self.next_version(settings, config),
         });
         self.store_named(Arc::clone(&resource));
         Ok(C::outcome(resource, before.is_none()))
@@ -79,7 +79,7 @@ impl CatalogEdit<'_> {
         let resource = resource.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
         check_precondition(expect, Some(resource.settings.version))?;
         C::check_unused(name, self.catalog)?;
-        self.revise();
+        self.start_revision();
         self.remove_named::<C>(name);
         Ok(Outcome::Deleted)
     }

@@ -57,12 +57,12 @@ impl CatalogEdit<'_> {
     }
 
     /// Adds partitions until the queue has `count`, and copies its settings to all of them.
-    /// Spreads them over the groups `among`, and prefers less loaded ones on a tie.
+    /// Spreads them over `candidates`, and prefers less loaded ones on a tie.
     pub(super) fn with_partitions(
         &mut self,
         mut queue: Queue,
         count: u32,
-        among: &[GroupId],
+        candidates: &[GroupId],
         is_new: bool,
     ) -> Queue {
         let old_count = queue.partition_count();
@@ -76,12 +76,14 @@ impl CatalogEdit<'_> {
                 let groups = others.iter().map(|it| it.group).chain([queue.group]);
                 groups.filter(|it| *it == group).count()
             };
-            let open_groups = among.iter().filter(|it| !catalog.layout.is_closed(**it));
+            let open_groups = candidates
+                .iter()
+                .filter(|it| !catalog.layout.is_closed(**it));
             let group = *open_groups
                 .min_by_key(|it| (partitions_in(**it), catalog.placement.load(**it)))
                 .unwrap_or(&queue.group);
-            self.state.queue += 1;
-            let id = QueueId(self.state.queue);
+            self.state.last_queue_id += 1;
+            let id = QueueId(self.state.last_queue_id);
             let placement = &mut catalog.placement;
             placement.add_queue(id, group);
             placement.partitions.entry(queue.id).or_default().push(id);
@@ -110,13 +112,13 @@ impl CatalogEdit<'_> {
         &mut self,
         name: &Name,
         count: u32,
-        among: &[GroupId],
+        candidates: &[GroupId],
     ) -> ChangeResult {
         let queue = self.queue(name)?;
         let count = count.min(queue.settings.config.partitions_max());
         self.check_partitions(name, &queue.settings.config, Some(&queue), count)?;
         if count > queue.partition_count() {
-            self.repartition(Queue::clone(&queue), count, among);
+            self.repartition(Queue::clone(&queue), count, candidates);
         }
         Ok(Outcome::Adopted(self.state.revision))
     }
@@ -134,9 +136,9 @@ impl CatalogEdit<'_> {
         Outcome::Adopted(self.state.revision)
     }
 
-    fn repartition(&mut self, queue: Queue, count: u32, among: &[GroupId]) {
-        self.revise();
-        let queue = self.with_partitions(queue, count, among, false);
+    fn repartition(&mut self, queue: Queue, count: u32, candidates: &[GroupId]) {
+        self.start_revision();
+        let queue = self.with_partitions(queue, count, candidates, false);
         self.push_queue_updates(&queue);
         self.store_queue(queue);
     }

@@ -11,22 +11,26 @@ use millrace_model::{Catalog, GroupId, Name};
 /// The characters that may separate a name from a suffix.
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
 
-/// Chooses a group for a new topic or queue: one of `among`, unless balancing is on.
-pub(super) fn choose_group(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
+/// Chooses a group for a new topic or queue: one of `candidates`, unless balancing is on.
+pub(super) fn choose_group(
+    catalog: &Catalog,
+    name: &Name,
+    candidates: &[GroupId],
+) -> Option<GroupId> {
     let related_group = group_of_prefix(catalog, name)
         .or_else(|| group_of_extension(catalog, name))
         .filter(|group| !catalog.layout.is_closed(*group));
-    if catalog.layout.balancing.is_some() && !among.is_empty() {
+    if catalog.layout.balancing.is_some() && !candidates.is_empty() {
         // Balancing moves the resource once it has load. Until then, it stays with the account's
         // transaction queue, with a related resource, or in the first data group.
         let transaction_queue = catalog.transaction_queues(name).next();
         let group = transaction_queue.map(|it| it.target()).or(related_group);
         return Some(group.unwrap_or(GroupId::DATA));
     }
-    if related_group.is_some_and(|group| among.contains(&group)) {
+    if related_group.is_some_and(|group| candidates.contains(&group)) {
         return related_group;
     }
-    let groups = among.iter().copied();
+    let groups = candidates.iter().copied();
     groups.min_by_key(|group| (catalog.placement.load(*group), *group))
 }
 

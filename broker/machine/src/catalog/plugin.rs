@@ -41,7 +41,7 @@ impl CatalogEdit<'_> {
         if !self.complete_upload(&version, last_part)? {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
-        self.revise();
+        self.start_revision();
         version.uploaded_at = self.at();
         let version = Arc::new(version);
         let row_key = keys::plugin(version.name.as_str(), &version.version);
@@ -68,12 +68,12 @@ impl CatalogEdit<'_> {
             return Ok(Err(Refusal::PluginNotFound(label)));
         };
         if self.catalog.uses.has_plugin(&key)
-            && let Some(user) = self.plugin_user(&plugin)
+            && let Some(user) = self.describe_plugin_user(&plugin)
         {
             let reason = format!("plugin {label:?} is used by {user}");
             return Ok(Err(Refusal::InUse(reason)));
         }
-        self.revise();
+        self.start_revision();
         self.tables
             .remove(&keys::plugin(name.as_str(), &plugin.version));
         let catalog = Arc::make_mut(self.catalog);
@@ -86,7 +86,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Names a topic or subscription that uses the plugin version, for an error message.
-    fn plugin_user(&self, plugin: &PluginVersion) -> Option<String> {
+    fn describe_plugin_user(&self, plugin: &PluginVersion) -> Option<String> {
         let is_this_plugin = |binding: &PluginBinding| {
             binding.name == plugin.name && binding.version == plugin.version
         };

@@ -1,4 +1,7 @@
 //! Validates, creates, updates and deletes queues.
+//!
+//! `before` is the queue as it was before the command. The catalog's `uses` is a reverse index from
+//! a queue to the resources that refer to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,27 +14,29 @@ use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limi
 
 use super::account::LimitedKind;
 use super::placement::choose_group;
-use super::{CatalogEdit, ChangeResult, check_precondition, settings_of};
+use super::{CatalogEdit, ChangeResult, Versioned, check_precondition, settings_of};
 use crate::storage::keys;
 
 impl CatalogEdit<'_> {
-    /// Creates or updates a queue. A new queue is placed in one of the groups `among`, or in
-    /// `default_group` if `among` is empty.
+    /// Creates or updates a queue. A new queue is placed in one of `candidate_groups`, or in
+    /// `default_group` if there are none.
     pub(super) fn put_queue(
         &mut self,
         name: Name,
         config: QueueConfig,
         default_group: GroupId,
-        among: &[GroupId],
+        candidate_groups: &[GroupId],
         expect: Expect,
     ) -> ChangeResult {
         let before = self.catalog.queues.get(&name).cloned();
         let config = with_secrets(config, before.as_deref());
-        let existing = match expect {
+        // `Unlike` requires that no queue has this name in any letter case.
+        let precondition_subject = match expect {
             Expect::Unlike => before.as_ref().or_else(|| self.queue_ignoring_case(&name)),
             _ => before.as_ref(),
         };
-        check_precondition(expect, existing.map(|queue| queue.settings.version))?;
+        let current_version = precondition_subject.map(|queue| queue.settings.version);
+        check_precondition(expect, current_version)?;
         if let Some(queue) = &before
             && self.is_unchanged(&queue.settings, &config)
         {
@@ -43,45 +48,36 @@ impl CatalogEdit<'_> {
         }
         let group = match &before {
             Some(queue) => queue.group,
-            None => self.place_queue(&name, &config, among, default_group),
+            None => self.place_queue(&name, &config, candidate_groups, default_group),
         };
         check_kind(&name, &config, before.as_deref())?;
         self.check_dead_letter_sources(&name, &config)?;
         self.check_dead_letter(&name, &config)?;
-        let count = config.partitions.unwrap_or(1);
-        self.check_partitions(&name, &config, before.as_deref(), count)?;
+        let partition_count = config.partitions.unwrap_or(1);
+        self.check_partitions(&name, &config, before.as_deref(), partition_count)?;
         self.check_moves(&config, before.as_deref())?;
         // This check is last: if it alone fails, the service moves the queues and tries again.
         self.check_dead_letter_group(&config, group)?;
-        let id = self.queue_id(&name, before.as_deref())?;
-        let settings = self.versioned(before.as_ref().map(|before| &before.settings), config);
-        let queue = Queue {
-            id,
-            group,
-            name,
-            settings,
-            moving: before.as_ref().and_then(|before| before.moving),
-            left: before.as_ref().map_or_else(Vec::new, |it| it.left.clone()),
-            policy: before.as_ref().and_then(|before| before.policy.clone()),
-            owner: before.as_ref().and_then(|before| before.owner.clone()),
-            partitioning: before
-                .as_ref()
-                .map(|it| it.partitioning.clone())
-                .unwrap_or_default(),
-        };
-        let queue = Arc::new(self.with_partitions(queue, count, among, before.is_none()));
+        let id = self.get_or_assign_queue_id(&name, before.as_deref())?;
+        let settings = self.next_version(before.as_ref().map(|before| &before.settings), config);
+        let queue = build_queue(id, group, name, settings, before.as_deref());
+        let is_new = before.is_none();
+        let queue =
+            Arc::new(self.with_partitions(queue, partition_count, candidate_groups, is_new));
         self.push_queue_updates(&queue);
         self.write_queue(&queue);
         self.insert_queue(&queue, before.as_deref());
         Ok(Outcome::Queue {
             queue,
-            created: before.is_none(),
+            created: is_new,
         })
     }
 
     /// Replaces `before` in the catalog in memory, and in its indexes.
     fn insert_queue(&mut self, queue: &Arc<Queue>, before: Option<&Queue>) {
-        let (name, id, group) = (queue.name.clone(), queue.id, queue.group);
+        let name = queue.name.clone();
+        let id = queue.id;
+        let group = queue.group;
         let catalog = Arc::make_mut(self.catalog);
         catalog.uses.add_queue(&name, &queue.settings.config);
         match &before {
@@ -94,41 +90,45 @@ impl CatalogEdit<'_> {
         }
         catalog.queues.insert(name, queue.clone());
         if before.is_none() {
-            self.invalidate_loose_sources(&queue.name);
+            // Subscriptions may already name this queue as an optional destination.
+            self.invalidate_plans_for_queue(&queue.name);
         }
     }
 
     /// Finds a queue by name, ignoring case.
     fn queue_ignoring_case(&self, name: &Name) -> Option<&Arc<Queue>> {
-        let (queues, lowercase) = (&self.catalog.queues, name.in_small_letters());
+        let queues = &self.catalog.queues;
+        let lowercase = name.in_small_letters();
+        // The index lists the names with capital letters under their lowercase form.
         let mut other_spellings = self.catalog.uses.with_capitals(&lowercase);
         queues
             .get(&lowercase)
             .or_else(|| queues.get(other_spellings.next()?))
     }
 
-    /// Chooses the group of a new queue. A queue with a dead-letter queue joins that queue's group.
+    /// Chooses the group of a new queue. If the command offers candidates, a queue with a
+    /// dead-letter queue joins that queue's group. Without candidates, it goes to `default_group`,
+    /// or to the first data group if `default_group` is closed to new resources.
     fn place_queue(
         &self,
         name: &Name,
         config: &QueueConfig,
-        among: &[GroupId],
+        candidate_groups: &[GroupId],
         default_group: GroupId,
     ) -> GroupId {
-        if !among.is_empty()
+        if !candidate_groups.is_empty()
             && let Some(target) = self.dead_letter_queue(config)
         {
             return target.group;
         }
-        match choose_group(self.catalog, name, among) {
+        match choose_group(self.catalog, name, candidate_groups) {
             Some(group) => group,
             None if self.catalog.layout.is_closed(default_group) => GroupId::DATA,
             None => default_group,
         }
     }
 
-    /// Refuses a dead-letter queue in another group, because an entry must reach it within one log
-    /// entry.
+    /// Refuses a dead-letter queue in another group, because a message must move there atomically.
     fn check_dead_letter_group(&self, config: &QueueConfig, group: GroupId) -> Result<(), Refusal> {
         match self.dead_letter_queue(config) {
             Some(target) if target.group != group => Err(Refusal::AlreadyExists(format!(
@@ -195,15 +195,19 @@ impl CatalogEdit<'_> {
     }
 
     /// Returns the id of an existing queue, or checks the limits and assigns a new id.
-    fn queue_id(&mut self, name: &Name, before: Option<&Queue>) -> Result<QueueId, Refusal> {
+    fn get_or_assign_queue_id(
+        &mut self,
+        name: &Name,
+        before: Option<&Queue>,
+    ) -> Result<QueueId, Refusal> {
         if let Some(before) = before {
             return Ok(before.id);
         }
         LimitedKind::Queues.check(self.catalog, name)?;
         let count = self.catalog.queues.len();
         super::check_limit("queues", count, limit::CATALOG_ITEMS_MAX)?;
-        self.state.queue += 1;
-        Ok(QueueId(self.state.queue))
+        self.state.last_queue_id += 1;
+        Ok(QueueId(self.state.last_queue_id))
     }
 
     pub(super) fn write_queue(&mut self, queue: &Queue) {
@@ -237,7 +241,7 @@ impl CatalogEdit<'_> {
         let queue = self.queue(name)?;
         check_precondition(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
-        self.revise();
+        self.start_revision();
         queue.partitions().for_each(|it| self.delete_partition(it));
         let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
         self.tables.remove(&key);
@@ -246,29 +250,33 @@ impl CatalogEdit<'_> {
         catalog.placement.partitions.remove(&queue.id);
         catalog.uses.remove_queue(name, &queue.settings.config);
         catalog.sizes.change(name, |size| size.queues -= 1);
-        self.invalidate_loose_sources(name);
+        self.invalidate_plans_for_queue(name);
         Ok(Outcome::Deleted)
     }
 
     /// Deletes a partition from the indexes, and from each group that has or had its rows.
     fn delete_partition(&mut self, queue: &Queue) {
-        let mut groups = BTreeSet::from([queue.group, queue.delivered_to(), queue.target()]);
+        // Both are `queue.group` unless the partition is moving.
+        let move_source = queue.delivered_to();
+        let move_target = queue.target();
+        let mut groups = BTreeSet::from([queue.group, move_source, move_target]);
+        // The groups that the partition has left still forward its late deliveries.
         groups.extend(&queue.left);
         for group in groups {
             self.push_update(group, Change::QueueDeleted { id: queue.id });
         }
         let catalog = Arc::make_mut(self.catalog);
         catalog.queue_names.remove(&queue.id);
-        let (placement, group) = (&mut catalog.placement, queue.delivered_to());
+        let placement = &mut catalog.placement;
         if let Some(moving) = queue.moving {
-            placement.end_move(queue.id, moving, group);
+            placement.end_move(queue.id, moving, move_source);
         }
-        placement.remove_queue(queue.id, group);
+        placement.remove_queue(queue.id, move_source);
     }
 
-    /// Returns the refusal of a deletion that missed its deadline. A retry cannot help if the queue
-    /// is in use, so that reason comes first.
-    pub(super) fn missed_deadline(&self, deletion: &CatalogCommand) -> Refusal {
+    /// Returns the refusal of a deletion that missed its deadline: `StalePlan`, which invites a
+    /// retry. A retry cannot help if the queue is in use, so that reason comes first.
+    pub(super) fn deadline_refusal(&self, deletion: &CatalogCommand) -> Refusal {
         let in_use = match deletion {
             CatalogCommand::DeleteQueue { name, .. } => self.check_unused(name).err(),
             _ => None,
@@ -277,7 +285,7 @@ impl CatalogEdit<'_> {
     }
 
     fn check_unused(&self, name: &Name) -> Result<(), Refusal> {
-        let Some(user) = self.queue_user(name) else {
+        let Some(user) = self.describe_queue_user(name) else {
             return Ok(());
         };
         let reason = format!("queue {name:?} is used by {user}: change or delete it first");
@@ -285,16 +293,39 @@ impl CatalogEdit<'_> {
     }
 
     /// Names a resource that refers to the queue, for an error message.
-    fn queue_user(&self, name: &Name) -> Option<String> {
+    fn describe_queue_user(&self, name: &Name) -> Option<String> {
         let uses = &self.catalog.uses;
         if let Some(source) = uses.sources_of(name).next() {
             return Some(format!("queue {source:?}"));
         }
         let to = DestinationRef::Queue(name);
+        // `keepers_of` lists the topics with a subscription that requires this queue.
         match uses.keepers_of(name).next() {
             Some(topic) => Some(self.subscription_to(topic, to)),
             None => self.named_resource_to(to),
         }
+    }
+}
+
+/// Builds a queue with new settings. Its move, former groups (`left`), policy, owner and partitions
+/// are those of `before`.
+fn build_queue(
+    id: QueueId,
+    group: GroupId,
+    name: Name,
+    settings: Versioned<QueueConfig>,
+    before: Option<&Queue>,
+) -> Queue {
+    Queue {
+        id,
+        group,
+        name,
+        settings,
+        moving: before.and_then(|before| before.moving),
+        left: before.map_or_else(Vec::new, |it| it.left.clone()),
+        policy: before.and_then(|before| before.policy.clone()),
+        owner: before.and_then(|before| before.owner.clone()),
+        partitioning: before.map(|it| it.partitioning.clone()).unwrap_or_default(),
     }
 }
 

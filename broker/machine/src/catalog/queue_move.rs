@@ -89,7 +89,7 @@ impl CatalogEdit<'_> {
             let partition = Arc::new(self.queue(name)?.partition(index).clone());
             return check_movable(&partition).map(|()| vec![partition]);
         }
-        let family = family(self.catalog, name);
+        let family = dead_letter_family(self.catalog, name);
         if family.len() > limit::MOVE_QUEUES_MAX {
             let what = "queues linked by dead letters that move together";
             let max = limit::MOVE_QUEUES_MAX as u64;
@@ -103,7 +103,7 @@ impl CatalogEdit<'_> {
 
     fn begin_move(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
         let queues = self.movable_family(name, index)?;
-        let revision = self.revise();
+        let revision = self.start_revision();
         for queue in &queues {
             let moving = Moving {
                 from: queue.group,
@@ -151,7 +151,7 @@ impl CatalogEdit<'_> {
 
     /// Cancels a move whose queues are not frozen yet.
     fn cancel_move(&mut self, revision: Revision) {
-        self.revise();
+        self.start_revision();
         for (queue, moving) in self.moving_queues(revision) {
             let id = queue.id;
             self.push_update(moving.to, Change::QueueStays { id });
@@ -169,10 +169,11 @@ impl CatalogEdit<'_> {
         let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| !moving.leaves);
         if !queues.is_empty() {
-            self.revise();
+            self.start_revision();
         }
         for (queue, moving) in queues {
-            let (id, to) = (queue.id, moving.to);
+            let id = queue.id;
+            let to = moving.to;
             self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
             self.placement().leave(id, revision);
             let former_groups = queue.left.iter().copied().filter(|it| *it != to);
@@ -195,7 +196,7 @@ impl CatalogEdit<'_> {
         let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| moving.leaves);
         if !queues.is_empty() {
-            self.revise();
+            self.start_revision();
         }
         let names: Vec<_> = queues.iter().map(|(it, _)| it.name.clone()).collect();
         for (queue, moving) in queues {
@@ -274,7 +275,9 @@ pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
     let Some(moving) = queue.moving else {
         return Ok(());
     };
-    let (name, from, to) = (&queue.name, moving.from, moving.to);
+    let name = &queue.name;
+    let from = moving.from;
+    let to = moving.to;
     Err(Refusal::MoveInProgress(format!(
         "queue {name:?} is moving from group {from} to group {to}: wait for the move to finish"
     )))
@@ -282,7 +285,7 @@ pub(super) fn check_not_moving(queue: &Queue) -> Result<(), Refusal> {
 
 /// Returns the queue and all queues linked to it by dead-lettering. Stops early once there are more
 /// than may move together.
-fn family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
+fn dead_letter_family(catalog: &Catalog, name: &Name) -> BTreeSet<Name> {
     const TOO_MANY: usize = limit::MOVE_QUEUES_MAX + 1;
     let mut family = BTreeSet::from([name.clone()]);
     let mut unvisited = vec![name];

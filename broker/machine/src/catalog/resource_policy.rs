@@ -29,7 +29,7 @@ impl CatalogEdit<'_> {
         }
         let policy = Arc::new(ResourcePolicy {
             name: owner.name().clone(),
-            settings: self.versioned(settings, config),
+            settings: self.next_version(settings, config),
         });
         self.set_resource_policy(owner, Some(Arc::clone(&policy)));
         Ok(Outcome::ResourcePolicy {
@@ -47,7 +47,7 @@ impl CatalogEdit<'_> {
         let missing = || Refusal::PolicyNotFound(owner.name().to_string());
         let version = policy.ok_or_else(missing)?.settings.version;
         check_precondition(expect, Some(version))?;
-        self.revise();
+        self.start_revision();
         self.set_resource_policy(owner, None);
         Ok(Outcome::Deleted)
     }
@@ -80,7 +80,7 @@ impl CatalogEdit<'_> {
             PolicyOwner::Queue(name) => {
                 let queue = Queue::clone(&self.catalog.queues[name]);
                 self.store_queue(Queue { policy, ..queue });
-                self.invalidate_loose_sources(name);
+                self.invalidate_plans_for_queue(name);
             }
             PolicyOwner::Topic(name) => {
                 let mut route = TopicRoute::clone(&self.catalog.topics[name]);

@@ -58,9 +58,9 @@ impl CatalogEdit<'_> {
         let selected = self.select_versions(before.as_deref(), &config, &cause)?;
         let id = match &before {
             Some(before) => before.id,
-            None => self.new_subscription_id(&route)?,
+            None => self.assign_subscription_id(&route)?,
         };
-        let settings = self.versioned(old_settings, config);
+        let settings = self.next_version(old_settings, config);
         self.push_cursor_updates(&route, id, before.as_deref(), &settings, cause.old_state);
         let mut deployments = self.record_deployment(before.as_deref(), &settings, cause);
         let subscription = Arc::new(Subscription {
@@ -82,7 +82,8 @@ impl CatalogEdit<'_> {
         // Without this reference, the route can be changed in place instead of copied.
         drop(route);
         self.store_subscription(topic, before.as_deref(), Arc::clone(&subscription));
-        let (catalog, created) = (Arc::make_mut(self.catalog), before.is_none());
+        let catalog = Arc::make_mut(self.catalog);
+        let created = before.is_none();
         catalog.placement.add_subscription(id, group);
         if created {
             catalog.sizes.change(topic, |size| size.subscriptions += 1);
@@ -154,7 +155,7 @@ impl CatalogEdit<'_> {
             .ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
         check_precondition(expect, Some(subscription.settings.version))?;
         let id = subscription.id;
-        self.revise();
+        self.start_revision();
         let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, subscription);
         self.push_topic_update(&route.topic, Change::SubscriptionDeleted { id });
@@ -176,13 +177,13 @@ impl CatalogEdit<'_> {
     }
 
     /// Checks the limits, and assigns the id of a new subscription.
-    fn new_subscription_id(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
+    fn assign_subscription_id(&mut self, route: &TopicRoute) -> Result<SubscriptionId, Refusal> {
         LimitedKind::Subscriptions.check(self.catalog, &route.topic.name)?;
         let count = route.subscriptions.len();
         let max = limit::TOPIC_SUBSCRIPTIONS_MAX;
         super::check_limit("subscriptions of a topic", count, max)?;
-        self.state.subscription += 1;
-        Ok(SubscriptionId(self.state.subscription))
+        self.state.last_subscription_id += 1;
+        Ok(SubscriptionId(self.state.last_subscription_id))
     }
 
     /// Changes the subscriptions of a topic, which invalidates its earlier plans. Its group refuses
@@ -209,7 +210,7 @@ impl CatalogEdit<'_> {
 
     /// Invalidates the plans of the topics that deliver to a queue but do not block its deletion.
     /// Called when the queue is created or deleted, or its policy changes.
-    pub(super) fn invalidate_loose_sources(&mut self, queue: &Name) {
+    pub(super) fn invalidate_plans_for_queue(&mut self, queue: &Name) {
         let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
         topics.iter().for_each(|topic| self.invalidate_plans(topic));
     }
@@ -217,8 +218,8 @@ impl CatalogEdit<'_> {
     /// Archives a subscription as it was before this revision, and drops the oldest archived one.
     pub(super) fn archive_subscription(&mut self, topic: TopicId, before: &Subscription) {
         let former = FormerSubscription::new(topic, self.state.revision, before);
-        self.state.former += 1;
-        let number = self.state.former;
+        self.state.last_archive_number += 1;
+        let number = self.state.last_archive_number;
         self.tables
             .put(&keys::former(number), row::encode_json(&former));
         let archive = &mut Arc::make_mut(self.catalog).former;

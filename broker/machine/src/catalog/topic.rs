@@ -57,14 +57,14 @@ impl CatalogEdit<'_> {
             Some(topic) => (topic.id, topic.group),
             None => {
                 let group = choose_group(self.catalog, name, among).unwrap_or(GroupId::DATA);
-                (self.new_topic_id(name)?, group)
+                (self.assign_topic_id(name)?, group)
             }
         };
         let old_retention =
             old_topic.map_or_else(Retention::default, |it| it.settings.config.retention());
         let retention = config.retention();
         let selected = self.select_admission(old_topic.map(|it| &**it), &config);
-        let settings = self.versioned(old_topic.map(|topic| &topic.settings), config);
+        let settings = self.next_version(old_topic.map(|topic| &topic.settings), config);
         let mut deployments = self.record_admission(old_topic, &settings, cause);
         let topic = Arc::new(Topic {
             id,
@@ -143,12 +143,12 @@ impl CatalogEdit<'_> {
     }
 
     /// Checks the limits, and assigns the id of a new topic.
-    fn new_topic_id(&mut self, name: &Name) -> Result<TopicId, Refusal> {
+    fn assign_topic_id(&mut self, name: &Name) -> Result<TopicId, Refusal> {
         LimitedKind::Topics.check(self.catalog, name)?;
         let count = self.catalog.topics.len();
         super::check_limit("topics", count, limit::CATALOG_ITEMS_MAX)?;
-        self.state.topic += 1;
-        Ok(TopicId(self.state.topic))
+        self.state.last_topic_id += 1;
+        Ok(TopicId(self.state.last_topic_id))
     }
 
     pub(super) fn delete_topic(
@@ -160,7 +160,7 @@ impl CatalogEdit<'_> {
         let route = self.route(name)?;
         let topic = &route.topic;
         check_precondition(expect, Some(topic.settings.version))?;
-        if let Some(user) = self.topic_user(name) {
+        if let Some(user) = self.describe_topic_user(name) {
             let reason = format!("topic {name:?} is used by {user}: change or delete it first");
             return Err(Refusal::InUse(reason));
         }
@@ -170,7 +170,7 @@ impl CatalogEdit<'_> {
                 "topic {name:?} has {count} subscriptions: delete them, or use cascade=true"
             )));
         }
-        self.revise();
+        self.start_revision();
         for subscription in route.subscriptions.values() {
             let id = subscription.id;
             self.tables.remove(&keys::subscription(topic.id, id));
@@ -199,7 +199,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Names a resource that refers to the topic, for an error message.
-    fn topic_user(&self, name: &Name) -> Option<String> {
+    fn describe_topic_user(&self, name: &Name) -> Option<String> {
         let to = DestinationRef::Topic(name);
         match self.catalog.uses.leading_to(name).next() {
             Some(topic) => Some(self.subscription_to(topic, to)),

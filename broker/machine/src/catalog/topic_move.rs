@@ -19,7 +19,7 @@ impl CatalogEdit<'_> {
         let from = topic.group;
         let current_target = topic.moving.map_or(from, |it| it.to);
         if current_target != to {
-            let revision = self.revise();
+            let revision = self.start_revision();
             topic.moving = (from != to).then_some(Moving {
                 from,
                 to,
@@ -36,7 +36,7 @@ impl CatalogEdit<'_> {
         else {
             return;
         };
-        self.revise();
+        self.start_revision();
         // The new group must not follow a plan before it knows that the topic is coming.
         self.invalidate_plans(&topic.name);
         let catalog = Arc::make_mut(self.catalog);
@@ -66,7 +66,7 @@ impl CatalogEdit<'_> {
 
     pub(super) fn end_topic_move(&mut self, revision: Revision) {
         if let Some((topic, moving)) = self.moving_topic(revision).filter(|(_, it)| it.leaves) {
-            self.revise();
+            self.start_revision();
             self.push_update(moving.from, Change::TopicLeft { id: topic.id });
             self.replace_topic(Topic {
                 moving: None,

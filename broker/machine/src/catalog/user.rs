@@ -94,7 +94,7 @@ impl CatalogEdit<'_> {
         let count = self.catalog.keys_of(user.as_str()).count();
         super::check_limit("keys of one user", count, limit::USER_KEYS_MAX)?;
         let key = Arc::new(Key {
-            id: KeyId(self.revise().0),
+            id: KeyId(self.start_revision().0),
             user,
             digest,
             created_at: self.at(),
@@ -112,7 +112,7 @@ impl CatalogEdit<'_> {
         if key.is_none_or(|key| key.user != *user) {
             return Err(Refusal::KeyNotFound(id));
         }
-        self.revise();
+        self.start_revision();
         self.remove_key(id);
         Ok(Outcome::Deleted)
     }

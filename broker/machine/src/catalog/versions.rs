@@ -113,7 +113,7 @@ impl CatalogEdit<'_> {
         let mut subscription = Subscription::clone(&before);
         subscription.versions.release(numbers);
         if subscription.versions != before.versions {
-            self.revise();
+            self.start_revision();
             self.store_subscription(topic, Some(&before), Arc::new(subscription));
         }
         Ok(Outcome::Adopted(self.state.revision))

@@ -12,19 +12,21 @@ use crate::Machine;
 
 impl Machine<dyn Tables> {
     /// Runs the command, or returns the record of its first run. A refusal is not recorded.
-    pub(crate) fn keyed(
+    pub(crate) fn run_idempotent(
         &mut self,
         keyed: Keyed,
         payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
-        let (scope, request_key, mut record) = (keyed.scope, keyed.once, keyed.context);
+        let scope = keyed.scope;
+        let request_key = keyed.once;
+        let mut record = keyed.context;
         if let KeyScope::Queue(id) = scope
             && self.queues.get(id).is_none()
         {
             return Ok(self.refuse_queue(id));
         }
-        let now = self.state.at;
+        let now = self.state.time;
         if let Some(earlier) = Deduplications::lookup(&self.tables, now, scope, &request_key.key)? {
             return Ok(earlier.map_or_else(Outcome::Refused, Outcome::Accepted));
         }
@@ -49,7 +51,8 @@ impl Machine<dyn Tables> {
                 outcome
             }
         };
-        let (tables, results) = (&mut self.tables, to_results(&record));
+        let tables = &mut self.tables;
+        let results = to_results(&record);
         self.deduplications
             .record(tables, &self.state, scope, &request_key, &results)?;
         Ok(outcome)

@@ -224,13 +224,13 @@ impl Deduplications {
         let key = record_key(scope, &request_key.key.key);
         if let Some(before) = read(tables, &key)? {
             assert!(
-                before.expires <= state.at,
+                before.expires <= state.time,
                 "only an expired record is replaced"
             );
             tables.remove(&expiry_key(before.expires, &key));
             self.find_next(tables, state)?;
         }
-        let expires = state.at.plus_ms(request_key.window_ms);
+        let expires = state.time.plus_ms(request_key.window_ms);
         let record = RecordRow {
             request: request_key.key.request,
             expires,
@@ -293,7 +293,7 @@ impl Deduplications {
     ) -> Result<(), Fault> {
         let key = record_key(scope, &stored.key);
         let old_expiry = read(tables, &key)?.map(|record| record.expires);
-        if stored.expires <= state.at || old_expiry.is_some_and(|old| old >= stored.expires) {
+        if stored.expires <= state.time || old_expiry.is_some_and(|old| old >= stored.expires) {
             return Ok(());
         }
         if let Some(old_expiry) = old_expiry {
@@ -343,13 +343,13 @@ impl Deduplications {
         state: &mut GroupState,
         budget: usize,
     ) -> Result<usize, Fault> {
-        if self.next.is_none_or(|next| state.at < next) || budget == 0 {
+        if self.next.is_none_or(|next| state.time < next) || budget == 0 {
             return Ok(0);
         }
         let mut work = 0;
         for (key, _) in scan_expiries(tables, state, budget)? {
             let (expires, record) = split_expiry(&key).ok_or_else(|| damaged("an expiry"))?;
-            if state.at < expires {
+            if state.time < expires {
                 break;
             }
             tables.remove(&key);

@@ -53,7 +53,7 @@ impl Machine<dyn Tables> {
     }
 
     fn was_purged(&self, id: QueueId, sequence: u64) -> Result<bool, Fault> {
-        let dead = self.sweeps.dead(keys::ENTRY, id.0);
+        let dead = self.sweeps.unswept_range(keys::ENTRY, id.0);
         if dead.is_some_and(|dead| dead.contains(&sequence))
             && self.tables.get(&keys::entry(id, sequence))?.is_some()
         {
@@ -95,7 +95,7 @@ impl Machine<dyn Tables> {
         let mut bitmap = StoredResult {
             key,
             request: bits,
-            expires: self.state.at.plus_ms(lifetime_ms),
+            expires: self.state.time.plus_ms(lifetime_ms),
             outcome: Vec::new(),
         };
         if let Some(before) = Deduplications::stored(&self.tables, scope, key)? {
@@ -109,8 +109,8 @@ impl Machine<dyn Tables> {
 
     /// Returns the watermark that moves with a queue. Dead rows do not move, so it must cover those
     /// that are not swept yet.
-    pub(crate) fn purged_to_on_leaving(&self, id: QueueId, purged_to: u64) -> u64 {
-        match self.sweeps.dead(keys::ENTRY, id.0) {
+    pub(crate) fn purge_watermark_for_move(&self, id: QueueId, purged_to: u64) -> u64 {
+        match self.sweeps.unswept_range(keys::ENTRY, id.0) {
             Some(dead) if self.format.has(Feature::ExactPurge) => purged_to.max(dead.end),
             _ => purged_to,
         }

@@ -1,6 +1,6 @@
 //! The state of the group as a whole: its time, revision, counters and [`recovery`] state.
 //!
-//! [`GroupState`] lists the invariants. Uses only `storage`.
+//! [`GroupState`] lists the invariants. This module depends only on `storage`.
 
 pub(crate) mod recovery;
 
@@ -13,30 +13,27 @@ use crate::storage::keys;
 /// The group's own row, written once per batch.
 ///
 /// Invariants:
-/// - `at`, `revision` and the ids never decrease.
+/// - `time`, `revision` and the ids never decrease.
 /// - No idempotency record expires before `deduplication_from`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupState {
     /// The time of the last batch.
-    pub(crate) at: Timestamp,
+    pub(crate) time: Timestamp,
     /// The catalog's revision in group 0, and the adopted revision in a data group.
     pub(crate) revision: Revision,
-    /// The last id given to a topic.
-    pub(crate) topic: u32,
-    /// The last id given to a queue.
-    pub(crate) queue: u32,
-    /// The last id given to a subscription.
-    pub(crate) subscription: u32,
+    pub(crate) last_topic_id: u32,
+    pub(crate) last_queue_id: u32,
+    pub(crate) last_subscription_id: u32,
     /// Where scans of the expiry index start, to skip tombstones.
     pub(crate) deduplication_from: Timestamp,
-    /// The last number given to a stored earlier version of a subscription.
-    pub(crate) former: u64,
+    /// A changed subscription is archived under a number. This is the last number assigned.
+    pub(crate) last_archive_number: u64,
     /// The sequence of the last audit record.
     pub(crate) audit_sequence: u64,
-    /// The number of changes to alarm statuses and the alarm log, which take no revision.
-    pub(crate) alarms: u64,
-    /// The last number given to a space, which holds the state of one plugin.
-    pub(crate) space: u32,
+    /// Counts the changes to alarm statuses and the alarm log, because `revision` does not.
+    pub(crate) alarm_changes: u64,
+    /// The number of the newest space. A space is the key range of one plugin state.
+    pub(crate) last_space: u32,
 }
 
 impl GroupState {

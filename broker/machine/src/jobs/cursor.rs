@@ -205,7 +205,8 @@ impl Machine<dyn Tables> {
         state: &mut Size,
         payloads: &[PayloadRef],
     ) -> Result<Progress, Fault> {
-        let (topic, next) = (cursor.topic, cursor.next);
+        let topic = cursor.topic;
+        let next = cursor.next;
         let last_planned = advance.events.last().map_or(0, |event| event.sequence);
         let count = (last_planned + 1).saturating_sub(next);
         let count = count.min(limit::PAGE_ITEMS_MAX.into()) as usize;
@@ -217,20 +218,23 @@ impl Machine<dyn Tables> {
             from: next,
             limit: count as u32,
         })?;
-        let (mut rest, mut decided) = (payloads, Vec::new());
+        let mut rest = payloads;
+        let mut decided = Vec::new();
         let newest = self.topics.last(topic);
-        let (mut last_done, mut fired, mut stop) = (advance.upto.min(newest), 0, None);
+        let mut last_done = advance.upto.min(newest);
+        let mut fired = 0;
+        let mut stop = None;
         for event in &advance.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
             let offset = event.sequence.checked_sub(next);
             let stored = offset.and_then(|it| retained.events.get(usize::try_from(it).ok()?));
             // An event that has yet to be published will have at least the group's current time.
-            let future_time = (event.sequence == newest + 1).then_some(self.state.at);
+            let future_time = (event.sequence == newest + 1).then_some(self.state.time);
             let event_at = stored.map(|it| it.accepted_at).or(future_time);
             stop = match (event.fired(), stored) {
                 (Some(timer), _) if event_at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
                 (Some(timer), _) => {
-                    let intake = self.step_intake(advance.subscription, own_payloads);
+                    let intake = self.intake_for_step(advance.subscription, own_payloads);
                     let result = self.fire(advance, intake, event, timer, state, own_payloads)?;
                     fired += u64::from(result.is_ok());
                     result.err().map(Stop::Refused)
@@ -261,7 +265,7 @@ impl Machine<dyn Tables> {
             self.parked.advance(&self.tables, advance.subscription)?;
         }
         self.topics
-            .add_decisions(&mut self.tables, topic, self.state.at, decided)?;
+            .add_decisions(&mut self.tables, topic, self.state.time, decided)?;
         Ok(Progress {
             last_done,
             fired,
@@ -270,9 +274,9 @@ impl Machine<dyn Tables> {
     }
 
     /// Returns how a step's deliveries enter their queues. A replay must not displace messages.
-    fn step_intake(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
+    fn intake_for_step(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
         if self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
-            self.repair_intake(payloads)
+            self.intake_for_repair(payloads)
         } else {
             Intake::New
         }
@@ -294,7 +298,7 @@ impl Machine<dyn Tables> {
             Some(sequence) => self.parked_event(id, sequence)?.map(|row| (sequence, row)),
             None => None,
         };
-        let intake = self.step_intake(id, payloads);
+        let intake = self.intake_for_step(id, payloads);
         let retained = EventRef {
             topic,
             sequence: event.sequence,

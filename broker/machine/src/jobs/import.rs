@@ -123,7 +123,7 @@ impl Machine<dyn Tables> {
         if self.was_copied_while_leased(message)? {
             return Ok(ItemResult::Known);
         }
-        let at = self.state.at;
+        let at = self.state.time;
         let queue = self.queues.touch(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
         let vacancy = if is_repair {
@@ -175,7 +175,7 @@ impl Machine<dyn Tables> {
         if self.parked.count(id) >= limit::PARKED_EVENTS_MAX {
             return ItemResult::Full;
         }
-        let parked_at = copy.parked_at.min(self.state.at);
+        let parked_at = copy.parked_at.min(self.state.time);
         let parked = ParkedRow::new(&copy.park, payload, parked_at, None);
         self.parked.park(&mut self.tables, id, &parked);
         self.tables.retain(payload, 1);
@@ -184,7 +184,7 @@ impl Machine<dyn Tables> {
 
     fn read_mark(&self, scope: KeyScope, key: [u8; 16]) -> Result<Option<Mark>, Fault> {
         let key = DeduplicationKey { key, request: 0 };
-        let record = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
+        let record = Deduplications::lookup(&self.tables, self.state.time, scope, &key)?;
         let Some(Ok(results)) = record else {
             return Ok(None);
         };

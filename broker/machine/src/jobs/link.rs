@@ -25,7 +25,8 @@ impl Machine<dyn Tables> {
         transfer: &Transfer,
         payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
-        let (scope, mut mark) = (transfer.events.scope(), Mark::default());
+        let scope = transfer.events.scope();
+        let mut mark = Mark::default();
         if let Some(head) = &transfer.head {
             if let Some(refusal) = self.refusal_if_moving(scope) {
                 return Ok(Outcome::Refused(refusal));
@@ -87,7 +88,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, index: usize) {
         let origin = pull.origins.get(index).cloned().unwrap_or_default();
         // The other clock may be ahead.
-        arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.at));
+        arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.time));
         arrival.letter = origin.letter;
         arrival.is_repair = pull.kind != PullKind::Dropping;
         if pull.kind == PullKind::Rejected {

@@ -78,7 +78,8 @@ impl Machine<dyn Tables> {
         budget: u64,
     ) -> Result<StepCounts, Fault> {
         let max = u64::from(redrive.max.min(limit::REDRIVE_MESSAGES_MAX));
-        let (mut counts, mut entries) = (StepCounts::default(), Vec::new().into_iter());
+        let mut counts = StepCounts::default();
+        let mut entries = Vec::new().into_iter();
         while counts.moved < max && counts.examined < budget && !cursor.is_at_end() {
             if entries.as_slice().is_empty() {
                 let rows = (max - counts.moved).max(SCAN_MIN);
@@ -108,13 +109,14 @@ impl Machine<dyn Tables> {
         entry: &Entry,
     ) -> Result<bool, Fault> {
         let queue = self.queues.get(redrive.queue).expect("the queue is local");
-        let (at, retry_from) = (self.state.at, cursor.retry_from);
+        let at = self.state.time;
+        let retry_from = cursor.retry_from;
         match queue.availability(&self.tables, at, sequence, entry, retry_from)? {
             Availability::Unavailable => return Ok(false),
             Availability::Ready | Availability::Blocked
                 if !self.has_target(redrive, cursor, entry) =>
             {
-                self.leave_behind(redrive, cursor, entry);
+                self.skip_unmovable(redrive, cursor, entry);
                 return Ok(false);
             }
             Availability::Held | Availability::Blocked => {
@@ -141,7 +143,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Notes an entry whose target is missing or full. Ends the redrive if nothing else can move.
-    fn leave_behind(&self, redrive: &Redrive, cursor: &mut RedriveCursor, entry: &Entry) {
+    fn skip_unmovable(&self, redrive: &Redrive, cursor: &mut RedriveCursor, entry: &Entry) {
         cursor.has_leftovers = true;
         let source = entry.letter.as_ref().map(|letter| letter.queue);
         let newly_full =
@@ -197,7 +199,7 @@ impl Machine<dyn Tables> {
             return Err(self.missing_queue(to));
         }
         // While the queue moves here, the order of a key's entries is not yet known.
-        if queue.in_transit() > 0 && queue.rules().kind.has_lanes() {
+        if queue.in_transit_count() > 0 && queue.rules().kind.has_lanes() {
             return Err(Refusal::QueueMoving(redrive.queue.into()));
         }
         if redrive.to == Some(redrive.queue) {
@@ -217,14 +219,14 @@ impl Machine<dyn Tables> {
         let source = entry.letter.as_ref().map(|letter| letter.queue);
         let target = redrive.to.or(source)?;
         let vacancy = self.queues.get(target)?.vacancy();
-        let fits = vacancy.takes(self.repair_intake(&[entry.payload]), 1);
+        let fits = vacancy.takes(self.intake_for_repair(&[entry.payload]), 1);
         (fits && target != redrive.queue).then_some(target)
     }
 
     /// Returns an entry's remote target queue, if it and the outbox have capacity.
     fn remote_target(&self, redrive: &Redrive, group: GroupId, entry: &Entry) -> Option<QueueId> {
         self.outboxes.check_capacity([group]).ok()?;
-        let intake = self.repair_intake(&[entry.payload]);
+        let intake = self.intake_for_repair(&[entry.payload]);
         let to = redrive.to?;
         let fits = self.vacancies.is_empty() || self.admit(to, intake, 1).is_ok();
         fits.then_some(to)
@@ -245,7 +247,7 @@ impl Machine<dyn Tables> {
         let Some(to) = target else {
             return Ok(false);
         };
-        let is_repair = self.repair_intake(&[entry.payload]).is_repair();
+        let is_repair = self.intake_for_repair(&[entry.payload]).is_repair();
         let marks = entry.marks().without_expiry();
         let queue = dead_letter_queue(&mut self.queues, redrive);
         let payload = queue.remove_redriven(&mut self.tables, sequence, entry);
@@ -254,7 +256,7 @@ impl Machine<dyn Tables> {
             let outgoing = OutboxRow {
                 payload,
                 revision: redrive.revision,
-                accepted_at: self.state.at,
+                accepted_at: self.state.time,
                 to: CarriedTo::entry(to, Some(0), marks, is_repair),
             };
             self.outboxes.push(&mut self.tables, group, &outgoing);

@@ -107,7 +107,7 @@ impl Machine<dyn Tables> {
             parked: &other_parks,
             ..plan
         };
-        let intake = self.repair_intake(payloads);
+        let intake = self.intake_for_repair(payloads);
         let result = self.execute_if_fits(remaining_plan, payloads, parked.retained, intake)?;
         let Ok(mut sequences) = result else {
             return Ok(result);
@@ -135,7 +135,7 @@ impl Machine<dyn Tables> {
             return Ok(BTreeMap::new());
         }
         self.topics.write_pending(&mut self.tables);
-        let page = self.topics.made(&self.tables, selection)?;
+        let page = self.topics.subscription_outputs(&self.tables, selection)?;
         let records = page.events.into_iter();
         Ok(records.map(|(event, it)| (event.sequence, it)).collect())
     }
@@ -167,6 +167,6 @@ impl Machine<dyn Tables> {
         }
         let decided = vec![(sequence, decisions)];
         self.topics
-            .add_decisions(&mut self.tables, topic, self.state.at, decided)
+            .add_decisions(&mut self.tables, topic, self.state.time, decided)
     }
 }

@@ -148,7 +148,7 @@ impl Machine<dyn Tables> {
             per_second: start.per_second,
             total: ready.min(start.max.unwrap_or(u64::MAX)),
             moved: 0,
-            started_at: self.state.at,
+            started_at: self.state.time,
             ended_at: None,
             state: JobState::Running,
         };
@@ -158,7 +158,7 @@ impl Machine<dyn Tables> {
     }
 
     pub(crate) fn stop_redrive(&mut self, stop: StopRedrive) -> Outcome {
-        let at = self.state.at;
+        let at = self.state.time;
         if self.queues.get(stop.queue).is_none() {
             return self.refuse_queue(stop.queue);
         }
@@ -183,11 +183,11 @@ impl Machine<dyn Tables> {
         let mut work = 0;
         while work < budget
             && let Some((due, id)) = self.first_redrive()
-            && due <= self.state.at
+            && due <= self.state.time
         {
             work += self.step_redrive(id, budget - work)?;
         }
-        self.queues.list_touched();
+        self.queues.reindex_touched();
         Ok(work)
     }
 
@@ -199,9 +199,10 @@ impl Machine<dyn Tables> {
         }
         let task = redrives.running().expect("a due task is running").clone();
         let queue = self.queues.get(id).expect("a task's queue is local");
-        let (at, cursor) = (self.state.at, redrives.cursor.clone());
+        let at = self.state.time;
+        let cursor = redrives.cursor.clone();
         let mut cursor = cursor.unwrap_or_else(|| RedriveCursor::new(queue.tail()));
-        if queue.in_transit() > 0 {
+        if queue.in_transit_count() > 0 {
             let redrives = self.redrives.touch(id);
             redrives.record_step(at, 0, None, ARRIVAL_PAUSE_MS);
             return Ok(1);
@@ -259,7 +260,7 @@ impl Machine<dyn Tables> {
             _ => Some(JobState::Done),
         };
         let redrives = self.redrives.touch(id);
-        redrives.record_step(self.state.at, moved, end, pause_ms);
+        redrives.record_step(self.state.time, moved, end, pause_ms);
         Ok(usize::try_from(moved).unwrap_or(budget).max(1))
     }
 

@@ -122,7 +122,7 @@ impl Machine<dyn Tables> {
                 queue.configure(rules);
                 // Each key must be checked against the new limit on its leased entries.
                 if has_new_limit {
-                    queue.begin_review(&mut self.tables, self.state.at)?;
+                    queue.begin_review(&mut self.tables, self.state.time)?;
                 }
             }
             // The queue is moving, and is opened from this row when it arrives.

@@ -170,7 +170,7 @@ impl Machine<dyn Tables> {
         let (batch, payloads_start) = Batch::decode(body)?;
         let before = self.state.clone();
         let (old_format, old_layout) = (self.format, self.catalog.layout_version());
-        self.state.at = self.state.at.max(batch.at);
+        self.state.time = self.state.time.max(batch.at);
         let batch_payloads: Vec<_> = batch.payloads(index, payloads_start).collect();
         let mut remaining_payloads = &batch_payloads[..];
         let mut outcomes = Vec::with_capacity(batch.items.len());
@@ -195,7 +195,7 @@ impl Machine<dyn Tables> {
         let catalog_changed = self.group == GroupId::CATALOG
             && (self.catalog.layout_version() != old_layout
                 || self.state.revision != before.revision
-                || self.state.alarms != before.alarms
+                || self.state.alarm_changes != before.alarm_changes
                 || self.format != old_format);
         Ok(Applied {
             outcomes,
@@ -225,7 +225,7 @@ impl Machine<dyn Tables> {
         before: &GroupState,
     ) -> Result<(Vec<ChangedQueue>, Vec<TopicId>), Fault> {
         assert!(
-            self.state.at >= before.at && self.state.revision >= before.revision,
+            self.state.time >= before.time && self.state.revision >= before.revision,
             "time and revision of group {} do not go back",
             self.group
         );
@@ -233,7 +233,7 @@ impl Machine<dyn Tables> {
         let expiry_at = if self.is_held() {
             Timestamp(0)
         } else {
-            self.state.at
+            self.state.time
         };
         let topics = self.topics.finish(&mut self.tables, expiry_at)?;
         self.skip_dropped_events(&topics)?;
@@ -342,6 +342,6 @@ impl Machine<dyn Tables> {
     /// Returns the group's time: the latest time of any applied batch.
     #[must_use]
     pub fn at(&self) -> Timestamp {
-        self.state.at
+        self.state.time
     }
 }

@@ -35,7 +35,7 @@ impl Machine<dyn Tables> {
                 None => Answer::Refused(Refusal::PluginNotFound(digest.clone())),
             }),
             Query::Counters(queue) => self.with_queue(*queue, |queue| {
-                let counters = queue.counters(&self.tables, self.state.at)?;
+                let counters = queue.counters(&self.tables, self.state.time)?;
                 Ok(Answer::Counters(counters))
             }),
             Query::Peek {
@@ -63,7 +63,7 @@ impl Machine<dyn Tables> {
             } => self.recorded_outcome(*scope, key, *has_left),
             Query::Moving(id) => match self.moves.frozen(*id) {
                 Some(queue) => Ok(Answer::Moving(queue.entries())),
-                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.in_transit()))),
+                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.in_transit_count()))),
             },
             Query::Events {
                 topic,
@@ -90,12 +90,12 @@ impl Machine<dyn Tables> {
             }),
             Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
                 let is_current =
-                    |receipt: &&Receipt| queue.check_receipt(self.state.at, receipt).is_ok();
+                    |receipt: &&Receipt| queue.check_receipt(self.state.time, receipt).is_ok();
                 let leased = receipts.iter().filter(is_current);
                 Ok(Answer::Leased(leased.copied().collect()))
             }),
             Query::LeasesOf { queue, nonce } => self.with_queue(*queue, |queue| {
-                Ok(Answer::LeasesOf(queue.leases_of(self.state.at, *nonce)))
+                Ok(Answer::LeasesOf(queue.leases_of(self.state.time, *nonce)))
             }),
             Query::LastUse(queue) => {
                 self.with_queue(*queue, |queue| Ok(Answer::LastUse(queue.used_at())))
@@ -123,9 +123,11 @@ impl Machine<dyn Tables> {
                 Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
                 None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
             },
-            Query::Time => Ok(Answer::Time(self.state.at)),
+            Query::Time => Ok(Answer::Time(self.state.time)),
             Query::Redos(subscription) => Ok(Answer::Redos(self.last_redos(*subscription))),
-            Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
+            Query::Made(wanted) => Ok(Answer::Made(
+                self.topics.subscription_outputs(&self.tables, wanted)?,
+            )),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
             Query::LinkRecord(scope, stream) => self.query_link_record(*scope, *stream),
             Query::LinkBuffer {
@@ -200,7 +202,7 @@ impl Machine<dyn Tables> {
                 return Ok(Answer::Refused(self.missing_queue(queue)));
             }
         }
-        let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, key)?;
+        let earlier = Deduplications::lookup(&self.tables, self.state.time, scope, key)?;
         Ok(match earlier {
             Some(Err(refusal)) => Answer::Refused(refusal),
             Some(Ok(results)) => Answer::Remembered(Some(results)),

@@ -142,7 +142,7 @@ impl Sweeps {
     }
 
     /// Returns the sequences that are still to be swept.
-    pub(crate) fn dead(&self, kind: u8, id: u32) -> Option<Range<u64>> {
+    pub(crate) fn unswept_range(&self, kind: u8, id: u32) -> Option<Range<u64>> {
         let sweep = self.sweeps.get(&SweepId { kind, id })?;
         Some(sweep.next..sweep.until)
     }

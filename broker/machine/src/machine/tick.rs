@@ -17,7 +17,7 @@ const _: () = assert!(TOPICS_SHARE >= ROW_WORK_MAX);
 impl Machine<dyn Tables> {
     /// Does the work that is due, up to [`limit::TICK_WORK_MAX`] units.
     pub(crate) fn tick(&mut self) -> Result<Outcome, Fault> {
-        self.queues.list_touched();
+        self.queues.reindex_touched();
         self.topics.write_pending(&mut self.tables);
         let mut budget = limit::TICK_WORK_MAX;
         budget -= self.expire_queues(QUEUES_SHARE)?;
@@ -37,7 +37,8 @@ impl Machine<dyn Tables> {
 
     /// Removes the rows that purges and deletions have left behind. Returns the work done.
     pub(crate) fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
-        let (gaps, mut swept) = (&self.state_gaps, Vec::new());
+        let gaps = &self.state_gaps;
+        let mut swept = Vec::new();
         let work = self
             .sweeps
             .run(&mut self.tables, gaps, budget, &mut swept)?;
@@ -50,12 +51,12 @@ impl Machine<dyn Tables> {
             return Ok(0);
         }
         self.topics
-            .expire_due(&mut self.tables, self.state.at, budget)
+            .expire_due(&mut self.tables, self.state.time, budget)
     }
 
     /// Does the due work of queues, earliest first.
     fn expire_queues(&mut self, budget: usize) -> Result<usize, Fault> {
-        let at = self.state.at;
+        let at = self.state.time;
         let mut work = 0;
         while work < budget
             && let Some((due, id)) = self.queues.first_due()
@@ -73,7 +74,7 @@ impl Machine<dyn Tables> {
     /// Returns when a tick next has work, or `None` if only a command can create any.
     #[must_use]
     pub fn next_due(&self) -> Option<Timestamp> {
-        let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
+        let sweep = (!self.sweeps.is_empty()).then_some(self.state.time);
         let queues = self.queues.first_due().map(|(due, _)| due);
         let topics = if self.is_held() {
             None

@@ -13,7 +13,7 @@ impl Machine<dyn Tables> {
         if queue.is_closed() {
             return refuse_closed(close.queue);
         }
-        Outcome::Closed(queue.close(self.state.at, close.condition))
+        Outcome::Closed(queue.close(self.state.time, close.condition))
     }
 }
 

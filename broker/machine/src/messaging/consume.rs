@@ -17,7 +17,7 @@ impl Machine<dyn Tables> {
         if queue.is_closed_to_receives() {
             return Ok(super::close::refuse_closed(receive.queue));
         }
-        let at = self.state.at;
+        let at = self.state.time;
         let (leases, mut dead_entries) = queue.receive(&mut self.tables, at, receive, after)?;
         // A lease of zero length ends at once.
         let zero_leases = leases.iter().filter(|lease| lease.visible_at <= at);
@@ -32,7 +32,7 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(settle.queue) else {
             return Ok(self.refuse_queue(settle.queue));
         };
-        let result = queue.settle(&mut self.tables, self.state.at, settle)?;
+        let result = queue.settle(&mut self.tables, self.state.time, settle)?;
         let mut settled = result.settled;
         self.move_dead_letters(result.dead)?;
         // An acked entry that is gone may have become a dead letter, which the ack then deletes.
@@ -54,7 +54,7 @@ impl Machine<dyn Tables> {
         if queue.awaits_acked() {
             return Ok(Outcome::Refused(Refusal::QueueMoving(rewind.queue.into())));
         }
-        let rewound = queue.rewind(&mut self.tables, self.state.at, rewind)?;
+        let rewound = queue.rewind(&mut self.tables, self.state.time, rewind)?;
         Ok(Outcome::Rewound(rewound))
     }
 

@@ -25,14 +25,16 @@ impl Machine<dyn Tables> {
                     marks: dead.marks,
                     letter: dead.letter,
                 };
-                self.send_to_group(group, dead.payload, self.state.at, to);
+                self.send_to_group(group, dead.payload, self.state.time, to);
                 continue;
             }
             let scope = KeyScope::Queue(dead.from);
-            let key = dead.nonce.map(|it| last_lease(dead.letter.sequence, it));
-            let sequence = self
-                .queues
-                .append_dead_letter(&mut self.tables, self.state.at, dead)?;
+            let key = dead
+                .nonce
+                .map(|it| last_lease_key(dead.letter.sequence, it));
+            let sequence =
+                self.queues
+                    .append_dead_letter(&mut self.tables, self.state.time, dead)?;
             if let Some(key) = key
                 && self.format.has(Feature::LateSettlement)
             {
@@ -43,7 +45,8 @@ impl Machine<dyn Tables> {
                     is_duplicate: false,
                     stamp: Stamp::None,
                 };
-                let (once, result) = (EventDeduplication { key, window_ms }, [Ok(letter)]);
+                let once = EventDeduplication { key, window_ms };
+                let result = [Ok(letter)];
                 self.deduplications
                     .record(&mut self.tables, &self.state, scope, &once, &result)?;
             }
@@ -74,8 +77,8 @@ impl Machine<dyn Tables> {
         let partition = source.rules().partition.as_ref();
         let source_id = partition.map_or(receipt.queue, |it| it.all[0].0);
         let scope = KeyScope::Queue(receipt.queue);
-        let key = last_lease(receipt.sequence, receipt.nonce);
-        let record = Deduplications::lookup(&self.tables, self.state.at, scope, &key)?;
+        let key = last_lease_key(receipt.sequence, receipt.nonce);
+        let record = Deduplications::lookup(&self.tables, self.state.time, scope, &key)?;
         let was_last_receive = receipt.receive_count >= rule.receives_max;
         if record.is_none() && source.incoming().is_some() && was_last_receive {
             return Ok(Err(Refusal::QueueMoving(receipt.queue.into())));
@@ -101,7 +104,7 @@ impl Machine<dyn Tables> {
 }
 
 /// Returns the key of the record that maps an entry's last lease to its dead letter.
-fn last_lease(sequence: u64, nonce: u64) -> DeduplicationKey {
+fn last_lease_key(sequence: u64, nonce: u64) -> DeduplicationKey {
     DeduplicationKey {
         key: Marker::LastLease.key(sequence),
         request: nonce,

@@ -110,7 +110,7 @@ impl Machine<dyn Tables> {
         payload: PayloadRef,
     ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
-        let at = carried.accepted_at.min(self.state.at);
+        let at = carried.accepted_at.min(self.state.time);
         let is_repair = matches!(carried.to, CarriedTo::Repaired { .. });
         let arrival = |delay_ms, marks| Arrival {
             payload,

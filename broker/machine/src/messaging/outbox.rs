@@ -250,7 +250,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Drops the deliveries that the target group has confirmed.
-    pub(crate) fn delivered(&mut self, delivered: &Delivered) -> Result<Outcome, Fault> {
+    pub(crate) fn drop_delivered(&mut self, delivered: &Delivered) -> Result<Outcome, Fault> {
         let (to, upto) = (delivered.to, delivered.upto);
         self.outboxes.drop_upto(&mut self.tables, to, upto)?;
         Ok(Outcome::Carried(self.outbox(to).first - 1))

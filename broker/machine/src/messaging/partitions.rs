@@ -18,12 +18,12 @@ impl Machine<dyn Tables> {
         let queue = self.queues.touch(id).expect("the queue is local");
         let owner_index = match arrival.marks.lane {
             Some(fifo_key) if queue.rules().is_fifo() => {
-                queue.passes_to(&self.tables, fifo_key.0)?
+                queue.redirect_partition(&self.tables, fifo_key.0)?
             }
             _ => None,
         };
         let (Some(index), Some(partition)) = (owner_index, &queue.rules().partition) else {
-            return queue.append(&mut self.tables, self.state.at, arrival);
+            return queue.append(&mut self.tables, self.state.time, arrival);
         };
         let (owner, group) = partition.all[index as usize];
         if self.queues.get(owner).is_some() {
@@ -45,7 +45,7 @@ impl Machine<dyn Tables> {
             },
             None => CarriedTo::entry(queue, arrival.delay_ms, marks, arrival.is_repair),
         };
-        let accepted_at = arrival.accepted_at.unwrap_or(self.state.at);
+        let accepted_at = arrival.accepted_at.unwrap_or(self.state.time);
         self.send_to_group(group, arrival.payload, accepted_at, to);
     }
 
@@ -73,7 +73,7 @@ impl Machine<dyn Tables> {
                 let expiries = page.records.iter().map(|it| it.expires);
                 let latest_expiry = expiries.fold(latest_expiry, Timestamp::max);
                 if page.is_last {
-                    Handover::EndsIn(latest_expiry.since(self.state.at))
+                    Handover::EndsIn(latest_expiry.since(self.state.time))
                 } else {
                     Handover::Keys(page.records.last().map(|it| it.key), latest_expiry)
                 }

@@ -108,7 +108,8 @@ impl<'a> SplitPlan<'a> {
             let Some(group) = elsewhere.subscription(park.subscription) else {
                 return true;
             };
-            let (payload, to) = (park.payload, remote_park(park));
+            let payload = park.payload;
+            let to = remote_park(park);
             self.remote.push(RemoteStep { group, payload, to });
             false
         });
@@ -204,7 +205,7 @@ impl PlanSequences {
 
 impl Machine<dyn Tables> {
     /// Checks that the queues, parked lists and outboxes have capacity for the whole plan.
-    pub(crate) fn fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
+    pub(crate) fn check_fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.admit_all(plan)?;
         self.parked.check_capacity(&plan.parked)?;
         let remote_groups = plan.remote.iter().map(|it| it.group);
@@ -250,7 +251,7 @@ impl Machine<dyn Tables> {
         intake: Intake,
     ) -> Result<Result<PlanSequences, Refusal>, Fault> {
         let split = SplitPlan::new(plan, intake, None, retained);
-        if let Err(refusal) = self.fits(&split) {
+        if let Err(refusal) = self.check_fits(&split) {
             return Ok(Err(refusal));
         }
         self.retain_and_execute(plan, &split, payloads).map(Ok)
@@ -287,7 +288,7 @@ impl Machine<dyn Tables> {
         }
         for park in plan.parked.iter() {
             let payload = payload_at(payloads, park.payload)?;
-            let parked = ParkedRow::new(park, payload, self.state.at, plan.retained);
+            let parked = ParkedRow::new(park, payload, self.state.time, plan.retained);
             let sequence = self
                 .parked
                 .park(&mut self.tables, park.subscription, &parked);
@@ -297,7 +298,7 @@ impl Machine<dyn Tables> {
             let outgoing = OutboxRow {
                 payload: payload_at(payloads, *payload)?,
                 revision,
-                accepted_at: self.state.at,
+                accepted_at: self.state.time,
                 to: to.clone(),
             };
             if let Some(queue) = to.queue() {

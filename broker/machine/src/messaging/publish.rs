@@ -87,7 +87,7 @@ impl Machine<dyn Tables> {
                 new_bytes += u64::from(payload_at(own_payloads, 0)?.len);
             }
             accepted.push(result);
-            if in_order && refuse_rest(&mut accepted, publish.events.len()) {
+            if in_order && repeat_last_refusal(&mut accepted, publish.events.len()) {
                 break;
             }
         }
@@ -107,7 +107,7 @@ impl Machine<dyn Tables> {
             return Ok(None);
         };
         let earlier =
-            Deduplications::lookup(&self.tables, self.state.at, scope, &deduplication.key)?;
+            Deduplications::lookup(&self.tables, self.state.time, scope, &deduplication.key)?;
         Ok(earlier.map(|earlier| earlier.map_or_else(Outcome::Refused, Outcome::Accepted)))
     }
 
@@ -142,7 +142,7 @@ impl Machine<dyn Tables> {
         let Some(once) = &options.once else {
             return accept(self);
         };
-        let earlier = Deduplications::lookup(&self.tables, self.state.at, scope, &once.key)?;
+        let earlier = Deduplications::lookup(&self.tables, self.state.time, scope, &once.key)?;
         let is_purged = self.release_if_purged(scope, once.key.key, earlier.is_some())?;
         if !is_purged && let Some(earlier) = earlier {
             let original = earlier
@@ -193,7 +193,7 @@ impl Machine<dyn Tables> {
             elsewhere: &publish.elsewhere,
         };
         let plan = self.split_new_event(planned);
-        if let Err(refusal) = self.fits(&plan) {
+        if let Err(refusal) = self.check_fits(&plan) {
             return Ok(Err(refusal));
         }
         self.accept_plan(planned, &plan, payloads)
@@ -201,7 +201,7 @@ impl Machine<dyn Tables> {
 
     /// Splits the plan of a new event into its local and remote parts.
     pub(crate) fn split_new_event<'a>(&self, planned: PlannedEvent<'a>) -> SplitPlan<'a> {
-        let delay_ms = planned.event.options.delay_ms_at(self.state.at);
+        let delay_ms = planned.event.options.delay_ms_at(self.state.time);
         let retained = planned.topic.and_then(|topic| {
             let sequence = self.topics.next_retained(topic)?;
             Some(EventRef { topic, sequence })
@@ -226,7 +226,7 @@ impl Machine<dyn Tables> {
                     sequences.into_decisions(&event.decisions, planned.plan(), self.state.revision);
                 let payload = payload_at(payloads, 0)?;
                 self.topics
-                    .accept(topic, self.state.at, payload, event.id_crc, decisions)
+                    .accept(topic, self.state.time, payload, event.id_crc, decisions)
             }
             None => sequences.first_entry(),
         };
@@ -277,7 +277,7 @@ impl Machine<dyn Tables> {
         if let Some(group) = self.moves.forward_to(delivery.target()) {
             self.fill_vacancy(delivery.target(), payload);
             let to = plan::remote_delivery(delivery, intake);
-            self.send_to_group(group, payload, self.state.at, to);
+            self.send_to_group(group, payload, self.state.time, to);
             return Ok(0);
         }
         let arrival = Arrival {
@@ -327,7 +327,7 @@ impl Machine<dyn Tables> {
         for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
             let mut arrival = Arrival {
                 payload: *payload,
-                delay_ms: options.delay_ms_at(self.state.at),
+                delay_ms: options.delay_ms_at(self.state.time),
                 letter: None,
                 accepted_at: None,
                 marks: send.marks.get(index).copied().unwrap_or_default(),
@@ -340,14 +340,14 @@ impl Machine<dyn Tables> {
             accepted.push(self.accept_once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options)
             })?);
-            if in_order && refuse_rest(&mut accepted, payloads.len()) {
+            if in_order && repeat_last_refusal(&mut accepted, payloads.len()) {
                 break;
             }
         }
         if accepted.iter().any(is_new)
             && let Some(queue) = self.queues.touch(send.queue)
         {
-            queue.note_send(is_batch);
+            queue.count_send(is_batch);
         }
         self.record_outcome(scope, send.deduplication.as_ref(), accepted)
     }
@@ -363,7 +363,7 @@ impl Machine<dyn Tables> {
         let deduplication_key = options.once.map(|it| it.key);
         let key = partition::routing_key(queue.rules().kind, arrival.marks, deduplication_key);
         if let Some(key) = key
-            && let Some(owner) = queue.passes_to(&self.tables, key)?
+            && let Some(owner) = queue.redirect_partition(&self.tables, key)?
         {
             return Ok(Err(Refusal::OtherPartition(owner)));
         }
@@ -376,8 +376,9 @@ impl Machine<dyn Tables> {
         if arrival.entrance != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
             return Ok(Err(queue.full_refusal()));
         }
-        let (payload, stamp) = (arrival.payload, arrival.marks.stamp);
-        let sequence = queue.append(&mut self.tables, self.state.at, arrival)?;
+        let payload = arrival.payload;
+        let stamp = arrival.marks.stamp;
+        let sequence = queue.append(&mut self.tables, self.state.time, arrival)?;
         self.tables.retain(payload, 1);
         Ok(Ok(Accepted {
             sequence,
@@ -398,7 +399,7 @@ pub(crate) fn count(len: usize) -> u32 {
 }
 
 /// If the last result is a refusal, repeats it until there are `count` results, and returns `true`.
-fn refuse_rest(results: &mut Vec<EventResult>, count: usize) -> bool {
+fn repeat_last_refusal(results: &mut Vec<EventResult>, count: usize) -> bool {
     let Some(Err(refusal)) = results.last() else {
         return false;
     };

@@ -25,7 +25,8 @@ impl Machine<dyn Tables> {
         if self.queues.get(id).is_none() {
             return Ok(self.refuse_queue(id));
         }
-        let (at, scope) = (self.state.at, KeyScope::Queue(id));
+        let at = self.state.time;
+        let scope = KeyScope::Queue(id);
         let earlier_outcome = Deduplications::lookup(&self.tables, at, scope, &conclude.once.key)?;
         if let Some(earlier_outcome) = earlier_outcome {
             let closed = Outcome::Refused(Refusal::TransactionClosed(sequence));
@@ -37,7 +38,8 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.take_transaction(id, sequence)? {
             return Ok(Outcome::Refused(refusal));
         }
-        let (mut accepted, mut rest) = (Vec::with_capacity(conclude.events.len()), payloads);
+        let mut accepted = Vec::with_capacity(conclude.events.len());
+        let mut rest = payloads;
         for concluded in &conclude.events {
             let own_payloads = take_payloads(&mut rest, concluded.event.payloads)?;
             let result = self.accept_concluded(conclude, concluded, own_payloads)?;
@@ -81,7 +83,7 @@ impl Machine<dyn Tables> {
             elsewhere: &conclude.elsewhere,
         };
         let combined_plan = SplitPlan::new(plan, Intake::New, None, None);
-        stale.or_else(|| self.fits(&combined_plan).err())
+        stale.or_else(|| self.check_fits(&combined_plan).err())
     }
 
     /// Takes the transaction out of its queue, even if it is leased.

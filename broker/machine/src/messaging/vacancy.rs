@@ -9,7 +9,7 @@ use crate::Machine;
 
 impl Machine<dyn Tables> {
     /// Runs a command with the vacancies of remote queues that came with it.
-    pub(crate) fn within(
+    pub(crate) fn run_with_vacancies(
         &mut self,
         within: Within,
         payloads: &[PayloadRef],
@@ -24,7 +24,7 @@ impl Machine<dyn Tables> {
 
     /// Returns how an event that was accepted earlier enters a queue again: as a *repair*, which
     /// must fit without displacing a message.
-    pub(crate) fn repair_intake(&self, payloads: &[PayloadRef]) -> Intake {
+    pub(crate) fn intake_for_repair(&self, payloads: &[PayloadRef]) -> Intake {
         let bytes = payloads.iter().map(|it| it.len).max();
         Intake::repair_at(self.format, bytes.unwrap_or(0))
     }

@@ -64,7 +64,9 @@ impl Machine<dyn Tables> {
     /// `range`.
     fn estimate_rows(&self, tag: u8, id: u32, range: Range<u64>, count: u64) -> Result<u64, Fault> {
         let step = range.end.saturating_sub(range.start).div_ceil(SAMPLE_PARTS);
-        let (mut rows, mut bytes, mut from) = (0_u64, 0, range.start);
+        let mut rows = 0_u64;
+        let mut bytes = 0;
+        let mut from = range.start;
         while count > 0 && from < range.end {
             let [first, end] = [from, from + step].map(|it| keys::sequenced(tag, id, it));
             for (key, value) in self.tables.scan(&first, &end, SAMPLE_ROWS)? {

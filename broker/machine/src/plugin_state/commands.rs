@@ -21,8 +21,8 @@ impl Machine<dyn Tables> {
             return Ok(());
         }
         if size.space == 0 {
-            self.state.space += 1;
-            size.space = self.state.space;
+            self.state.last_space += 1;
+            size.space = self.state.last_space;
         }
         let gaps = &mut self.state_gaps;
         values::write(&mut self.tables, gaps, size, writes)?;

@@ -42,7 +42,8 @@ impl Record for StateImport {
 impl Machine<dyn Tables> {
     /// Applies the next part of an import. A part that was applied before has no effect.
     pub(crate) fn stage_state(&mut self, stage: &StageState) -> Result<Outcome, Fault> {
-        let (id, part) = (stage.subscription, stage.part);
+        let id = stage.subscription;
+        let part = stage.part;
         let cursor = self.cursors.get(id).filter(|it| it.migration.is_none());
         let Some(mut cursor) = cursor.cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
@@ -84,7 +85,7 @@ impl Machine<dyn Tables> {
             id: part.id,
             parts: part.part.saturating_add(1),
             is_done: part.last,
-            expires_at: (self.state.at).plus_ms(limit::STATE_IMPORT_SECONDS_MAX * 1_000),
+            expires_at: (self.state.time).plus_ms(limit::STATE_IMPORT_SECONDS_MAX * 1_000),
             ..import
         };
         Ok(self.cursor_outcome(id))
@@ -108,7 +109,7 @@ impl Machine<dyn Tables> {
     /// Drops the first expired import. Returns how many it dropped: 0 or 1.
     pub(crate) fn expire_state_import(&mut self) -> usize {
         match self.first_state_import() {
-            Some((expires_at, id)) if expires_at <= self.state.at => {
+            Some((expires_at, id)) if expires_at <= self.state.time => {
                 self.drop_state_import(id);
                 1
             }

@@ -56,8 +56,8 @@ impl Machine<dyn Tables> {
         }
         let size = &mut self.timers.touch(id).size;
         if size.space == 0 {
-            self.state.space += 1;
-            size.space = self.state.space;
+            self.state.last_space += 1;
+            size.space = self.state.last_space;
         }
         values::write(&mut self.tables, &mut self.state_gaps, size, writes)
     }
@@ -84,7 +84,8 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.execute_if_fits(plan, payloads, None, intake)? {
             return Ok(Err(refusal));
         }
-        let (id, key) = (advance.subscription, timer.key.clone());
+        let id = advance.subscription;
+        let key = timer.key.clone();
         self.write_timers(id, &[Write { key, value: None }])?;
         self.write_timers(id, event.timer_writes())?;
         let set = self.timers.touch(id);
@@ -96,14 +97,14 @@ impl Machine<dyn Tables> {
     /// Gives the timers of an arriving topic a space, which fills as they arrive. The clock of this
     /// group may be behind, so its time advances past the timers that have fired.
     pub(crate) fn apply_moved_timers(&mut self, id: SubscriptionId, set: TimerSet) {
-        self.state.space += 1;
+        self.state.last_space += 1;
         let size = Size {
-            space: self.state.space,
+            space: self.state.last_space,
             ..Size::default()
         };
         *self.timers.touch(id) = TimerSet { size, ..set };
-        let latest_allowed = self.state.at.plus_ms(CLOCK_SKEW_MS_MAX);
-        self.state.at = self.state.at.max(set.fired_at.min(latest_allowed));
+        let latest_allowed = self.state.time.plus_ms(CLOCK_SKEW_MS_MAX);
+        self.state.time = self.state.time.max(set.fired_at.min(latest_allowed));
     }
 
     pub(crate) fn timer_page(
@@ -112,7 +113,9 @@ impl Machine<dyn Tables> {
         selection: &TimerSelection,
     ) -> Result<TimerPage, Fault> {
         let size = self.timers_size(id);
-        let (tables, gaps, space) = (&self.tables, &self.state_gaps, size.space);
+        let tables = &self.tables;
+        let gaps = &self.state_gaps;
+        let space = size.space;
         let mut page = TimerPage {
             size,
             ..TimerPage::default()

@@ -267,7 +267,8 @@ mod tests {
             });
             Write { key, value }
         });
-        let (mut tables, mut size) = (MemoryTables::default(), Size::default());
+        let mut tables = MemoryTables::default();
+        let mut size = Size::default();
         let mut gaps = StateGaps::default();
         write(&mut tables, &mut gaps, &mut size, &writes).expect("rows");
         let entries = find(&tables, &gaps, size.space, selection).expect("rows");

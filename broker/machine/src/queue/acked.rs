@@ -83,7 +83,8 @@ impl Queue {
         from: u64,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
         let (mut entries, mut payloads) = (Vec::new(), Vec::new());
-        let (mut bytes, mut next) = (0, None);
+        let mut bytes = 0;
+        let mut next = None;
         // One extra row shows where the next part starts.
         let rows = self.scan_acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)?;
         for (sequence, entry) in rows {
@@ -255,7 +256,8 @@ impl Queue {
             return Ok(None);
         }
         let rows = self.scan_acked(tables, acked.from, u64::MAX, usize::MAX)?;
-        let (count, rows) = (acked.count, rows.len() as u64);
+        let count = acked.count;
+        let rows = rows.len() as u64;
         Ok((rows != count).then(|| format!("{count} acked entries are counted, but {rows} exist")))
     }
 }

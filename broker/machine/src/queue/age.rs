@@ -75,7 +75,8 @@ impl Queue {
             (None, _) => {
                 let entry = self.read(tables, head)?;
                 if entry.due.is_none() {
-                    let (sequence, since) = (head, entry.enqueued_at);
+                    let sequence = head;
+                    let since = entry.enqueued_at;
                     self.ready_head = Some(ReadyHead { sequence, since });
                     return Ok(Some(since));
                 }

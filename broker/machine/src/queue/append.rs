@@ -61,9 +61,9 @@ impl Queue {
         if due > at {
             self.delay(tables, sequence, &mut entry, due);
         }
-        self.note_age(tables, sequence, &mut entry);
+        self.track_age(tables, sequence, &mut entry);
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
-        self.list_expiry(tables, sequence, &entry);
+        self.index_expiry(tables, sequence, &entry);
         match entry.lane {
             Some(lane) if due <= at => self.wait_in_lane(tables, lane, sequence)?,
             // While a move brings earlier entries, the window (a cache) must not skip them.

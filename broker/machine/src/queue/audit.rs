@@ -201,12 +201,12 @@ impl Queue {
 
     fn audit_counts(&self, scan: &mut ScanResult) {
         let totals = self.row.totals;
-        let accounted = totals.left() + scan.entries + self.in_transit();
+        let accounted = totals.left() + scan.entries + self.in_transit_count();
         scan.check(totals.entered() == accounted, "the totals do not add up");
         scan.check(scan.entries == self.row.entries, "wrong count of entries");
         scan.check(scan.bytes == self.row.bytes, "wrong sum of bytes");
         scan.check(scan.leased == self.leases.len(), "a lease has no entry");
-        let unavailable = scan.leased + self.delays.len() + self.blocked();
+        let unavailable = scan.leased + self.delays.len() + self.blocked_count();
         let ready = scan.entries.saturating_sub(unavailable);
         scan.check(ready == self.ready(), "wrong count of ready entries");
         if scan.is_ordered

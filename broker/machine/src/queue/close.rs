@@ -9,7 +9,7 @@ impl Queue {
     /// Closes the queue if `condition` holds, and returns the deadline for deleting it.
     pub(crate) fn close(&mut self, at: Timestamp, condition: CloseIf) -> Option<Timestamp> {
         let is_met = match condition {
-            CloseIf::Empty => self.row.entries + self.in_transit() == 0,
+            CloseIf::Empty => self.row.entries + self.in_transit_count() == 0,
             CloseIf::IdleFor(ms) => self.row.used_at.plus_ms(ms) <= at,
         };
         if !is_met {

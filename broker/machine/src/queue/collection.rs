@@ -192,7 +192,7 @@ impl Queues {
     }
 
     /// Updates the `due` index for the queues that this batch has touched.
-    pub(crate) fn list_touched(&mut self) {
+    pub(crate) fn reindex_touched(&mut self) {
         for index in 0..self.touched.len() {
             self.update_due(self.touched[index]);
         }
@@ -223,7 +223,7 @@ impl Queues {
                 queue.update_age(tables)?;
             }
         }
-        self.list_touched();
+        self.reindex_touched();
         let mut receivable = Vec::with_capacity(self.touched.len());
         for id in std::mem::take(&mut self.touched) {
             let queue = self.queues.get_mut(&id);
@@ -250,7 +250,8 @@ impl Queues {
 /// Returns the sorted ids of unused queues. Two scans are much faster than two lookups per queue.
 fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
     let unused_row = row::encode(&QueueRow::default());
-    let (mut incoming, mut ids) = (BTreeSet::new(), Vec::new());
+    let mut incoming = BTreeSet::new();
+    let mut ids = Vec::new();
     each_tagged(tables, keys::INCOMING, |key, _| {
         incoming.extend(keys::number(key));
         Ok(())

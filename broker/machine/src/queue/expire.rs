@@ -47,13 +47,13 @@ impl Queue {
         let [from, until] = [self.row.head, self.row.tail].map(|it| keys::entry(self.id, it));
         let mut count = 0;
         each_row(tables, &from, &until, |_, value| {
-            count += u64::from(self.has_outlived(at, &Entry::decode(value)?));
+            count += u64::from(self.is_past_retention(at, &Entry::decode(value)?));
             Ok(())
         })?;
         Ok(count)
     }
 
-    pub(super) fn has_outlived(&self, at: Timestamp, entry: &Entry) -> bool {
+    pub(super) fn is_past_retention(&self, at: Timestamp, entry: &Entry) -> bool {
         let retention = self.rules.retention_ms;
         retention.is_some_and(|ms| entry.enqueued_at.plus_ms(ms) <= at) || entry.has_expired(at)
     }
@@ -93,7 +93,7 @@ impl Queue {
                 self.make_ready(tables, sequence, entry.lane)?;
             } else if sequence < self.window.covered() {
                 // An entry past the window is read when the window gets there.
-                self.list_returned(sequence);
+                self.add_returned(sequence);
             }
             work += 1;
         }
@@ -303,7 +303,7 @@ impl Queue {
             Some(_) if is_delayed => self.end_retry_delay(tables, sequence, entry)?,
             Some(lane) => self.leave_lane(tables, lane, sequence)?,
             None => {
-                self.unlist_returned(sequence);
+                self.remove_returned(sequence);
                 self.window.remove(sequence);
             }
         }

@@ -92,7 +92,7 @@ impl Incoming {
     }
 
     /// Stops counting an entry as in transit.
-    fn discount(&mut self, entry: &Entry) {
+    fn uncount(&mut self, entry: &Entry) {
         let count = match (entry.lease, entry.due) {
             (Some(_), _) => &mut self.leased,
             (None, Some(_)) => &mut self.delayed,
@@ -151,10 +151,10 @@ impl Queue {
     }
 
     /// Replaces the expected entries, when the source of the move is lost.
-    pub(crate) fn expect_instead(&mut self, incoming: Incoming) {
-        self.row.totals.dropped += self.in_transit().saturating_sub(incoming.entries());
+    pub(crate) fn replace_incoming(&mut self, incoming: Incoming) {
+        self.row.totals.dropped += self.in_transit_count().saturating_sub(incoming.entries());
         // An older copy can bring back entries that had left.
-        self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit());
+        self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit_count());
         self.incoming = Some(Box::new(incoming));
         self.end_finished_passes();
     }
@@ -186,7 +186,7 @@ impl Queue {
     }
 
     /// Returns the cursors and counts that open the queue in the target of a move.
-    pub(crate) fn departure(&self) -> QueueDeparture {
+    pub(crate) fn describe_for_move(&self) -> QueueDeparture {
         QueueDeparture {
             queue: self.id,
             head: self.row.head,
@@ -267,13 +267,14 @@ impl Queue {
     }
 
     /// Counts the ready entries that the gap blocks.
-    pub(super) fn blocked(&self) -> u64 {
+    pub(super) fn blocked_count(&self) -> u64 {
         self.blocking_gap().map_or(0, |incoming| {
             self.row.tail - incoming.until - self.delayed_behind
         })
     }
 
-    pub(crate) fn in_transit(&self) -> u64 {
+    /// Counts the entries that have yet to arrive from the source of a move.
+    pub(crate) fn in_transit_count(&self) -> u64 {
         self.incoming().map_or(0, Incoming::entries)
     }
 
@@ -315,7 +316,11 @@ impl Queue {
         }
         self.end_finished_passes();
         if self.gap().is_none() {
-            assert_eq!(self.in_transit(), 0, "all announced entries have arrived");
+            assert_eq!(
+                self.in_transit_count(),
+                0,
+                "all announced entries have arrived"
+            );
         }
         Ok(())
     }
@@ -341,7 +346,7 @@ impl Queue {
             entry.lease = Some(LeaseTerm { nonce, visible_at });
         }
         if moved.is_late {
-            self.list_late(tables, (entry.enqueued_at, sequence));
+            self.index_late(tables, (entry.enqueued_at, sequence));
         }
         if let Some(due) = moved.due {
             self.delay(tables, sequence, &mut entry, due);
@@ -349,11 +354,11 @@ impl Queue {
             self.row.delayed_from = self.row.delayed_from.min(due);
         }
         if let Some(incoming) = &mut self.incoming {
-            incoming.discount(&entry);
+            incoming.uncount(&entry);
         }
         entry.due = entry.due.or(moved.ready_at);
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
-        self.list_expiry(tables, sequence, &entry);
+        self.index_expiry(tables, sequence, &entry);
         tables.retain(payload, 1);
         if self.row.entries == 0 || entry.enqueued_at < self.row.oldest {
             // The clock of the other group may be ahead.
@@ -362,14 +367,14 @@ impl Queue {
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
         match entry.lane {
-            Some(lane) => self.list_in_lane(tables, lane, sequence, entry)?,
-            None => self.list_moved(sequence, entry),
+            Some(lane) => self.index_moved_in_lane(tables, lane, sequence, entry)?,
+            None => self.index_moved(sequence, entry),
         }
         Ok(())
     }
 
     /// Indexes a moved entry by its state, in a queue with lanes.
-    fn list_in_lane(
+    fn index_moved_in_lane(
         &mut self,
         tables: &mut dyn Tables,
         lane: Lane,
@@ -391,14 +396,14 @@ impl Queue {
     }
 
     /// Indexes a moved entry by its state, in a queue without lanes.
-    fn list_moved(&mut self, sequence: u64, entry: Entry) {
+    fn index_moved(&mut self, sequence: u64, entry: Entry) {
         let is_ready = entry.lease.is_none() && !self.is_delayed(sequence);
         if entry.lease.is_some() {
             self.leases.insert(sequence, entry);
         } else if sequence >= self.window.covered() {
             self.window.note_appended(sequence, &entry, is_ready);
         } else if is_ready {
-            self.list_returned(sequence);
+            self.add_returned(sequence);
         }
     }
 
@@ -432,7 +437,7 @@ impl Queue {
 
     /// Gives up the entries in transit, and returns their number.
     pub(super) fn purge_incoming(&mut self) -> u64 {
-        let dropped = self.in_transit();
+        let dropped = self.in_transit_count();
         if let Some(incoming) = &mut self.incoming {
             incoming.drop_rest();
             incoming.positions.acked_from = None;

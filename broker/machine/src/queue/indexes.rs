@@ -23,25 +23,25 @@ const _: () = assert!(SCAN_ROWS <= super::time_index::CACHED_KEYS_MAX);
 
 impl Queue {
     /// Updates the queue's age bounds for a new entry, or indexes it as a late arrival.
-    pub(super) fn note_age(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &mut Entry) {
+    pub(super) fn track_age(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &mut Entry) {
         let accepted_at = entry.enqueued_at;
-        if self.row.entries + self.in_transit() == 0 {
+        if self.row.entries + self.in_transit_count() == 0 {
             (self.row.oldest, self.row.latest) = (accepted_at, accepted_at);
         } else if accepted_at.plus_ms(LATE_MS) < self.row.latest {
             entry.is_late = true;
-            self.list_late(tables, (accepted_at, sequence));
+            self.index_late(tables, (accepted_at, sequence));
         } else {
             self.row.oldest = self.row.oldest.min(accepted_at);
             self.row.latest = self.row.latest.max(accepted_at);
         }
     }
 
-    pub(super) fn list_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
+    pub(super) fn index_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
         self.late.insert(time_key);
         tables.insert(&keys::timed(keys::LATE, self.id, time_key), Vec::new());
     }
 
-    pub(super) fn unlist_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
+    pub(super) fn unindex_late(&mut self, tables: &mut dyn Tables, time_key: TimeKey) {
         self.late.remove(time_key);
         tables.remove(&keys::timed(keys::LATE, self.id, time_key));
     }
@@ -63,7 +63,7 @@ impl Queue {
 
     /// Adds an entry to the expiry index. A leased entry is not indexed: if it has expired, it is
     /// dropped when its lease ends.
-    pub(super) fn list_expiry(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
+    pub(super) fn index_expiry(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
         if let Some(at) = entry.expiry() {
             self.expiring.insert((at, sequence));
             let key = keys::timed(keys::EXPIRES, self.id, (at, sequence));
@@ -71,7 +71,7 @@ impl Queue {
         }
     }
 
-    pub(super) fn unlist_expiry(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
+    pub(super) fn unindex_expiry(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry) {
         if let Some(at) = entry.expiry() {
             self.expiring.remove((at, sequence));
             tables.remove(&keys::timed(keys::EXPIRES, self.id, (at, sequence)));

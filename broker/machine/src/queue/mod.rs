@@ -228,7 +228,8 @@ impl Queue {
 
     /// Asserts the invariants that can be checked without reading entries.
     fn assert_invariants(&self) {
-        let (row, covered) = (&self.row, self.window.covered());
+        let row = &self.row;
+        let covered = self.window.covered();
         let check = |holds: bool, violation: &str| assert!(holds, "queue {}: {violation}", self.id);
         check(row.head <= row.fresh, "head > fresh");
         check(row.fresh <= row.tail, "fresh > tail");
@@ -278,7 +279,7 @@ impl Queue {
     pub(crate) fn ready(&self) -> u64 {
         let unavailable = self.leases.len() + self.delays.len();
         let available = self.row.entries.checked_sub(unavailable);
-        available.expect("leased and delayed entries are counted") - self.blocked()
+        available.expect("leased and delayed entries are counted") - self.blocked_count()
     }
 
     /// Returns the remaining capacity. A closed queue has none.
@@ -296,7 +297,7 @@ impl Queue {
             Some(incoming) if self.rules.format.has(Feature::SafeRepairs) => incoming.bytes,
             _ => 0,
         };
-        let entries = self.row.entries + self.in_transit();
+        let entries = self.row.entries + self.in_transit_count();
         Vacancy {
             entries: left(self.rules.entries_max, entries),
             bytes: left(self.rules.bytes_max, self.row.bytes + bytes_in_transit),
@@ -390,9 +391,9 @@ impl Queue {
     /// owns the entry's payload reference.
     fn delete_row(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry, exit: Exit) {
         tables.remove(&keys::entry(self.id, sequence));
-        self.unlist_expiry(tables, sequence, entry);
+        self.unindex_expiry(tables, sequence, entry);
         if entry.is_late {
-            self.unlist_late(tables, (entry.enqueued_at, sequence));
+            self.unindex_late(tables, (entry.enqueued_at, sequence));
         }
         let is_counted = self.row.entries > 0 && self.row.bytes >= entry.bytes();
         assert!(is_counted, "queue {} counts entry {sequence}", self.id);

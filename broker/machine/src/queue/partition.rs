@@ -35,7 +35,7 @@ pub(super) fn initial_row(rules: &Rules) -> QueueRow {
 
 impl Queue {
     /// Returns the partition that must get a new event with this routing key, if it is another one.
-    pub(crate) fn passes_to(
+    pub(crate) fn redirect_partition(
         &mut self,
         tables: &dyn Tables,
         key: u64,

@@ -104,7 +104,7 @@ impl Queue {
 
     /// Whether an entry has passed its expiry time or the retention, and awaits a tick.
     pub(super) fn is_overdue(&self, at: Timestamp, entry: &Entry) -> bool {
-        self.has_outlived(at, entry)
+        self.is_past_retention(at, entry)
             && !self.rules.is_held
             && self.rules.format.has(Feature::ExpiryOnReceive)
     }
@@ -155,7 +155,7 @@ impl Queue {
     ) {
         entry.due = None;
         self.ready_head.take_if(|head| head.sequence == sequence);
-        self.unlist_expiry(tables, sequence, &entry);
+        self.unindex_expiry(tables, sequence, &entry);
         entry.lease = Some(term);
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         if let Some(lane) = entry.lane {
@@ -237,7 +237,7 @@ impl Queue {
         {
             self.window.pop();
         } else {
-            let was_returned = self.unlist_returned(sequence);
+            let was_returned = self.remove_returned(sequence);
             assert!(was_returned, "a ready entry is in the window or returned");
         }
         self.row.fresh = self.row.fresh.max(sequence + 1);
@@ -279,7 +279,7 @@ impl Queue {
     ) -> Result<(), Fault> {
         match lane {
             Some(lane) => self.wait_in_lane(tables, lane, sequence)?,
-            None => self.list_returned(sequence),
+            None => self.add_returned(sequence),
         }
         Ok(())
     }

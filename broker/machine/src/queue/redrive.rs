@@ -72,7 +72,8 @@ impl Queue {
     /// Advances `row.fresh`, the first sequence that was never received, past removed entries, so
     /// that later scans do not cross their tombstones.
     pub(crate) fn skip_removed(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
-        let (fresh, receivable_end) = (self.row.fresh, self.receivable_end());
+        let fresh = self.row.fresh;
+        let receivable_end = self.receivable_end();
         if !self.rules.kind.has_lanes() && fresh < receivable_end {
             let first = self.entries_in(tables, fresh..receivable_end, 1)?.pop();
             self.row.fresh = first.map_or(receivable_end, |(sequence, _)| sequence);

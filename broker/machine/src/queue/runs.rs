@@ -87,7 +87,8 @@ mod tests {
     proptest! {
         #[test]
         fn runs_are_a_set(steps in vec((0..30_u64, any::<bool>()), 0..200), from in 0..32_u64) {
-            let (mut runs, mut set) = (Runs::default(), BTreeSet::new());
+            let mut runs = Runs::default();
+            let mut set = BTreeSet::new();
             for (sequence, removes) in steps {
                 if removes {
                     prop_assert_eq!(runs.remove(sequence), set.remove(&sequence));

@@ -153,7 +153,7 @@ impl Queue {
         // Write first, because a FIFO lane reads the count to decide whether the entry is
         // receivable.
         tables.put(&keys::entry(self.id, sequence), entry.encode());
-        self.list_expiry(tables, sequence, &entry);
+        self.index_expiry(tables, sequence, &entry);
         self.make_ready(tables, sequence, entry.lane)?;
         self.release(tables, entry.lane, sequence)
     }
@@ -215,7 +215,8 @@ impl Queue {
         sequence: u64,
         retry: Retry<'_>,
     ) -> Result<Option<DeadEntry>, Fault> {
-        let (mut delay_ms, reason) = (retry.delay_ms, retry.reason);
+        let mut delay_ms = retry.delay_ms;
+        let reason = retry.reason;
         let entry = self.leases.remove(sequence);
         let mut entry = entry.expect("a lease that ends is listed");
         let rule = self.rules.dead_letter;
@@ -243,7 +244,7 @@ impl Queue {
         }
         // A lease can end long before this command, such as while its entry moves.
         let ended_at = entry.lease.take().map_or(at, |it| it.visible_at.min(at));
-        self.list_expiry(tables, sequence, &entry);
+        self.index_expiry(tables, sequence, &entry);
         let retry_delay_ms =
             delay_ms.unwrap_or_else(|| self.rules.retry_delay_ms(entry.receive_count));
         // A FIFO lane stays locked during the retry delay.

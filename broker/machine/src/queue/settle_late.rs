@@ -28,7 +28,8 @@ impl Queue {
         at: Timestamp,
         &Settlement { receipt, verb }: &Settlement,
     ) -> Result<LateResult, Fault> {
-        let (sequence, is_fifo) = (receipt.sequence, self.rules.is_fifo());
+        let sequence = receipt.sequence;
+        let is_fifo = self.rules.is_fifo();
         // Older formats refuse all late settlements in FIFO queues, and renew no ended lease.
         let has_new_rules = self.rules.format.has(Feature::LateSettlement);
         let may_be_late = matches!(verb, SettleVerb::Ack | SettleVerb::Extend { .. });

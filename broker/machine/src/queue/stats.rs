@@ -1,4 +1,4 @@
-//! The statistics of a queue, for metrics and history.
+//! Computes the statistics of a queue, its [`QueueFigures`], for metrics and history.
 
 use millrace_model::observe::metric::{QueueFigures, QueueState};
 
@@ -8,17 +8,22 @@ use super::Queue;
 const FULL: u64 = 1_000_000;
 
 impl Queue {
-    /// Returns the statistics as of the last batch, including entries that a move has yet to bring.
+    /// Returns the statistics as of the last batch. While the queue moves to this group, they
+    /// include the entries in transit, which are still in the source group.
     pub(crate) fn stats(&self) -> QueueFigures {
-        let incoming = self.incoming();
-        let total = |counted: u64, incoming: Option<u64>| counted + incoming.unwrap_or(0);
+        let in_transit = self.incoming();
+        let total = |arrived: u64, in_transit: Option<u64>| arrived + in_transit.unwrap_or(0);
         let state = QueueState {
-            ready: total(self.ready() + self.blocked(), incoming.map(|it| it.ready)),
-            leased: total(self.leases.len(), incoming.map(|it| it.leased)),
-            delayed: total(self.delays.len(), incoming.map(|it| it.delayed)),
+            ready: total(
+                self.ready() + self.blocked_count(),
+                in_transit.map(|it| it.ready),
+            ),
+            leased: total(self.leases.len(), in_transit.map(|it| it.leased)),
+            delayed: total(self.delays.len(), in_transit.map(|it| it.delayed)),
             rewindable: self.row.acked.count,
-            bytes: total(self.row.bytes, incoming.map(|it| it.bytes)),
+            bytes: total(self.row.bytes, in_transit.map(|it| it.bytes)),
             fill: self.fill_ratio(),
+            // When the oldest waiting entry began to wait, in Unix seconds, or 0 if none waits.
             oldest: self.waiting_since.map_or(0, |it| it.0 / 1_000),
         };
         QueueFigures {
@@ -33,12 +38,16 @@ impl Queue {
         let share = |used: u64, max: Option<u64>| {
             max.map_or(0, |max| used.saturating_mul(FULL) / max.max(1))
         };
-        let entries = share(self.row.entries + self.in_transit(), self.rules.entries_max);
+        let entries = share(
+            self.row.entries + self.in_transit_count(),
+            self.rules.entries_max,
+        );
         entries.max(share(self.row.bytes, self.rules.bytes_max))
     }
 
     /// Counts a send request that stored at least one message.
-    pub(crate) fn note_send(&mut self, is_batch: bool) {
+    pub(crate) fn count_send(&mut self, is_batch: bool) {
+        // `send` only increments a counter.
         self.row.totals.send(is_batch);
     }
 }

@@ -24,7 +24,7 @@ impl Machine<dyn Tables> {
         let next_event = page.events.first();
         cursor.migration = Some(Migration {
             revision,
-            at: next_event.map_or(self.state.at, |event| event.accepted_at),
+            at: next_event.map_or(self.state.time, |event| event.accepted_at),
             ..Migration::default()
         });
         self.set_cursor(id, cursor)

@@ -90,7 +90,7 @@ impl Machine<dyn Tables> {
             next: start.from.max(1),
             found: RedoCounts::default(),
             obstacle: None,
-            started_at: self.state.at,
+            started_at: self.state.time,
             ended_at: None,
             state: JobState::Running,
         };
@@ -111,7 +111,7 @@ impl Machine<dyn Tables> {
                 JobState::Failed
             };
             task.obstacle = stop.failure;
-            task.end(self.state.at, state);
+            task.end(self.state.time, state);
         }
         self.store_redo(stop.subscription, task)
     }
@@ -159,7 +159,9 @@ impl Machine<dyn Tables> {
         for (queue, remote_counts) in &redo.away {
             task.found.add(*queue, remote_counts);
         }
-        let (mut rest, mut decided, mut revisit_from) = (payloads, Vec::new(), None);
+        let mut rest = payloads;
+        let mut decided = Vec::new();
+        let mut revisit_from = None;
         for event in &redo.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
             if !(redo.next..=task.to).contains(&event.sequence) {
@@ -188,10 +190,10 @@ impl Machine<dyn Tables> {
             task.found = counts_before;
         }
         self.topics
-            .add_decisions(&mut self.tables, task.topic, self.state.at, decided)?;
+            .add_decisions(&mut self.tables, task.topic, self.state.time, decided)?;
         self.parked.advance(&self.tables, redo.subscription)?;
         if task.next > task.to {
-            task.end(self.state.at, JobState::Done);
+            task.end(self.state.time, JobState::Done);
         }
         Ok(self.store_redo(redo.subscription, task))
     }
@@ -231,9 +233,9 @@ impl Machine<dyn Tables> {
         }
         let added_deliveries = correction.needing_capacity();
         let payloads = [&[correction.payload], own_payloads].concat();
-        let intake = self.repair_intake(&payloads);
-        let split = SplitPlan::new(plan_of(redo, &added_deliveries), intake, None, None);
-        if let Err(refusal) = self.fits(&split) {
+        let intake = self.intake_for_repair(&payloads);
+        let split = SplitPlan::new(build_plan(redo, &added_deliveries), intake, None, None);
+        if let Err(refusal) = self.check_fits(&split) {
             return Ok(Err(refusal));
         }
         correction.count(&mut task.found);
@@ -268,7 +270,11 @@ impl Machine<dyn Tables> {
             from: event.sequence,
             limit: 1,
         };
-        let recorded = self.topics.made(&self.tables, &selection)?.events.pop();
+        let recorded = self
+            .topics
+            .subscription_outputs(&self.tables, &selection)?
+            .events
+            .pop();
         let recorded = recorded.filter(|(retained, _)| retained.sequence == event.sequence);
         let (Some((retained, outputs)), Some(decision)) = (recorded, event.decisions.first())
         else {
@@ -278,7 +284,8 @@ impl Machine<dyn Tables> {
         if !outputs.is_complete() || !decision.topics.is_empty() || is_too_many {
             return Ok(Comparison::Unknown);
         }
-        let (record, planned) = (outputs.messages(), decision.planned(&event.deliveries));
+        let record = outputs.messages();
+        let planned = decision.planned(&event.deliveries);
         let difference = Difference::between(&record, &planned);
         let wrong_messages = difference.wrong.iter().map(|index| &record[*index]);
         let locations = locations_of(redo, event.sequence);
@@ -408,15 +415,16 @@ impl Machine<dyn Tables> {
         correction: &Correction<'_>,
         payloads: &[PayloadRef],
     ) -> Result<Decisions, Fault> {
-        let (redo, missing) = (correction.redo, correction.missing());
-        let plan = plan_of(redo, &missing);
-        let split = SplitPlan::new(plan, self.repair_intake(payloads), None, None);
+        let redo = correction.redo;
+        let missing = correction.missing();
+        let plan = build_plan(redo, &missing);
+        let split = SplitPlan::new(plan, self.intake_for_repair(payloads), None, None);
         let sequences = self.retain_and_execute(plan, &split, payloads)?;
         Ok(sequences.into_decisions(&correction.event.decisions, plan, self.state.revision))
     }
 }
 
-fn plan_of<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
+fn build_plan<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
     Plan {
         deliveries,
         parked: &[],

@@ -79,19 +79,20 @@ impl Salvage<'_> {
         let revision = ahead
             .last()
             .map_or(old_state.revision, |it| self.groups[it]);
-        let (mut at, mut format) = (old_state.at, self.machine(CATALOG_GROUP).format);
+        let mut at = old_state.time;
+        let mut format = self.machine(CATALOG_GROUP).format;
         for group in self.data_groups() {
             at = at.max(self.machine(group).at());
             format = format.max(self.machine(group).format);
         }
         self.step(CATALOG_GROUP, |machine| {
-            (machine.state.revision, machine.state.at) = (revision, at);
+            (machine.state.revision, machine.state.time) = (revision, at);
             machine.state.write(&mut machine.tables);
             machine.reload()
         })?;
-        self.require(CatalogCommand::RaiseVersion { to: format })?;
+        self.require_catalog_command(CatalogCommand::RaiseVersion { to: format })?;
         self.end_moves()?;
-        self.recover_topics(&ahead, TopicId(old_state.topic))?;
+        self.recover_topics(&ahead, TopicId(old_state.last_topic_id))?;
         let lost_count = revision.0 - old_state.revision.0;
         if lost_count > 0 {
             let text = format!(
@@ -99,31 +100,31 @@ impl Salvage<'_> {
                  deleted users and keys."
             );
             self.report("configuration_missing", lost_count, text);
-            self.recover_queues(&ahead, QueueId(old_state.queue))?;
+            self.recover_queues(&ahead, QueueId(old_state.last_queue_id))?;
 
             // Skip all ids that the lost changes may have assigned, since rows may still name them.
             let lost_count = u32::try_from(lost_count).map_err(unexpected)?;
             self.step(CATALOG_GROUP, |machine| {
-                machine.state.queue += lost_count * limit::PARTITIONS_MAX;
-                machine.state.topic += lost_count;
-                machine.state.subscription += lost_count;
+                machine.state.last_queue_id += lost_count * limit::PARTITIONS_MAX;
+                machine.state.last_topic_id += lost_count;
+                machine.state.last_subscription_id += lost_count;
                 Ok(())
             })?;
         }
         let upto = self.machine(CATALOG_GROUP).revision();
-        self.require(CatalogCommand::Forget { upto })
+        self.require_catalog_command(CatalogCommand::Forget { upto })
     }
 
     /// Runs a catalog command that may be refused.
-    fn attempt(&mut self, command: CatalogCommand) -> Result<Outcome, Fault> {
+    fn try_catalog_command(&mut self, command: CatalogCommand) -> Result<Outcome, Fault> {
         self.step(CATALOG_GROUP, |machine| {
             machine.run(Command::from(command), &[], &[])
         })
     }
 
     /// Runs a catalog command, and fails if it is refused.
-    fn require(&mut self, command: CatalogCommand) -> Result<(), Fault> {
-        match self.attempt(command)? {
+    fn require_catalog_command(&mut self, command: CatalogCommand) -> Result<(), Fault> {
+        match self.try_catalog_command(command)? {
             Outcome::Refused(refusal) => Err(unexpected(refusal)),
             _ => Ok(()),
         }
@@ -135,8 +136,8 @@ impl Salvage<'_> {
         let queue_moves = partitions.filter_map(|it| Some(it.moving?.revision));
         let topic_moves = catalog.placement.topic_moves().keys().copied();
         for revision in BTreeSet::from_iter(queue_moves.chain(topic_moves)) {
-            self.require(CatalogCommand::Leave { revision })?;
-            self.require(CatalogCommand::EndMove { revision })?;
+            self.require_catalog_command(CatalogCommand::Leave { revision })?;
+            self.require_catalog_command(CatalogCommand::EndMove { revision })?;
         }
         Ok(())
     }
@@ -170,10 +171,11 @@ impl Salvage<'_> {
         }
         self.update_queues(known_queues)?;
         for (name, config) in full_configs {
-            let missing_parts = match self.attempt(put_queue(&name, config, Expect::Present))? {
-                Outcome::Refused(_) => "settings, policy and subscriptions",
-                _ => "policy and subscriptions",
-            };
+            let missing_parts =
+                match self.try_catalog_command(put_queue(&name, config, Expect::Present))? {
+                    Outcome::Refused(_) => "settings, policy and subscriptions",
+                    _ => "policy and subscriptions",
+                };
             let text = format!(
                 "Queue {name} is newer than the catalog, and was restored. Check its \
                  {missing_parts}."
@@ -188,7 +190,7 @@ impl Salvage<'_> {
     fn recreate_queue(&mut self, id: QueueId, settings: &Settings) -> Result<bool, Fault> {
         // The next put then assigns `id`.
         self.step(CATALOG_GROUP, |machine| {
-            machine.state.queue = id.0 - 1;
+            machine.state.last_queue_id = id.0 - 1;
             Ok(())
         })?;
         let catalog = self.machine(CATALOG_GROUP).catalog();
@@ -212,7 +214,9 @@ impl Salvage<'_> {
         if !keeps_name {
             config.push = None;
         }
-        let Outcome::Refused(_) = self.attempt(put_queue(name, config.clone(), expect))? else {
+        let Outcome::Refused(_) =
+            self.try_catalog_command(put_queue(name, config.clone(), expect))?
+        else {
             return Ok(keeps_name);
         };
         // Fall back to a standalone queue with a generated name.
@@ -221,7 +225,7 @@ impl Salvage<'_> {
         config.dead_letter = None;
         let account = name.account().filter(|it| catalog.account(*it).is_some());
         let new_name = recovered_name(id.0).full(account.unwrap_or_default());
-        self.require(put_queue(&new_name, config, Expect::Absent))?;
+        self.require_catalog_command(put_queue(&new_name, config, Expect::Absent))?;
         let text =
             format!("Queue {name} is newer than the catalog, and was restored as {new_name}.");
         self.report("queue_recovered", 1, text);
@@ -235,7 +239,7 @@ impl Salvage<'_> {
             if let Some(queue) = catalog.queue(id)
                 && queue.settings.config != config
                 && let Outcome::Refused(refusal) =
-                    self.attempt(put_queue(&name, config, Expect::Present))?
+                    self.try_catalog_command(put_queue(&name, config, Expect::Present))?
             {
                 let text = format!("Queue {name} has its earlier settings: {refusal}.");
                 self.report("configuration_missing", 1, text);
@@ -277,17 +281,17 @@ impl Salvage<'_> {
             };
             if let Some(topic) = known_topics.get(&id) {
                 // This is refused only if it turns off retention that a subscription needs.
-                self.attempt(put(topic.name.clone(), topic.settings.config.clone()))?;
+                self.try_catalog_command(put(topic.name.clone(), topic.settings.config.clone()))?;
             } else if id > last {
                 self.step(CATALOG_GROUP, |machine| {
-                    machine.state.topic = id.0 - 1;
+                    machine.state.last_topic_id = id.0 - 1;
                     Ok(())
                 })?;
                 let name = recovered_name(id.0);
                 let text =
                     format!("A topic that is newer than the catalog was restored as {name}.");
                 self.report("topic_recovered", 1, text);
-                self.require(put(name, TopicConfig::default()))?;
+                self.require_catalog_command(put(name, TopicConfig::default()))?;
             }
         }
         Ok(())

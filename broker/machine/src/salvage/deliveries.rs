@@ -40,7 +40,9 @@ impl Salvage<'_> {
                     self.report("deliveries_ahead", count, text);
                 }
                 if upto >= outbox.first {
-                    self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
+                    self.step(from, |machine| {
+                        machine.drop_delivered(&Delivered { to, upto })
+                    })?;
                 }
             }
         }
@@ -59,7 +61,9 @@ impl Salvage<'_> {
         while let Some((to, batch)) = self.next_batch()? {
             let (from, upto) = (batch.deliver.source, batch.last());
             dropped += self.apply_batch(catalog, &subscription_groups, batch)?;
-            self.step(from, |machine| machine.delivered(&Delivered { to, upto }))?;
+            self.step(from, |machine| {
+                machine.drop_delivered(&Delivered { to, upto })
+            })?;
         }
         if dropped > 0 {
             let text = format!(

@@ -1,4 +1,6 @@
-//! Removes the messages whose events a damaged disk has lost.
+//! Removes the queue entries whose payloads a damaged disk has lost.
+//!
+//! The report calls queue entries *messages*, and all other rows with a payload *events*.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use crate::storage::keys;
 use crate::storage::scan::each_row;
 
 impl Machine<dyn Tables> {
-    /// Deletes the messages for which `is_lost` holds, and reports them. Retained, parked and acked
+    /// Deletes and reports the queue entries whose payload `is_lost`. Retained, parked and acked
     /// events are only counted, because their sequences must have no gaps. No queue may be moving.
     ///
     /// # Errors
@@ -20,29 +22,35 @@ impl Machine<dyn Tables> {
         &mut self,
         is_lost: &dyn Fn(PayloadRef) -> bool,
     ) -> Result<Vec<Discrepancy>, Fault> {
-        let mut messages = BTreeMap::<QueueId, Vec<u64>>::new();
+        let mut lost_entries = BTreeMap::<QueueId, Vec<u64>>::new();
         let mut event_count = 0;
         each_row(&self.tables, keys::FIRST, keys::END, |key, value| {
             references(key, value, &mut |payload| {
                 if !is_lost(payload) {
                     return;
                 }
-                match (key[0], keys::number(key), keys::sequence(key)) {
+                // The key of an entry consists of a tag, the id of its queue and its sequence.
+                let tag = key[0];
+                match (tag, keys::number(key), keys::sequence(key)) {
                     (keys::ENTRY, Some(id), Some(sequence)) => {
-                        messages.entry(QueueId(id)).or_default().push(sequence);
+                        lost_entries.entry(QueueId(id)).or_default().push(sequence);
                     }
                     _ => event_count += 1,
                 }
             })
         })?;
-        let (before, mut findings) = (self.state.clone(), Vec::new());
-        for (id, sequences) in messages {
+        let state_before = self.state.clone();
+        let mut findings = Vec::new();
+        for (id, sequences) in lost_entries {
             let Some(queue) = self.queues.touch(id) else {
                 continue;
             };
             let mut count = 0;
             for sequence in sequences {
-                let was_deleted = queue.cancel(&mut self.tables, sequence, true)? == Ok(true);
+                let even_if_leased = true;
+                let deletion = queue.cancel(&mut self.tables, sequence, even_if_leased)?;
+                // An entry that is gone, or whose deletion is refused, is not reported.
+                let was_deleted = deletion == Ok(true);
                 count += u64::from(was_deleted);
             }
             let name = &queue.rules().name;
@@ -54,7 +62,7 @@ impl Machine<dyn Tables> {
                 });
             }
         }
-        self.finish(&before)?;
+        self.finish(&state_before)?;
         if event_count > 0 {
             findings.push(Discrepancy {
                 code: "events_damaged",

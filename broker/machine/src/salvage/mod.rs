@@ -86,10 +86,11 @@ pub fn reconcile(
     salvage.trim_outboxes()?;
     salvage.repair_catalog()?;
     let catalog_machine = salvage.machine(GroupId::CATALOG);
-    let (catalog, at) = (catalog_machine.catalog(), catalog_machine.at());
+    let catalog = catalog_machine.catalog();
+    let at = catalog_machine.at();
     for group in salvage.data_groups() {
         salvage.step(group, |machine| {
-            (machine.state.revision, machine.state.at) = (catalog.revision, at);
+            (machine.state.revision, machine.state.time) = (catalog.revision, at);
             machine.change(Change::Format {
                 version: catalog.version,
             })

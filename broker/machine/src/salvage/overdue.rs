@@ -18,7 +18,7 @@ impl Machine<dyn Tables> {
         for (id, queue) in self.queues.iter() {
             counts.insert(id, queue.count_overdue(&self.tables, at)?);
         }
-        for (id, departed) in self.moves.departed() {
+        for (id, departed) in self.moves.outgoing() {
             if let Some(queue) = &departed.frozen {
                 counts.insert(*id, queue.count_overdue(&self.tables, at)?);
             }

@@ -43,7 +43,8 @@ impl Salvage<'_> {
         let mut candidates = self.unfreeze_queues()?;
         for queue in catalog.queues.values() {
             for partition in queue.partitions() {
-                let (id, home) = (partition.id, partition.group);
+                let id = partition.id;
+                let home = partition.group;
                 let settings = catalog::settings_of(catalog, queue, partition.partitioning.index);
                 let copies = candidates.remove(&id).unwrap_or_default();
                 match self.merge(id, &partition.name, copies)? {
@@ -165,7 +166,7 @@ impl Salvage<'_> {
     ) -> Result<Option<u64>, Fault> {
         let queues = &self.machine(group).queues;
         let queue = queues.get(id).expect("the queue is local");
-        let in_transit = queue.in_transit();
+        let in_transit = queue.in_transit_count();
         let incoming = queue.incoming().expect("the copy is incomplete");
         let mut incoming = incoming.without_entries();
         let revision = incoming.revision;
@@ -192,7 +193,7 @@ impl Salvage<'_> {
         }
         self.step(group, |machine| {
             let queue = machine.queues.touch(id).expect("the queue is local");
-            queue.expect_instead(incoming);
+            queue.replace_incoming(incoming);
             // Without a source nothing more can arrive, so end the move.
             if source.is_none() {
                 queue.note_keys_arrived(&mut machine.tables, None, true);
@@ -303,8 +304,8 @@ fn unfreeze(machine: &mut Machine<dyn Tables>) -> Result<(), Fault> {
     for id in Vec::from_iter(machine.moves.awaited().keys().copied()) {
         machine.cancel_awaited(id);
     }
-    for id in Vec::from_iter(machine.moves.departed().keys().copied()) {
-        machine.moves.remove_departed(&mut machine.tables, id);
+    for id in Vec::from_iter(machine.moves.outgoing().keys().copied()) {
+        machine.moves.remove_outgoing(&mut machine.tables, id);
     }
     // Without the row of its move, a frozen queue opens like any other.
     machine.reload()

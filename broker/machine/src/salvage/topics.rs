@@ -35,7 +35,9 @@ impl Salvage<'_> {
         let broken = self.end_topic_moves()?;
         self.drop_unknown(catalog)?;
         for route in catalog.topics.values() {
-            let (id, name, home) = (route.topic.id, &route.topic.name, route.topic.group);
+            let id = route.topic.id;
+            let name = &route.topic.name;
+            let home = route.topic.group;
             let best = self.best_copy(route, &broken)?;
             if best.is_none() && self.may_be_lost(route, &broken) {
                 let text = format!("Topic {name} has moved, and has no surviving copy.");
@@ -47,7 +49,7 @@ impl Salvage<'_> {
             if let Some(from) = best.filter(|it| *it != home) {
                 for group in [from, home] {
                     self.step(group, |machine| {
-                        machine.change(leave_change(route, home, catalog.revision))
+                        machine.change(topic_freeze_change(route, home, catalog.revision))
                     })?;
                 }
                 self.copy_topic(id, from, home, catalog.revision)?;
@@ -64,7 +66,8 @@ impl Salvage<'_> {
 
     /// Whether a topic without rows may have lost them in a move, and is not merely unused.
     fn may_be_lost(&self, route: &TopicRoute, broken: &BrokenMoves) -> bool {
-        let (id, home) = (route.topic.id, route.topic.group);
+        let id = route.topic.id;
+        let home = route.topic.group;
         let moves = Vec::from_iter(broken.iter().filter(|((topic, _), _)| *topic == id));
         let has_moved = !route.topic.left.is_empty() || !moves.is_empty();
         let is_home_current = self.groups.get(&home) == Some(&self.catalog_revision);
@@ -127,7 +130,8 @@ impl Salvage<'_> {
         };
         let target = self.machine(to);
         let stage = target.topic_moves.arrival(id)?.stage.clone();
-        let (target_first, target_steps) = (target.topics.first(id), cursor_steps(target));
+        let target_first = target.topics.first(id);
+        let target_steps = cursor_steps(target);
         self.data_groups().into_iter().find(|group| {
             let is_older = self.groups[group] < self.groups[&to];
             let source = self.machine(*group);
@@ -248,7 +252,7 @@ impl Salvage<'_> {
                 self.report("move_incomplete", last - best.last_sequence, text);
             }
             self.step(copy.group, |machine| {
-                machine.change(leave_change(route, best.group, copy.adopted))?;
+                machine.change(topic_freeze_change(route, best.group, copy.adopted))?;
                 delete_frozen(machine, id)
             })?;
         }
@@ -261,7 +265,7 @@ fn subscriptions(route: &TopicRoute) -> impl Iterator<Item = SubscriptionId> {
 }
 
 /// Builds the change that freezes a topic in its group, and makes the group `to` expect it.
-fn leave_change(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
+fn topic_freeze_change(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
     Change::TopicLeaves {
         id: route.topic.id,
         subscriptions: subscriptions(route).collect(),
@@ -278,7 +282,8 @@ fn delete_frozen(machine: &mut Machine<dyn Tables>, id: TopicId) -> Result<(), F
 
 /// Gives a topic the retention, cursors and migrations that the catalog says it has.
 fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<(), Fault> {
-    let (topic, retention) = (route.topic.id, route.topic.settings.config.retention());
+    let topic = route.topic.id;
+    let retention = route.topic.settings.config.retention();
     if retention != Retention::default() || machine.topic_stats(topic).is_some() {
         machine.change(Change::TopicKeeps {
             id: topic,
@@ -286,7 +291,8 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
         })?;
     }
     for subscription in route.subscriptions.values() {
-        let (id, settings) = (subscription.id, &subscription.settings);
+        let id = subscription.id;
+        let settings = &subscription.settings;
         let deletion_mark = keys::numbered(keys::DELETED_SUBSCRIPTION, id.0);
         if machine.tables.get(&deletion_mark)?.is_some() {
             machine.tables.remove(&deletion_mark);

@@ -99,7 +99,8 @@ impl<R: Record> Records<R> {
         tables: &dyn Tables,
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
-        let (name, records) = (R::NAME, &self.records);
+        let name = R::NAME;
+        let records = &self.records;
         let rows = Self::open(tables)?.records;
         if rows != *records {
             violations.push(format!("{name}: memory has {records:?}, the rows {rows:?}"));

@@ -54,7 +54,9 @@ impl Topic {
         tables: &dyn Tables,
         id: TopicId,
     ) -> Result<Option<&'static str>, Fault> {
-        let (mut next, mut bytes, mut previous_at) = (self.first, 0, self.oldest);
+        let mut next = self.first;
+        let mut bytes = 0;
+        let mut previous_at = self.oldest;
         let mut violation = None;
         let (from, until) = (keys::retained(id, self.first), keys::retained(id, u64::MAX));
         each_row(tables, &from, &until, |key, value| {

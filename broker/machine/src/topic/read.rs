@@ -74,7 +74,7 @@ impl Topics {
 
     /// Returns a subscription's recorded outputs for a range of events, omitting those that it did
     /// not match.
-    pub(crate) fn made(
+    pub(crate) fn subscription_outputs(
         &self,
         tables: &dyn Tables,
         selection: &MadeWanted,
@@ -89,7 +89,7 @@ impl Topics {
         let next = from.saturating_add(max.into()).min(topic.last + 1);
         let mut events = Vec::new();
         for numbered in topic.rows_from(tables, selection.topic, from, max as usize)? {
-            for event in events_of(&numbered).filter(|it| (from..next).contains(&it.sequence)) {
+            for event in row_events(&numbered).filter(|it| (from..next).contains(&it.sequence)) {
                 let position = position(numbered.first, event.sequence);
                 if let Some(outputs) = numbered.row.made_by(position, selection.subscription) {
                     events.push((event, outputs));
@@ -144,7 +144,7 @@ impl Topic {
     ) -> Result<EventPage, Fault> {
         let from = from.max(self.first);
         let rows = self.rows_from(tables, id, from, limit)?;
-        let events = rows.iter().flat_map(events_of);
+        let events = rows.iter().flat_map(row_events);
         let events = events.filter(|event| event.sequence >= from).take(limit);
         let events: Vec<_> = events.collect();
         let next = events.last().map_or(from, |event| event.sequence + 1);
@@ -163,7 +163,8 @@ impl Topic {
         from: u64,
         limit: usize,
     ) -> Result<Vec<NumberedRow>, Fault> {
-        let (mut next, end) = (from, from.saturating_add(limit as u64).min(self.last + 1));
+        let mut next = from;
+        let end = from.saturating_add(limit as u64).min(self.last + 1);
         let mut rows = Vec::new();
         while next < end {
             let missing_events = usize::try_from(end - next).unwrap_or(limit);
@@ -216,7 +217,8 @@ impl Topic {
         limit: usize,
     ) -> Result<EventPage, Fault> {
         let mut end = before.min(self.last + 1);
-        let (mut events, mut rows_read) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut rows_read = 0;
         while end > self.first && rows_read < SEARCHED_ROWS_MAX {
             let from = end.saturating_sub(SEARCHED_STEP).max(self.first);
             // The row of the last event may extend beyond it.
@@ -225,7 +227,7 @@ impl Topic {
             rows_read += rows.len();
             for numbered in rows.iter().rev() {
                 let crcs = numbered.row.id_crcs().rev();
-                let with_crcs = events_of(numbered).rev().zip(crcs);
+                let with_crcs = row_events(numbered).rev().zip(crcs);
                 let is_in_range = |event: &KeptEvent| (from..end).contains(&event.sequence);
                 let matches = with_crcs.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
                 events.extend(matches.map(|(event, _)| event));
@@ -263,7 +265,7 @@ fn read_rows(
     numbered.collect()
 }
 
-fn events_of(
+fn row_events(
     NumberedRow { first, row }: &NumberedRow,
 ) -> impl DoubleEndedIterator<Item = KeptEvent> {
     let payloads = row.payloads().enumerate();
@@ -326,8 +328,9 @@ mod tests {
     }
 
     /// Reads 1,000 of a topic's 100,000 events, and returns the numbers of scans and of rows read.
-    fn page_of(events_per_row: u32) -> (usize, usize) {
-        let (id, mut tables) = (TopicId(1), CountingTables::default());
+    fn count_page_reads(events_per_row: u32) -> (usize, usize) {
+        let id = TopicId(1);
+        let mut tables = CountingTables::default();
         let last = 100_000 / u64::from(events_per_row) * u64::from(events_per_row);
         for index in 1..=last / u64::from(events_per_row) {
             let mut row = EventRow::new(index, Timestamp(index));
@@ -353,11 +356,11 @@ mod tests {
 
     #[test]
     fn a_page_reads_about_as_many_rows_as_it_needs() {
-        let (scans, rows) = page_of(EVENTS_MAX as u32);
+        let (scans, rows) = count_page_reads(EVENTS_MAX as u32);
         assert!(scans <= 2 && rows <= 10, "{scans} {rows}");
-        let (scans, rows) = page_of(1);
+        let (scans, rows) = count_page_reads(1);
         assert!(scans <= 10 && rows == 1_000, "{scans} {rows}");
-        let (scans, rows) = page_of(10);
+        let (scans, rows) = count_page_reads(10);
         assert!(scans <= 10 && rows <= 250, "{scans} {rows}");
     }
 }

@@ -1,8 +1,8 @@
 //! Drops retained events that are too old, exceed the size limit, or take disk space that queues
 //! need.
 //!
-//! `pinned` is the first event that a subscription's cursor still needs. *Work* and budgets are
-//! counted in the cost of dropping one queue entry.
+//! `pinned` is the first event that a subscription's cursor still needs. A tick has a budget of
+//! *work*. One unit of work is the cost of dropping one queue entry.
 
 use std::cmp::Reverse;
 
@@ -27,6 +27,9 @@ pub(crate) const ROW_WORK_MAX: usize = 1 + EVENTS_MAX / EVENTS_PER_WORK;
 /// The rows per scan.
 const SCAN_ROWS: usize = 64;
 
+/// Expired events wait for up to 1/`BATCH_DELAY_DIVISOR` of the retention period.
+const BATCH_DELAY_DIVISOR: u64 = 64;
+
 /// The longest time, in milliseconds, that expired events wait to be dropped together. A tick for
 /// each event would cost a log entry each.
 const BATCH_DELAY_MS_MAX: u64 = 60_000;
@@ -41,9 +44,10 @@ impl Topic {
             // A time in the past makes the topic due at once.
             return Some(Timestamp(0));
         }
-        let ms = self.effective_retention(pinned).ms?;
-        let batch_delay_ms = (ms / SLACK_DIVISOR).clamp(1, BATCH_DELAY_MS_MAX);
-        let expires_at = self.oldest.plus_ms(ms);
+        let retention_ms = self.effective_retention(pinned).ms?;
+        let batch_delay_ms = (retention_ms / BATCH_DELAY_DIVISOR).clamp(1, BATCH_DELAY_MS_MAX);
+        let expires_at = self.oldest.plus_ms(retention_ms);
+        // Rounding up lets one tick drop all events that expire within the same interval.
         let due = expires_at.0.checked_next_multiple_of(batch_delay_ms);
         Some(due.map_or(Timestamp::MAX, Timestamp))
     }
@@ -74,7 +78,10 @@ impl Topic {
                 tables.remove(&key);
                 row.payloads().for_each(|it| tables.release(it, 1));
                 self.first = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))? + 1;
-                assert!(self.bytes >= row.bytes(), "topic {id} sums its events");
+                assert!(
+                    self.bytes >= row.bytes(),
+                    "the size of topic {id} includes each of its rows"
+                );
                 self.bytes -= row.bytes();
                 work += row_work;
             }
@@ -102,7 +109,7 @@ impl Topics {
                 break;
             }
         }
-        assert!(work <= budget, "a tick is bounded");
+        assert!(work <= budget, "expiry stays within the budget of the tick");
         Ok(work)
     }
 
@@ -119,13 +126,18 @@ impl Topics {
         let topic = topic.expect("the index is up to date");
         let is_over_limit = topic.is_over_limit(pinned);
         let should_drop = |topic: &Topic, row: &EventRow| {
-            let Retention { ms, bytes } = topic.effective_retention(pinned);
+            let Retention {
+                ms: retention_ms,
+                bytes: bytes_max,
+            } = topic.effective_retention(pinned);
             let slack = if is_over_limit {
-                bytes / SLACK_DIVISOR
+                bytes_max / SLACK_DIVISOR
             } else {
                 0
             };
-            topic.bytes > bytes - slack || ms.is_some_and(|ms| row.at.plus_ms(ms) <= at)
+            let is_too_large = topic.bytes > bytes_max - slack;
+            let is_too_old = || retention_ms.is_some_and(|ms| row.at.plus_ms(ms) <= at);
+            is_too_large || is_too_old()
         };
         topic.drop_first(tables, id, budget, should_drop)
     }

@@ -22,7 +22,7 @@ impl Run {
     /// Whether an event with the decisions `next` continues the run.
     pub(super) fn is_followed_by(&self, next: &Decisions) -> bool {
         let first = &self.first;
-        let advance = |sequence: &u64| advanced(*sequence, self.events);
+        let advance = |sequence: &u64| offset_sequence(*sequence, self.events);
         let entries = first
             .entries
             .iter()
@@ -39,7 +39,7 @@ impl Run {
         let mut decisions = self.first.clone();
         let entries = decisions.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut decisions.parked) {
-            *sequence = advanced(*sequence, position);
+            *sequence = offset_sequence(*sequence, position);
         }
         decisions
     }
@@ -53,7 +53,7 @@ impl Run {
         let mut outputs = self.first.made_by(subscription)?;
         let entries = outputs.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut outputs.parked) {
-            *sequence = advanced(*sequence, position);
+            *sequence = offset_sequence(*sequence, position);
         }
         Some(outputs)
     }
@@ -65,7 +65,7 @@ impl Run {
 }
 
 /// Adds `events` to a sequence. The sequence 0 stands for an entry in another group, and stays 0.
-fn advanced(sequence: u64, events: u32) -> u64 {
+fn offset_sequence(sequence: u64, events: u32) -> u64 {
     match sequence {
         0 => 0,
         known => known + u64::from(events),

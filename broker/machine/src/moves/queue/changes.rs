@@ -8,7 +8,7 @@ use millrace_model::{
     Fault, Feature, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
 };
 
-use super::{AwaitedQueue, Departed, DepartedRow};
+use super::{AwaitedQueue, OutgoingMove, OutgoingMoveRow};
 use crate::Machine;
 use crate::messaging::outbox::OutboxRow;
 use crate::queue::{Queue, Settings};
@@ -29,14 +29,14 @@ impl Machine<dyn Tables> {
         if !self.format.has(Feature::CompleteMoves) {
             self.redrives.remove(&mut self.tables, id);
         }
-        let record = DepartedRow {
+        let record = OutgoingMoveRow {
             to,
             revision,
             is_frozen: true,
         };
         let frozen = Some(queue);
         self.moves
-            .insert_departed(&mut self.tables, id, Departed { record, frozen });
+            .insert_outgoing(&mut self.tables, id, OutgoingMove { record, frozen });
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl Machine<dyn Tables> {
 
     /// Sweeps the source's rows after a move. Later deliveries are still forwarded.
     pub(crate) fn finish_departure(&mut self, id: QueueId, revision: Revision) {
-        let Some(mut departed) = self.moves.remove_departed(&mut self.tables, id) else {
+        let Some(mut departed) = self.moves.remove_outgoing(&mut self.tables, id) else {
             return;
         };
         if departed.record.revision == revision
@@ -77,12 +77,12 @@ impl Machine<dyn Tables> {
             self.sweep_queue(id, frozen);
             departed.record.is_frozen = false;
         }
-        self.moves.insert_departed(&mut self.tables, id, departed);
+        self.moves.insert_outgoing(&mut self.tables, id, departed);
     }
 
     /// Cleans up after a deleted queue that has left this group or is awaited here.
     pub(crate) fn drop_move(&mut self, id: QueueId) {
-        let departed = self.moves.remove_departed(&mut self.tables, id);
+        let departed = self.moves.remove_outgoing(&mut self.tables, id);
         if let Some(frozen) = departed.and_then(|departed| departed.frozen) {
             self.sweep_queue(id, frozen);
         }

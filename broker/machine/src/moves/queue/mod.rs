@@ -27,7 +27,7 @@ use crate::storage::scan::{damaged, each_tagged};
 
 /// The row of a queue that is frozen here or has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DepartedRow {
+pub(crate) struct OutgoingMoveRow {
     /// The target of the move, to which late deliveries are forwarded.
     pub(crate) to: GroupId,
     /// The revision that began the move.
@@ -38,8 +38,8 @@ pub(crate) struct DepartedRow {
 
 /// A queue that is frozen here or has left.
 #[derive(Debug)]
-pub(crate) struct Departed {
-    pub(crate) record: DepartedRow,
+pub(crate) struct OutgoingMove {
+    pub(crate) record: OutgoingMoveRow,
     /// The read-only queue, until the move ends.
     pub(crate) frozen: Option<Queue>,
 }
@@ -59,7 +59,7 @@ pub(crate) struct AwaitedQueue {
 /// - Between batches, the rows match these maps. The rows of a frozen queue never change.
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
-    departed: BTreeMap<QueueId, Departed>,
+    outgoing: BTreeMap<QueueId, OutgoingMove>,
     awaited: BTreeMap<QueueId, AwaitedQueue>,
 }
 
@@ -68,10 +68,10 @@ impl Moves {
         let mut moves = Self::default();
         each_tagged(tables, keys::DEPARTED, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue that moves"))?);
-            let record: DepartedRow = row::decode("a queue that moves", value)?;
+            let record: OutgoingMoveRow = row::decode("a queue that moves", value)?;
             let frozen = record.is_frozen.then(|| open_frozen(tables, id));
             let frozen = frozen.transpose()?;
-            moves.departed.insert(id, Departed { record, frozen });
+            moves.outgoing.insert(id, OutgoingMove { record, frozen });
             Ok(())
         })?;
         each_tagged(tables, keys::AWAITED, |key, value| {
@@ -83,8 +83,8 @@ impl Moves {
         Ok(moves)
     }
 
-    pub(crate) fn departed(&self) -> &BTreeMap<QueueId, Departed> {
-        &self.departed
+    pub(crate) fn outgoing(&self) -> &BTreeMap<QueueId, OutgoingMove> {
+        &self.outgoing
     }
 
     pub(crate) fn awaited(&self) -> &BTreeMap<QueueId, AwaitedQueue> {
@@ -97,12 +97,12 @@ impl Moves {
     }
 
     pub(crate) fn frozen(&self, id: QueueId) -> Option<&Queue> {
-        self.departed.get(&id)?.frozen.as_ref()
+        self.outgoing.get(&id)?.frozen.as_ref()
     }
 
     /// Returns the group to forward a departed queue's deliveries to.
     pub(crate) fn forward_to(&self, id: QueueId) -> Option<GroupId> {
-        self.departed.get(&id).map(|departed| departed.record.to)
+        self.outgoing.get(&id).map(|outgoing| outgoing.record.to)
     }
 
     /// Returns the source of an awaited queue.
@@ -110,24 +110,24 @@ impl Moves {
         self.awaited.get(&id).map(|awaited| awaited.from)
     }
 
-    pub(crate) fn insert_departed(
+    pub(crate) fn insert_outgoing(
         &mut self,
         tables: &mut dyn Tables,
         id: QueueId,
-        departed: Departed,
+        outgoing: OutgoingMove,
     ) {
         let key = keys::numbered(keys::DEPARTED, id.0);
-        tables.put(&key, row::encode(&departed.record));
-        self.departed.insert(id, departed);
+        tables.put(&key, row::encode(&outgoing.record));
+        self.outgoing.insert(id, outgoing);
     }
 
-    pub(crate) fn remove_departed(
+    pub(crate) fn remove_outgoing(
         &mut self,
         tables: &mut dyn Tables,
         id: QueueId,
-    ) -> Option<Departed> {
+    ) -> Option<OutgoingMove> {
         tables.remove(&keys::numbered(keys::DEPARTED, id.0));
-        self.departed.remove(&id)
+        self.outgoing.remove(&id)
     }
 
     pub(crate) fn insert_awaited(

@@ -1,5 +1,8 @@
 //! The source's side of a queue move: reads the frozen rows in parts.
 //!
+//! A move is a series of [`TakeOver`] commands in the target group, each with one [`Part`]. The
+//! target responds to each with its progress, a [`Taken`], which names the part that it needs next.
+//!
 //! Entries are copied in one pass, or in two. The first of two passes has the *urgent* entries,
 //! which the target needs before it can serve receives.
 
@@ -14,6 +17,11 @@ use crate::deduplication::Deduplications;
 use crate::queue::{Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
+
+// The values of `urgent_pass`, which selects the entries of a pass.
+const ALL_ENTRIES: Option<bool> = None;
+const URGENT_ENTRIES: Option<bool> = Some(true);
+const OTHER_ENTRIES: Option<bool> = Some(false);
 
 /// A frozen queue that is being copied to another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,63 +46,65 @@ pub struct MovePart {
 impl Machine<dyn Tables> {
     /// Returns the frozen queues, sorted by id.
     pub fn departures(&self) -> impl Iterator<Item = Departure> {
-        let departed = self.moves.departed().iter();
-        departed
-            .filter(|(_, departed)| departed.frozen.is_some())
-            .map(|(queue, departed)| Departure {
+        let outgoing_moves = self.moves.outgoing().iter();
+        outgoing_moves
+            .filter(|(_, outgoing)| outgoing.frozen.is_some())
+            .map(|(queue, outgoing)| Departure {
                 queue: *queue,
-                to: departed.record.to,
-                revision: departed.record.revision,
+                to: outgoing.record.to,
+                revision: outgoing.record.revision,
             })
     }
 
     /// Builds the part that asks the target whether it is ready for these queues.
     #[must_use]
     pub fn ask_part(&self, revision: Revision, queues: Vec<QueueId>) -> MovePart {
-        self.part(revision, Part::Ask(queues), vec![])
+        self.build_part(revision, Part::Ask(queues), vec![])
     }
 
     /// Builds the first part of a move, which opens all of its queues in the target.
     #[must_use]
     pub fn begin_part(&self, revision: Revision) -> MovePart {
-        let departures = self.moves.departed().values();
-        let departures = departures
-            .filter(|departed| departed.record.revision == revision)
-            .filter_map(|departed| departed.frozen.as_ref())
-            .map(|frozen| self.departure_with_history(frozen));
-        self.part(revision, Part::Begin(departures.collect()), vec![])
+        let outgoing_moves = self.moves.outgoing().values();
+        let descriptions = outgoing_moves
+            .filter(|outgoing| outgoing.record.revision == revision)
+            .filter_map(|outgoing| outgoing.frozen.as_ref())
+            .map(|frozen| self.describe_with_history(frozen));
+        self.build_part(revision, Part::Begin(descriptions.collect()), vec![])
     }
 
     /// Describes a frozen queue to the target, with its redrive tasks if the format moves them.
-    fn departure_with_history(&self, frozen: &Queue) -> QueueDeparture {
-        let mut departure = frozen.departure();
-        departure.purged_to = self.purged_to_on_leaving(departure.queue, departure.purged_to);
+    fn describe_with_history(&self, frozen: &Queue) -> QueueDeparture {
+        let mut description = frozen.describe_for_move();
+        // Purged entries are not copied, so the target needs the sequence up to which they reach.
+        description.purged_to =
+            self.purge_watermark_for_move(description.queue, description.purged_to);
         if self.format.has(Feature::CompleteMoves) {
-            let redrives = self.redrives.get(departure.queue).cloned();
+            let redrives = self.redrives.get(description.queue).cloned();
             let redrives = redrives.unwrap_or_default();
-            departure.history = Some(redrives.into_history(frozen.first_acked()));
+            description.history = Some(redrives.into_history(frozen.first_acked()));
         }
-        departure
+        description
     }
 
-    /// Reads the part that the target needs next, or returns `None` if it needs none. Bounded by
-    /// [`limit::CARRY_ROWS_MAX`] and [`limit::CARRY_BYTES_MAX`].
+    /// Reads the part that the target needs next, or returns `None` if it needs none. A part has at
+    /// most [`limit::CARRY_ROWS_MAX`] rows, and about [`limit::CARRY_BYTES_MAX`] bytes of payloads.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn next_part(&self, queue: QueueId, progress: Taken) -> Result<Option<MovePart>, Fault> {
-        let Some(departed) = self.moves.departed().get(&queue) else {
+        let Some(outgoing) = self.moves.outgoing().get(&queue) else {
             return Ok(None);
         };
-        let revision = departed.record.revision;
-        let Some(frozen) = &departed.frozen else {
+        let revision = outgoing.record.revision;
+        let Some(frozen) = &outgoing.frozen else {
             return Ok(None);
         };
         let (part, payloads) = match progress {
             Taken::Begin => return Ok(Some(self.begin_part(revision))),
-            Taken::Entries { next } => self.entries_part(queue, frozen, next, None)?,
-            Taken::Urgent { next } => self.entries_part(queue, frozen, next, Some(true))?,
-            Taken::Rest { next } => self.entries_part(queue, frozen, next, Some(false))?,
+            Taken::Entries { next } => self.entries_part(queue, frozen, next, ALL_ENTRIES)?,
+            Taken::Urgent { next } => self.entries_part(queue, frozen, next, URGENT_ENTRIES)?,
+            Taken::Rest { next } => self.entries_part(queue, frozen, next, OTHER_ENTRIES)?,
             Taken::Acked { next } => frozen.acked_part(&self.tables, next)?,
             Taken::Keys { after } => {
                 let page = Deduplications::page(&self.tables, KeyScope::Queue(queue), after)?;
@@ -106,12 +116,13 @@ impl Machine<dyn Tables> {
                 };
                 (part, vec![])
             }
+            // `Waits`: the target must first delete stale rows of this queue.
             Taken::Waits | Taken::Done => return Ok(None),
         };
-        Ok(Some(self.part(revision, part, payloads)))
+        Ok(Some(self.build_part(revision, part, payloads)))
     }
 
-    fn part(&self, revision: Revision, part: Part, payloads: Vec<PayloadRef>) -> MovePart {
+    fn build_part(&self, revision: Revision, part: Part, payloads: Vec<PayloadRef>) -> MovePart {
         let take_over = TakeOver {
             source: self.group,
             revision,
@@ -123,8 +134,8 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// Reads entries from `from` on. `urgent_pass` selects the urgent entries or the others, and
-    /// `None` selects all.
+    /// Reads the next entries of a pass. The part covers the sequences `from..until`, and the
+    /// target asks for the next part from `until` on.
     fn entries_part(
         &self,
         queue: QueueId,
@@ -132,16 +143,19 @@ impl Machine<dyn Tables> {
         from: u64,
         urgent_pass: Option<bool>,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
-        let tail = frozen.tail();
-        let first = match urgent_pass {
+        let queue_end = frozen.tail();
+        let first_sequence = match urgent_pass {
             Some(is_urgent) => frozen.next_of_pass(&self.tables, from, is_urgent)?,
             None => from,
         };
-        let [first, end] = [first, tail].map(|it| keys::entry(queue, it));
-        let rows = self.tables.scan(&first, &end, limit::CARRY_ROWS_MAX)?;
-        let mut is_last = rows.len() < limit::CARRY_ROWS_MAX;
+        let [start_key, end_key] = [first_sequence, queue_end].map(|it| keys::entry(queue, it));
+        let rows = self
+            .tables
+            .scan(&start_key, &end_key, limit::CARRY_ROWS_MAX)?;
+        let mut is_last_part = rows.len() < limit::CARRY_ROWS_MAX;
         let (mut entries, mut payloads) = (Vec::with_capacity(rows.len()), Vec::new());
-        let (mut until, mut bytes) = (from, 0);
+        let mut scanned_until = from;
+        let mut bytes = 0;
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             let entry = Entry::decode(value)?;
@@ -149,26 +163,34 @@ impl Machine<dyn Tables> {
             if is_in_pass {
                 bytes += entry.payload.len as usize;
                 if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
-                    is_last = false;
+                    is_last_part = false;
                     break;
                 }
                 payloads.push(entry.payload);
                 entries.push(frozen.to_moved(sequence, entry));
             }
-            until = sequence + 1;
+            scanned_until = sequence + 1;
         }
         let part = match urgent_pass {
-            Some(true) => Part::Urgent {
+            URGENT_ENTRIES => Part::Urgent {
                 queue,
                 from,
                 // `u64::MAX` ends the urgent pass.
-                until: if is_last { u64::MAX } else { until },
+                until: if is_last_part {
+                    u64::MAX
+                } else {
+                    scanned_until
+                },
                 entries,
             },
             _ => Part::Entries {
                 queue,
                 from,
-                until: if is_last { tail } else { until },
+                until: if is_last_part {
+                    queue_end
+                } else {
+                    scanned_until
+                },
                 entries,
             },
         };
@@ -177,8 +199,11 @@ impl Machine<dyn Tables> {
 }
 
 impl Queue {
+    /// Converts an entry to the form in which it is sent to the target.
     fn to_moved(&self, sequence: u64, entry: Entry) -> Moved {
-        let (marks, is_delayed) = (entry.marks(), self.is_delayed(sequence));
+        // The marks are the lane, expiry and stamp of the entry.
+        let marks = entry.marks();
+        let is_delayed = self.is_delayed(sequence);
         Moved {
             sequence,
             enqueued_at: entry.enqueued_at,
@@ -190,8 +215,9 @@ impl Queue {
             } else {
                 self.ready_again_at(&entry)
             },
-            lease: entry.lease.map(|term| (term.nonce, term.visible_at)),
+            lease: entry.lease.map(|lease| (lease.nonce, lease.visible_at)),
             dead_letter: entry.letter,
+            // A late entry was accepted long before the entries in front of it.
             is_late: entry.is_late,
             marks,
         }

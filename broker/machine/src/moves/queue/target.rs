@@ -88,7 +88,7 @@ impl Machine<dyn Tables> {
             let id = departure.queue;
             let settings = read_settings(&self.tables, id)?;
             self.moves.remove_awaited(&mut self.tables, id);
-            self.moves.remove_departed(&mut self.tables, id);
+            self.moves.remove_outgoing(&mut self.tables, id);
             let queue = Queue::from_departure(
                 departure,
                 Rules::new(&settings, self.conditions()),
@@ -107,7 +107,7 @@ impl Machine<dyn Tables> {
     /// Whether the rows from an earlier time in this group are all deleted. Entries keep their
     /// sequences, so their keys would collide.
     fn is_swept(&self, id: QueueId) -> bool {
-        let is_empty = |kind| self.sweeps.dead(kind, id.0).is_none();
+        let is_empty = |kind| self.sweeps.unswept_range(kind, id.0).is_none();
         is_empty(keys::ENTRY) && is_empty(keys::TURN) && is_empty(keys::ACKED)
     }
 
@@ -138,7 +138,7 @@ impl Machine<dyn Tables> {
             (_, progress) => return Ok(progress),
         };
         if let Some(queue) = self.queues.touch(id) {
-            store(queue, &mut self.tables, self.state.at, chunk)?;
+            store(queue, &mut self.tables, self.state.time, chunk)?;
         }
         Ok(self.move_progress(revision, id))
     }

@@ -29,7 +29,7 @@ impl Machine<dyn Tables> {
         let phase = if to == self.group {
             Phase::Arriving(IncomingTopic {
                 stage: TopicStage::Begin,
-                began_at: self.state.at,
+                began_at: self.state.time,
                 spaces: BTreeMap::new(),
                 timer_spaces: BTreeMap::new(),
                 deferred: Vec::new(),

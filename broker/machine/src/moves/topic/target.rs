@@ -54,7 +54,7 @@ impl Machine<dyn Tables> {
     /// Whether the topic's rows from an earlier time in this group are all deleted. Events keep
     /// their sequences, so their keys would collide.
     fn is_topic_swept(&self, id: TopicId, subscriptions: &[SubscriptionId]) -> bool {
-        let is_empty = |kind, id| self.sweeps.dead(kind, id).is_none();
+        let is_empty = |kind, id| self.sweeps.unswept_range(kind, id).is_none();
         is_empty(keys::RETAINED, id.0)
             && subscriptions.iter().all(|it| is_empty(keys::PARKED, it.0))
     }
@@ -76,7 +76,7 @@ impl Machine<dyn Tables> {
         // The first part brings the topic's own row, so some deferred changes can apply now.
         let mut changes = Vec::new();
         if part.stage == TopicStage::Begin {
-            arrival.began_at = self.state.at;
+            arrival.began_at = self.state.time;
             changes.append(&mut arrival.deferred);
         }
         self.topic_moves
@@ -125,7 +125,8 @@ impl Machine<dyn Tables> {
             TopicRow::Events => {
                 let row = EventRow::decode(value)?;
                 let own_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
-                let (tables, last) = (&mut self.tables, sequence()?);
+                let tables = &mut self.tables;
+                let last = sequence()?;
                 let is_retained =
                     self.topics
                         .prepend(tables, topic, last, row, own_payloads, arrival.began_at);
@@ -152,8 +153,8 @@ impl Machine<dyn Tables> {
         for (size, is_migration) in migration.chain([(&mut cursor.state, false)]) {
             let source_space = std::mem::take(size).space;
             if source_space > 0 {
-                self.state.space += 1;
-                size.space = self.state.space;
+                self.state.last_space += 1;
+                size.space = self.state.last_space;
                 arrival.spaces.insert(source_space, (id, is_migration));
             }
         }

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_complete_results_are_returned() {
-        let (mut prefetch, lane) = (Prefetch::default(), Lane(1));
+        let mut prefetch = Prefetch::default();
+        let lane = Lane(1);
         prefetch.set(lane, 5, &[10, 20, 30]);
         assert_eq!(prefetch.get(lane, 11, u64::MAX, 2), Some(vec![20, 30]));
         assert_eq!(prefetch.get(lane, 5, 30, 9), Some(vec![10, 20]));

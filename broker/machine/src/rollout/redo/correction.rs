@@ -192,7 +192,7 @@ impl Correction<'_> {
         let mut decision = self.event.decisions[0].clone();
         let mut messages: Vec<Message>;
         if self.keeps_record {
-            messages = self.extended(missing);
+            messages = self.merged_messages(missing);
             decision.set_messages(&messages);
         } else {
             messages = self.kept_at_format_1().chain(missing).collect();
@@ -210,7 +210,7 @@ impl Correction<'_> {
     }
 
     /// Returns the recorded messages with those that were sent, and without the retracted ones.
-    fn extended(&self, sent: impl Iterator<Item = Message>) -> Vec<Message> {
+    fn merged_messages(&self, sent: impl Iterator<Item = Message>) -> Vec<Message> {
         let Difference { right, wrong, .. } = &self.difference;
         let right_messages = right
             .iter()
