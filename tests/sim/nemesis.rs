@@ -78,7 +78,7 @@ impl Nemesis {
         if self.scene.disks_run_out() {
             self.scene.tell("the disks have run out");
             for node in &self.hosts {
-                simulation::set_full(*node, Some(USED_UP_DISK_BYTES));
+                simulation::limit_free_space(*node, Some(USED_UP_DISK_BYTES));
                 self.full.insert(*node, now_ms);
             }
         }
@@ -179,7 +179,7 @@ impl Nemesis {
         for (node, _) in self.full.extract_if(.., is_due) {
             self.scene
                 .tell(format!("the disk of node {node} has room again"));
-            simulation::set_full(node, None);
+            simulation::limit_free_space(node, None);
         }
     }
 
@@ -188,7 +188,7 @@ impl Nemesis {
             return;
         }
         self.scene.tell(format!("the disk of node {node} is full"));
-        simulation::set_full(node, Some(FULL_DISK_BYTES));
+        simulation::limit_free_space(node, Some(FULL_DISK_BYTES));
         self.full.insert(node, now_ms + 1_000 + below(2 * FAULT_MS));
     }
 

@@ -144,7 +144,7 @@ fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) 
         None => seed % 4 == 3,
         Some(plant) => matches!(plant, Plant::Link | Plant::Crossed),
     };
-    simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
+    simulation::DELETES_GROUPS_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
 }
 
@@ -177,7 +177,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         scene.phase.set(Phase::Done);
         return;
     }
-    simulation::violations()
+    simulation::take_violations()
         .into_iter()
         .for_each(|what| scene.report_wrong(what));
     nemesis.step(sim, now_ms);

@@ -31,7 +31,7 @@ impl PulledMessage {
     #[must_use]
     pub fn into_event(self, format: FormatVersion) -> Event {
         let source = format!("/queues/{}", self.queue);
-        let mut event = message::event(format, self.id, source, self.sent_at, self.body);
+        let mut event = message::build_event(format, self.id, source, self.sent_at, self.body);
         let extensions = self.extensions.into_iter();
         message::add_extensions(&mut event, extensions.map(|(name, it)| (name, Some(it))));
         message::add_attributes(format, &mut event, self.attributes.0);

@@ -34,4 +34,4 @@ pub use crate::server::acceptor::listen;
 pub use crate::server::adapter::{AdapterRequest, AdapterResponse, ProtocolAdapter, error_status};
 pub use crate::server::gateway::Gateway;
 pub use crate::server::serve::serve;
-pub use crate::server::starting::{Listener, Starting};
+pub use crate::server::starting::{Listener, ProbeResponder};

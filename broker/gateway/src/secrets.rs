@@ -1,4 +1,7 @@
-//! Checks and encrypts the credentials of a push, link or incoming webhook before they are stored.
+//! Checks and seals the credentials of a push, link or incoming webhook before they are stored.
+//!
+//! To *seal* a value is to encrypt it with a *sealing key*, which the nodes share. A *signing key*
+//! is the content of a secret, with which requests are signed.
 
 use millrace_model::catalog::Topic;
 use millrace_model::config::link::Remote;
@@ -9,17 +12,17 @@ use millrace_model::{Push, limit};
 use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, open, seal};
 
-/// Converts the header values that a client sent to their stored form. Call it after the URL is
+/// Seals the header values that a client sent, if the nodes share a key. Call it after the URL is
 /// set, and before [`millrace_service::CatalogApi::put`], which reports invalid headers.
 pub fn seal_push_headers(service: &Service, push: &mut Push) {
-    let key = service.auth().sealing_keys().first().copied();
-    push.seal_headers(|value| key.map(|key| seal(&key, value)));
+    let sealing_key = service.auth().sealing_keys().first().copied();
+    push.seal_headers(|value| sealing_key.map(|key| seal(&key, value)));
 }
 
-/// Validates the credentials of a push, and encrypts them if the nodes share a key.
+/// Validates the credentials of a push, and seals them if the nodes share a key.
 ///
 /// # Errors
-/// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
+/// `invalid_value` for a secret that claims to be sealed already, and for an unusable `ca`.
 pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
     seal_secrets(service, push.secrets.iter_mut().flatten(), "/push/secrets")?;
     check_plain(push.headers.as_ref(), "/push/headers")?;
@@ -33,18 +36,18 @@ pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceErr
 /// As [`prepare_push`].
 pub fn prepare_remote(service: &Service, remote: &mut Remote) -> Result<(), ServiceError> {
     check_plain(remote.credentials.as_ref(), "/remote/credentials")?;
-    let key = service.auth().sealing_keys().first().copied();
-    remote.seal(|value| key.map(|key| seal(&key, value)));
+    let sealing_key = service.auth().sealing_keys().first().copied();
+    remote.seal(|value| sealing_key.map(|key| seal(&key, value)));
     check_ca(remote.ca.as_deref(), "/remote/ca")
 }
 
-/// Like [`prepare_push`], for a topic's webhook. `present` is the stored topic, if it exists.
+/// Like [`prepare_push`], for a topic's webhook.
 ///
 /// # Errors
-/// The problems of the webhook. It is validated here because encrypted secrets cannot be checked.
+/// The problems of the webhook. It is validated here because sealed secrets cannot be checked.
 pub fn prepare_webhook(
     service: &Service,
-    present: Option<&Topic>,
+    stored_topic: Option<&Topic>,
     webhook: &mut IncomingWebhook,
 ) -> Result<(), ServiceError> {
     let mut secrets = webhook.secrets.iter().flatten();
@@ -56,9 +59,9 @@ pub fn prepare_webhook(
     if !problems.is_empty() {
         return Err(ServiceError::Problems(problems));
     }
-    check_placeholders(service, present, webhook)?;
-    if let Some(key) = service.auth().sealing_keys().first() {
-        webhook.seal(key, seal);
+    check_placeholders(service, stored_topic, webhook)?;
+    if let Some(sealing_key) = service.auth().sealing_keys().first() {
+        webhook.seal(sealing_key, seal);
     }
     Ok(())
 }
@@ -66,14 +69,15 @@ pub fn prepare_webhook(
 /// Refuses a placeholder as a secret, unless the stored topic already has that secret.
 fn check_placeholders(
     service: &Service,
-    present: Option<&Topic>,
+    stored_topic: Option<&Topic>,
     webhook: &IncomingWebhook,
 ) -> Result<(), ServiceError> {
-    let stored_webhook = present.and_then(|it| it.settings.config.webhook.as_deref());
-    let stored_keys = stored_webhook.map_or_else(Vec::new, |it| webhook_keys(service, it));
-    let is_new_placeholder = |secret: &WebhookSecret| {
-        matches!(secret, WebhookSecret::Plain(text)
-            if is_placeholder(text) && !stored_keys.iter().any(|it| it == text.as_bytes()))
+    let stored_webhook = stored_topic.and_then(|it| it.settings.config.webhook.as_deref());
+    let stored_signing_keys = stored_webhook.map_or_else(Vec::new, |it| webhook_keys(service, it));
+    let is_stored = |text: &str| stored_signing_keys.iter().any(|it| it == text.as_bytes());
+    let is_new_placeholder = |secret: &WebhookSecret| match secret {
+        WebhookSecret::Plain(text) => is_placeholder(text) && !is_stored(text),
+        WebhookSecret::Sealed { .. } => false,
     };
     let mut secrets = webhook.secrets.iter().flatten();
     let Some(at) = secrets.position(is_new_placeholder) else {
@@ -99,11 +103,11 @@ fn is_placeholder(text: &str) -> bool {
 
 /// Returns the signing keys of a webhook, omitting those that this node cannot decrypt.
 pub(crate) fn webhook_keys(service: &Service, webhook: &IncomingWebhook) -> Vec<Vec<u8>> {
-    let keys = service.auth().sealing_keys();
-    webhook.keys(|sealed| keys.iter().find_map(|key| open(key, sealed)))
+    let sealing_keys = service.auth().sealing_keys();
+    webhook.keys(|sealed| sealing_keys.iter().find_map(|key| open(key, sealed)))
 }
 
-/// Refuses values in their stored form, which a client may not supply.
+/// Refuses values that are not plain text, such as sealed ones, which a client may not supply.
 fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceError> {
     if !values.is_some_and(Headers::has_stored_value) {
         return Ok(());
@@ -121,23 +125,24 @@ fn check_ca(ca: Option<&str>, pointer: &str) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// Checks the signing secrets of a webhook, and encrypts them if the nodes share a key.
+/// Checks the secrets with which outgoing requests are signed, and seals them if the nodes share a
+/// key.
 ///
 /// # Errors
-/// `invalid_value` at `pointer`, for a secret that is malformed or claims to be encrypted already.
+/// `invalid_value` at `pointer`, for a secret that is malformed or claims to be sealed already.
 pub fn seal_secrets<'a>(
     service: &Service,
     secrets: impl Iterator<Item = &'a mut Secret>,
     pointer: &str,
 ) -> Result<(), ServiceError> {
-    let keys = service.auth().sealing_keys();
+    let sealing_keys = service.auth().sealing_keys();
     for secret in secrets {
-        let key = secret.key().map_err(|_| {
+        let signing_key = secret.key().map_err(|_| {
             let detail = "a secret is `whsec_` and 24 to 64 random bytes in base64";
             ServiceError::problem(pointer, "invalid_value", detail)
         })?;
-        if let Some(sealing) = keys.first() {
-            *secret = Secret::sealed(&seal(sealing, &key));
+        if let Some(sealing_key) = sealing_keys.first() {
+            *secret = Secret::sealed(&seal(sealing_key, &signing_key));
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use crate::client::profile::{self, Profile, Profiles};
 use crate::client::response::{Me, Named, decode};
 use crate::client::{ClientArgs, Endpoint};
 use crate::failure;
-use crate::output::harmless;
+use crate::output::sanitize_text;
 
 /// The help of `login` ends with this text.
 pub(crate) const EXAMPLES: &str = "\
@@ -34,42 +34,49 @@ pub struct LoginArgs {
 
 /// Saves a profile, if its broker accepts it.
 pub(crate) async fn login(args: LoginArgs) -> Result<()> {
-    let (args, name) = (&args.client, args.client.profile_name());
+    let client_args = &args.client;
+    let name = client_args.profile_name();
     let mut profiles = Profiles::read()?;
-    // A new token for a known broker needs no other flags.
-    let saved_profile = profiles.0.get(name).filter(|it| args.is_for(it));
-    let saved_profile = saved_profile
+    // Reuse the saved settings for the same broker, so that a new token needs no other flags.
+    // The saved token is dropped, because logging in replaces it.
+    let saved_profile = profiles.0.get(name).filter(|it| client_args.is_for(it));
+    let saved_settings = saved_profile
         .cloned()
         .map(|it| Profile { token: None, ..it });
-    let mut profile = args.merge_with(saved_profile)?;
+    let mut profile = client_args.merge_with(saved_settings)?;
     let me = authenticate(&mut profile).await?;
     profile.ca = absolute(profile.ca)?;
     profile.cert = absolute(profile.cert)?;
-    let (sentence, json) = describe(&me, &profile, Some(name))?;
+    let Description { sentence, json } = describe(&me, &profile, Some(name))?;
     profiles.0.insert(name.to_owned(), profile);
     let file = profiles.write()?;
     let sentence = format!("{sentence}; saved in {}", file.display());
-    args.output().done(&sentence, &json)
+    client_args.output().done(&sentence, &json)
 }
 
 /// Deletes a profile. Its key remains valid in the broker.
 pub(crate) fn logout(args: &LoginArgs) -> Result<()> {
-    let (args, name) = (&args.client, args.client.profile_name());
+    let client_args = &args.client;
+    let name = client_args.profile_name();
     let mut profiles = Profiles::read()?;
     let removed = profiles.0.remove(name);
     removed.ok_or_else(|| profiles.unknown(name))?;
     profiles.write()?;
     let sentence = format!("profile {name} deleted");
-    args.output().done(&sentence, &json!({ "deleted": name }))
+    client_args
+        .output()
+        .done(&sentence, &json!({ "deleted": name }))
 }
 
 /// Shows the broker and the identity that commands use.
 pub(crate) async fn whoami(args: LoginArgs) -> Result<()> {
-    let (args, saved) = (&args.client, args.client.saved()?);
-    let name = saved.is_some().then(|| args.profile_name());
-    let profile = args.merge_with(saved)?;
-    let (sentence, json) = describe(&fetch_identity(&profile).await?, &profile, name)?;
-    args.output().done(&sentence, &json)
+    let client_args = &args.client;
+    let saved = client_args.saved()?;
+    let name = saved.is_some().then(|| client_args.profile_name());
+    let profile = client_args.merge_with(saved)?;
+    let Description { sentence, json } =
+        describe(&fetch_identity(&profile).await?, &profile, name)?;
+    client_args.output().done(&sentence, &json)
 }
 
 /// Checks the credentials with `GET /v1/me`. A missing token is read from a pipe, or from the
@@ -116,12 +123,18 @@ fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
     Ok(file.map(std::path::absolute).transpose()?)
 }
 
-/// Describes the response of `GET /v1/me` with its broker and profile, as a sentence and as JSON.
-fn describe(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String, Value)> {
+/// An identity in both output forms.
+struct Description {
+    sentence: String,
+    json: Value,
+}
+
+/// Describes the response of `GET /v1/me`, with its broker and profile.
+fn describe(me: &Value, profile: &Profile, name: Option<&str>) -> Result<Description> {
     let Me::<Named> { user, subject } = decode(me)?;
     let identity = match (user, subject) {
-        (Some(user), _) => format!("you are user {}", harmless(&user.name)),
-        (_, Some(subject)) => format!("you are {}", harmless(&subject.name)),
+        (Some(user), _) => format!("you are user {}", sanitize_text(&user.name)),
+        (_, Some(subject)) => format!("you are {}", sanitize_text(&subject.name)),
         _ => "you have full access".to_owned(),
     };
     let suffix = match name {
@@ -129,5 +142,6 @@ fn describe(me: &Value, profile: &Profile, name: Option<&str>) -> Result<(String
         Some(name) => format!(" (profile {name})"),
     };
     let json = json!({ "server": profile.server, "profile": name, "me": me });
-    Ok((format!("{identity} at {}{suffix}", profile.server), json))
+    let sentence = format!("{identity} at {}{suffix}", profile.server);
+    Ok(Description { sentence, json })
 }

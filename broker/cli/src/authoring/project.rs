@@ -48,38 +48,44 @@ pub(crate) fn build(args: &BuildArgs) -> Result<()> {
 /// # Errors
 /// When the directory has no plugin, a tool is missing, or the plugin does not compile.
 pub(crate) fn compile(dir: &Path) -> Result<PathBuf> {
-    let line: &[&str] = match build_system(dir)? {
+    let command_line: &[&str] = match build_system(dir)? {
         BuildSystem::Cargo => return cargo::compile(dir),
         BuildSystem::Make => &["make", "--silent"],
         BuildSystem::Npm => &["npm", "run", "--silent", "build"],
         BuildSystem::Python => &["python3", "-m", "millrace_plugin"],
     };
-    run(dir, line, &[])?;
+    run(dir, command_line, &[])?;
     let component = dir.join(COMPONENT);
     if !component.is_file() {
-        let line = line.join(" ");
-        bail!("`{line}` did not produce {COMPONENT} in {}", dir.display());
+        let command_line = command_line.join(" ");
+        bail!(
+            "`{command_line}` did not produce {COMPONENT} in {}",
+            dir.display()
+        );
     }
     Ok(component)
 }
 
-/// Runs the plugin's native tests. A plugin in C has none.
+/// Runs the plugin's native tests.
 ///
 /// # Errors
 /// When the directory has no plugin, a tool is missing, or a test fails.
-pub(crate) fn test(dir: &Path, arguments: &[String]) -> Result<()> {
-    let line: &[&str] = match build_system(dir)? {
+pub(crate) fn test(dir: &Path, extra_arguments: &[String]) -> Result<()> {
+    let command_line: &[&str] = match build_system(dir)? {
         BuildSystem::Cargo => &["cargo", "test"],
+        // Make builds the plugins in C, which have no native tests.
         BuildSystem::Make => return Ok(()),
         BuildSystem::Npm => &["npm", "test", "--silent", "--"],
         BuildSystem::Python => &["python3", "-m", "unittest"],
     };
-    run(dir, line, arguments)
+    run(dir, command_line, extra_arguments)
 }
 
 fn build_system(dir: &Path) -> Result<BuildSystem> {
-    let is_present = |(marker, _): &&(&str, _)| dir.join(marker).is_file();
-    let Some((_, build_system)) = MARKERS.iter().find(is_present) else {
+    let Some((_, build_system)) = MARKERS
+        .iter()
+        .find(|(marker, _)| dir.join(marker).is_file())
+    else {
         let markers = MARKERS.map(|(marker, _)| marker).join(", ");
         bail!(
             "{} has none of {markers}; create a plugin with `millrace plugin new NAME`",
@@ -95,14 +101,19 @@ fn build_system(dir: &Path) -> Result<BuildSystem> {
 
 /// Runs a tool in `dir`. Its output goes to standard error, which keeps standard output for
 /// results.
-fn run(dir: &Path, line: &[&str], arguments: &[String]) -> Result<()> {
-    let (tool, options) = line.split_first().context("a tool")?;
+fn run(dir: &Path, command_line: &[&str], extra_arguments: &[String]) -> Result<()> {
+    let (tool, fixed_arguments) = command_line
+        .split_first()
+        .context("the command line is empty")?;
     let mut command = Command::new(tool);
-    command.args(options).args(arguments).current_dir(dir);
+    command
+        .args(fixed_arguments)
+        .args(extra_arguments)
+        .current_dir(dir);
     let status = command.stdout(io::stderr()).status();
     let status = status.with_context(|| format!("cannot run {tool}; is it installed?"))?;
     if !status.success() {
-        bail!("`{}` failed in {}", line.join(" "), dir.display());
+        bail!("`{}` failed in {}", command_line.join(" "), dir.display());
     }
     Ok(())
 }
@@ -129,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_component_is_what_the_tool_makes() {
+    fn compile_returns_the_component_or_reports_the_failed_command() {
         let folder = tempfile::tempdir().expect("a directory");
         let makefile = folder.path().join("Makefile");
         fs::write(&makefile, "all:\n\t@echo component > plugin.wasm\n").expect("written");

@@ -70,7 +70,12 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    pub(crate) fn new(endpoint: Endpoint, next: Option<String>, verb: &'static str) -> Self {
+    /// Starts a scan at the position `next`, or at the beginning.
+    pub(crate) fn new(
+        endpoint: Endpoint,
+        next: Option<String>,
+        progress_label: &'static str,
+    ) -> Self {
         Self {
             endpoint,
             total: Progress {
@@ -78,7 +83,7 @@ impl Scan {
                 ..Progress::default()
             },
             has_ended: false,
-            bar: output::progress(0, "events", verb),
+            bar: output::progress(0, "events", progress_label),
         }
     }
 
@@ -109,12 +114,13 @@ impl Scan {
 }
 
 impl Drop for Scan {
+    /// Clears the progress bar, and warns if the filter could not decide on some events.
     fn drop(&mut self) {
         self.bar.finish_and_clear();
-        if let count @ 1.. = self.total.undecided {
+        if self.total.undecided > 0 {
             failure::note(&format!(
                 "the filter exceeded its work limit on {}",
-                output::count(count, "event")
+                output::count(self.total.undecided, "event")
             ));
         }
     }
@@ -136,14 +142,16 @@ pub(crate) struct SearchArgs {
 }
 
 impl SearchArgs {
-    /// Searches a resource of `kind`, `topics` or `queues`. Prints the matches even if it fails
-    /// midway.
+    /// Runs the search, and prints the matches even if it fails midway.
+    ///
+    /// `kind` is the path segment `topics` or `queues`. `select_columns` chooses the table's
+    /// columns for the matches.
     pub(crate) async fn run(
         self,
         client: &mut Client,
         out: Output,
         kind: &str,
-        columns: fn(&Verbatim) -> &'static [&'static str],
+        select_columns: fn(&Verbatim) -> &'static [&'static str],
     ) -> Result<()> {
         let endpoint = Endpoint::of(["v1", kind, &self.name, "search"]);
         let mut scan = Scan::new(endpoint, self.after, "searching");
@@ -166,19 +174,27 @@ impl SearchArgs {
             result = searching => result,
             _ = tokio::signal::ctrl_c() => Err(anyhow!("the search was interrupted")),
         };
-        let (scanned, next) = (scan.total.scanned, scan.total.next.take());
+        let scanned = scan.total.scanned;
+        let next = scan.total.next.take();
+        // Clear the progress bar and print the scan's warning before the results.
         drop(scan);
         if result.is_ok() || scanned > 0 {
-            let members = [
-                ("items", Verbatim::Array(items)),
-                ("scanned", Verbatim::Other(json!(scanned))),
-                ("next", Verbatim::Other(json!(next))),
-            ];
-            let page = Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into());
+            let page = combined_page(items, scanned, next.as_deref());
             let events = output::count(scanned, "event");
             let empty = format!("no match among {events} of {}", self.name);
-            out.event_rows(&page, "items", columns(&page), &empty)?;
+            out.event_rows(&page, "items", select_columns(&page), &empty)?;
         }
         result
     }
+}
+
+/// Builds one page, in the format of the API, from the matches of all pages. `Verbatim::Other`
+/// holds a JSON scalar.
+fn combined_page(items: Vec<Verbatim>, scanned: u64, next: Option<&str>) -> Verbatim {
+    let members = [
+        ("items", Verbatim::Array(items)),
+        ("scanned", Verbatim::Other(json!(scanned))),
+        ("next", Verbatim::Other(json!(next))),
+    ];
+    Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into())
 }

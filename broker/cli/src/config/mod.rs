@@ -262,5 +262,5 @@ fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }
-    output::write(output::harmless(&diffs).as_bytes())
+    output::write(output::sanitize_text(&diffs).as_bytes())
 }

@@ -48,9 +48,10 @@ pub(super) async fn get(client: &mut Client, endpoint: &Endpoint) -> Result<Http
     send_with_retries(client, Method::GET, endpoint, None, Bytes::new()).await
 }
 
+/// The creation time in the JSON of a resource.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Created {
+pub(super) struct CreationTime {
     pub(super) created_at: String,
 }
 
@@ -71,7 +72,7 @@ pub(super) struct Listing {
     /// The configurations and plugin versions.
     pub(super) inventory: Inventory,
     /// The configurations with the read-only fields that the broker adds.
-    pub(super) responses: Resources,
+    pub(super) raw_resources: Resources,
     /// The kinds that the credentials may not list.
     pub(super) forbidden: Vec<&'static str>,
 }
@@ -79,7 +80,8 @@ pub(super) struct Listing {
 /// Lists the resources of an account. Kinds that an older release lacks are empty.
 pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     let mut forbidden: Vec<&'static str> = Vec::new();
-    let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
+    // Records a kind that may not be listed, and returns whether the import can go on without it.
+    let mut record_and_tolerate = |kind: &'static str, error: &anyhow::Error| {
         let is_forbidden = failure::has_code(error, "forbidden");
         if is_forbidden {
             forbidden.push(kind);
@@ -87,32 +89,34 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
         !matches!(kind, "queues" | "topics")
             && (is_forbidden || failure::has_code(error, "not_found"))
     };
-    let responses = config::read_resources(client, &mut is_optional).await?;
+    let raw_resources = config::read_resources(client, &mut record_and_tolerate).await?;
     let mut inventory = Inventory {
-        configs: config::settings(responses.clone(), &ReadOnly::fetch(client).await),
+        configs: config::settings(raw_resources.clone(), &ReadOnly::fetch(client).await),
         ..Inventory::default()
     };
-    match plugins(client).await {
+    match list_plugin_digests(client).await {
         Ok(plugins) => inventory.plugins = plugins,
-        Err(error) if is_optional("plugins", &error) => {}
+        Err(error) if record_and_tolerate("plugins", &error) => {}
         Err(error) => return Err(error),
     }
     for kind in ["queues", "topics"] {
-        for (name, resource) in &responses[kind] {
-            let Created { created_at } = decode(resource)?;
+        for (name, resource) in &raw_resources[kind] {
+            let CreationTime { created_at } = decode(resource)?;
             let key = (kind.to_owned(), name.clone());
             inventory.created.insert(key, created_at);
         }
     }
     Ok(Listing {
         inventory,
-        responses,
+        raw_resources,
         forbidden,
     })
 }
 
-async fn plugins(client: &mut Client) -> Result<BTreeMap<PluginId, String>> {
-    let (endpoint, mut digests) = (Endpoint::of(["v1", "plugins"]), BTreeMap::new());
+/// Returns the digest of each version of each plugin.
+async fn list_plugin_digests(client: &mut Client) -> Result<BTreeMap<PluginId, String>> {
+    let endpoint = Endpoint::of(["v1", "plugins"]);
+    let mut digests = BTreeMap::new();
     for name in config::list(client, &endpoint).await?.into_keys() {
         let plugin = get(client, &endpoint.clone().then(&name)).await?.json()?;
         for Version { version, digest } in decode::<Plugin>(&plugin)?.versions {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::item::{DeadLetter, Gap, Inventory, Item, List, Page, Place, State};
-use super::request::{self, Created, Listing};
+use super::request::{self, CreationTime, Listing};
 use crate::client::profile::Profile;
 use crate::client::response::{Page as Listed, decode};
 use crate::client::{Client, Endpoint};
@@ -101,7 +101,7 @@ impl Source {
         let listing = request::list_all(&mut self.client).await;
         let Listing {
             mut inventory,
-            responses,
+            raw_resources: responses,
             forbidden,
         } = listing.map_err(source_error)?;
         // Only the default account may list accounts, and only it has any.
@@ -242,7 +242,7 @@ fn lists(responses: &Resources) -> Result<Vec<List>> {
     ordered_queues.retain(|(_, it)| it["transactions"].is_null());
     ordered_queues.sort_by_cached_key(|(_, queue)| Reverse(chain_length(queue)));
     let list = |place: Place, owner: &Value| {
-        let origin = origin(&place, &decode::<Created>(owner)?.created_at);
+        let origin = origin(&place, &decode::<CreationTime>(owner)?.created_at);
         anyhow::Ok(List { place, origin })
     };
     let mut lists = Vec::new();

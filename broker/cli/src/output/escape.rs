@@ -12,7 +12,7 @@ fn is_unsafe(character: char) -> bool {
 }
 
 /// Replaces unsafe characters with U+FFFD. Newlines and tabs stay.
-pub(crate) fn harmless(text: &str) -> String {
+pub(crate) fn sanitize_text(text: &str) -> String {
     text.replace(|it| is_unsafe(it) && !matches!(it, '\n' | '\t'), "\u{fffd}")
 }
 
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn control_characters_are_replaced_or_escaped() {
         assert_eq!(
-            harmless(HOSTILE),
+            sanitize_text(HOSTILE),
             "a\tb\nü \u{fffd}[2J\u{fffd}1m\u{fffd}\u{fffd}"
         );
         assert_eq!(one_line(HOSTILE), r"a\tb\nü \u{1b}[2J\u{9b}1m\u{202e}\r");

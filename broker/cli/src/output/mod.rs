@@ -18,7 +18,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use escape::harmless;
+pub(crate) use escape::sanitize_text;
 pub use escape::{one_line, safe_json};
 pub(crate) use verbatim::{Verbatim, compact, indented, inexact_number};
 
@@ -124,7 +124,7 @@ impl Output {
     pub fn line(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
         let mut line = match self.form {
             OutputForm::Json => safe_json(&serde_json::to_string(json)?),
-            OutputForm::Table | OutputForm::Markdown => harmless(&text()),
+            OutputForm::Table | OutputForm::Markdown => sanitize_text(&text()),
         }
         .replace('\n', " ");
         line.push('\n');
@@ -135,7 +135,7 @@ impl Output {
         match self.form {
             OutputForm::Json => write_json(json),
             OutputForm::Table | OutputForm::Markdown => {
-                write((harmless(&text()) + "\n").as_bytes())
+                write((sanitize_text(&text()) + "\n").as_bytes())
             }
         }
     }
@@ -200,7 +200,7 @@ pub fn write(bytes: &[u8]) -> Result<()> {
 /// Writes a line to standard error. Unlike `eprintln!`, it does not panic on a closed pipe.
 pub fn eprint_line(line: &str) {
     // A failed write to standard error cannot be reported anywhere.
-    let _ = writeln!(io::stderr(), "{}", harmless(line));
+    let _ = writeln!(io::stderr(), "{}", sanitize_text(line));
 }
 
 /// Creates a progress bar on standard error. The bar is hidden unless that is a terminal.

@@ -123,7 +123,7 @@ impl Replicas {
         #[cfg(simulation)]
         let is_dissolved = is_dissolved
             || layout.retiring == Some(id)
-                && millrace_store::simulation::DISSOLVES_EARLY
+                && millrace_store::simulation::DELETES_GROUPS_EARLY
                     .load(std::sync::atomic::Ordering::Relaxed);
         if is_dissolved {
             // Catalog changes that began before the dissolution may still wait for this group.

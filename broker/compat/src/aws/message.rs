@@ -23,22 +23,22 @@ pub(crate) use millrace_model::event::message::data;
 /// The longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
-/// Upper bound for a stored event without its data and `messageattributes`: ten extensions that
-/// escaping doubles, and the context attributes.
-const OTHER_BYTES_MAX: usize = 22 * limit::ATTRIBUTE_BYTES_MAX;
+/// Upper bound for a stored event without its data and `messageattributes`. Ten extensions count
+/// twice, because JSON escaping can double their size. The remainder is for context attributes.
+const OTHER_BYTES_MAX: usize = (10 * 2 + 2) * limit::ATTRIBUTE_BYTES_MAX;
 
 /// Builds the event for a message body.
-pub(crate) fn event(
+pub(crate) fn build_event(
     format: FormatVersion,
     id: String,
     source: String,
     now: Timestamp,
     body: String,
 ) -> Event {
-    let (mut data, mut content_type) = data(body);
-    // A node that reads only format 1 would deliver such JSON without its white space.
-    if data.is_padded_json() && !format.has(Feature::PaddedJson) {
-        (data, content_type) = (Data::Text(data.bytes()), "text/plain");
+    let (mut event_data, mut content_type) = data(body);
+    // Nodes without `PaddedJson` would strip the white space around the JSON, so store it as text.
+    if event_data.is_padded_json() && !format.has(Feature::PaddedJson) {
+        (event_data, content_type) = (Data::Text(event_data.bytes()), "text/plain");
     }
     Event {
         id,
@@ -46,7 +46,7 @@ pub(crate) fn event(
         kind: MESSAGE.to_owned(),
         time: Some(rfc3339::text(now)),
         content_type: Some(content_type.to_owned()),
-        data,
+        data: event_data,
         ..Event::default()
     }
 }
@@ -109,8 +109,9 @@ pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attribute
     }
     let mut text = extension_json(&non_extensions);
     // The extension is JSON within JSON, so a quote takes four bytes. If that could make the event
-    // too large, the values are stored in base64. The data counts at its own size in base64.
-    let stored_bytes = escaped_len(&text) + event.data.bytes().len() / 3 * 4 + OTHER_BYTES_MAX;
+    // too large, the values are stored in base64.
+    let data_base64_bytes = event.data.bytes().len() / 3 * 4;
+    let stored_bytes = escaped_len(&text) + data_base64_bytes + OTHER_BYTES_MAX;
     if stored_bytes > limit::STORED_EVENT_BYTES_MAX && format.has(Feature::PackedAttributes) {
         let packed = non_extensions.iter().map(|(name, it)| (name, it.packed()));
         text = extension_json(&packed.collect::<Vec<_>>());
@@ -137,11 +138,11 @@ pub(crate) fn extension_json(value: &impl Serialize) -> String {
 }
 
 /// Returns the message attributes that a consumer receives with an event.
-pub(crate) fn attributes(event: &Event) -> Attributes {
+pub(crate) fn delivered_attributes(event: &Event) -> Attributes {
     let attributes = event.delivered_attributes().into_iter();
     let attributes = attributes.map(|it| (it.name.clone(), Attribute::from_model(it)));
     let mut attributes: Attributes = attributes.collect();
-    if is_untyped_event(event) {
+    if is_native_with_default_type(event) {
         for name in ["id", "source", "subject", "time"] {
             if let Some(value) = event.attribute(name).filter(|it| !it.is_empty()) {
                 let (name, value) = (format!("ce_{name}"), value.into_owned());
@@ -158,9 +159,10 @@ pub(crate) fn attributes(event: &Event) -> Attributes {
     attributes
 }
 
-/// Returns whether a native producer published the event with the message type, which is the client
-/// libraries' default. A real message has its queue or topic as its source.
-fn is_untyped_event(event: &Event) -> bool {
+/// Returns whether a native producer published the event with the type [`MESSAGE`], the default of
+/// the client libraries. Events from the adapters have that type too, but their source is a queue
+/// or topic.
+fn is_native_with_default_type(event: &Event) -> bool {
     let source = &event.source;
     event.kind == MESSAGE && !source.starts_with("/queues/") && !source.starts_with("/topics/")
 }
@@ -182,7 +184,7 @@ mod tests {
     fn sent(body: &str, attributes: Attributes) -> Event {
         let now = Timestamp(1_763_000_000_123);
         let (id, source) = ("1".to_owned(), "/queues/q".to_owned());
-        let mut event = event(FormatVersion::MAX, id, source, now, body.to_owned());
+        let mut event = build_event(FormatVersion::MAX, id, source, now, body.to_owned());
         add_attributes(FormatVersion::MAX, &mut event, attributes);
         assert_eq!(event.problems(), []);
         Event::from_json(event.stored()).expect("a stored event is valid")
@@ -221,7 +223,7 @@ mod tests {
             (event.attribute("big"), event.extension("priority")),
             (None, None)
         );
-        assert_eq!(super::attributes(&event), attributes.into());
+        assert_eq!(delivered_attributes(&event), attributes.into());
     }
 
     #[test]
@@ -230,20 +232,20 @@ mod tests {
         let trace = Attributes::from([("traceparent".to_owned(), Attribute::text(parent))]);
         let message = sent("x", trace.clone());
         assert_eq!(message.attribute("traceparent").as_deref(), Some(parent));
-        assert_eq!(super::attributes(&message), trace);
+        assert_eq!(delivered_attributes(&message), trace);
 
         let mut native = sent("x", Attributes::new());
         let extension = ("traceparent".to_owned(), Extension::Text(parent.to_owned()));
         native.extensions.push(extension);
-        assert_eq!(super::attributes(&native), trace);
+        assert_eq!(delivered_attributes(&native), trace);
         assert_eq!(native.message_attributes(), []);
     }
 
     #[test]
-    fn an_event_with_the_default_type_of_a_library_shows_its_id_and_subject() {
+    fn native_events_with_the_default_type_expose_id_and_subject() {
         let mut event = sent("x", Attributes::new());
         (event.subject, event.time) = (Some("customer-7".to_owned()), None);
-        assert_eq!(super::attributes(&event), Attributes::new());
+        assert_eq!(delivered_attributes(&event), Attributes::new());
         event.source = "/millrace/client".to_owned();
         let expected = [
             ("ce_id", "1"),
@@ -251,7 +253,7 @@ mod tests {
             ("ce_subject", "customer-7"),
         ];
         let expected = expected.map(|(name, value)| (name.to_owned(), Attribute::text(value)));
-        assert_eq!(super::attributes(&event), Attributes::from(expected));
+        assert_eq!(delivered_attributes(&event), Attributes::from(expected));
         assert_eq!(event.message_attributes(), []);
     }
 
@@ -260,7 +262,7 @@ mod tests {
         let text =
             r#"{"specversion":"1.0","id":"7","source":"/a","type":"b","data_base64":"AAE="}"#;
         let event = Event::from_json(text.into()).expect("an event");
-        let attributes = super::attributes(&event);
+        let attributes = delivered_attributes(&event);
         assert_eq!(event.message_text(), "AAE=");
         let names: Vec<_> = attributes.keys().map(String::as_str).collect();
         let expected = [
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_xml_have_no_control_characters() {
+    fn is_xml_rejects_characters_that_xml_forbids() {
         for text in ["", "a\tb\r\n", "grüße \u{7f}\u{fffd}\u{1f600}"] {
             assert!(is_xml(text), "{text:?}");
         }
@@ -304,7 +306,8 @@ mod tests {
             attributes in proptest::collection::btree_map("[A-Za-z0-9_.-]{1,12}", attribute(), 0..5),
         ) {
             let event = sent(&body, attributes.clone());
-            prop_assert_eq!((event.message_text(), super::attributes(&event)), (body, attributes));
+            prop_assert_eq!(event.message_text(), body);
+            prop_assert_eq!(delivered_attributes(&event), attributes);
         }
     }
 }

@@ -85,7 +85,7 @@ pub(super) fn incoming(
     let id = (call.context().entropy().number() >> 1).to_string();
     let now = call.now();
     let (source, body) = (destination.source.clone(), body.to_owned());
-    let mut event = message::event(call.context().format(), id, source, now, body);
+    let mut event = message::build_event(call.context().format(), id, source, now, body);
     let user = call.user().map(|name| ("authid", name));
     let extensions = extensions.iter().cloned().chain(user);
     event.extensions = extensions

@@ -1,4 +1,6 @@
 //! Maps SNS topic attributes to the broker's topic settings and labels, and back.
+//!
+//! A FIFO topic is a topic with `key_required`: its message groups are partition keys.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +16,14 @@ use crate::aws::fault::Fault;
 use crate::aws::flag;
 use crate::aws::permissions::POLICY;
 
-/// The attribute with the largest size of a message, in bytes.
-const SIZE: &str = "MaximumMessageSize";
+/// The attribute that limits the size of a message, in bytes.
+const MAXIMUM_MESSAGE_SIZE: &str = "MaximumMessageSize";
 
-/// The attribute with the scope of deduplication ids in a FIFO topic: topic or message group.
-const SCOPE: &str = "FifoThroughputScope";
+/// The attribute that says whether a FIFO topic deduplicates per topic or per message group.
+const THROUGHPUT_SCOPE: &str = "FifoThroughputScope";
 
-/// The largest size of a message when the topic names none, in bytes.
-const SIZE_DEFAULT: usize = 262_144;
+/// The size limit of a topic that does not set [`MAXIMUM_MESSAGE_SIZE`].
+const MESSAGE_BYTES_DEFAULT: usize = 262_144;
 
 /// Attributes that are stored in labels.
 const LABEL_NAMES: [&str; 10] = [
@@ -29,9 +31,9 @@ const LABEL_NAMES: [&str; 10] = [
     "ArchivePolicy",
     "DeliveryPolicy",
     "DisplayName",
-    SCOPE,
+    THROUGHPUT_SCOPE,
     "KmsMasterKeyId",
-    SIZE,
+    MAXIMUM_MESSAGE_SIZE,
     "SignatureVersion",
     "TracingConfig",
     "DataProtectionPolicy",
@@ -40,14 +42,14 @@ const LABEL_NAMES: [&str; 10] = [
 /// The default values of attributes.
 const DEFAULTS: [(&str, &str); 5] = [
     (RETRY_DEDUPLICATION, "false"),
-    (SCOPE, "Topic"),
-    (SIZE, "262144"),
+    (THROUGHPUT_SCOPE, "Topic"),
+    (MAXIMUM_MESSAGE_SIZE, "262144"),
     ("SignatureVersion", "1"),
     ("TracingConfig", "PassThrough"),
 ];
 
 /// The suffixes of the attributes that configure delivery logging in AWS.
-const FEEDBACK: [&str; 3] = [
+const FEEDBACK_SUFFIXES: [&str; 3] = [
     "SuccessFeedbackRoleArn",
     "SuccessFeedbackSampleRate",
     "FailureFeedbackRoleArn",
@@ -55,8 +57,10 @@ const FEEDBACK: [&str; 3] = [
 
 /// Returns whether the attribute is not set, and `value` is its default.
 pub(super) fn is_default(config: &TopicConfig, name: &str, value: &str) -> bool {
-    let is_off = name == RETRY_DEDUPLICATION && flag::parse(value) == Some(false);
-    config.labels.get(&label(name)).is_none() && (is_off || DEFAULTS.contains(&(name, value)))
+    // This flag may be spelled in any case, so a comparison with `DEFAULTS` is not enough.
+    let is_false_flag = name == RETRY_DEDUPLICATION && flag::parse(value) == Some(false);
+    config.labels.get(&label(name)).is_none()
+        && (is_false_flag || DEFAULTS.contains(&(name, value)))
 }
 
 /// Parses a boolean attribute or parameter. An empty one is unset, and therefore false. Fails with
@@ -90,37 +94,55 @@ pub(super) fn set_one(
     value: &str,
 ) -> Result<(), Fault> {
     if name == "ContentBasedDeduplication" {
-        let is_on = optional_flag(name, value)?;
-        if is_on && !config.key_required {
-            if set_by == SetBy::Create {
-                return Err(set_by.unknown_name(name));
-            }
-            let reason = format!(
-                "{name} Reason: Content-based deduplication can only be set for FIFO topics"
-            );
-            return Err(fault::parameter(reason));
-        }
-        config.content_deduplication = is_on;
-        return Ok(());
+        return set_content_deduplication(config, set_by, name, value);
     }
     // The policy is stored separately, by `topics`.
     if name == POLICY {
         return Ok(());
     }
-    let is_feedback = FEEDBACK.iter().any(|end| name.ends_with(end));
+    let is_feedback = FEEDBACK_SUFFIXES.iter().any(|end| name.ends_with(end));
     if !LABEL_NAMES.contains(&name) && !is_feedback {
         return Err(set_by.unknown_name(name));
     }
-    if name == SCOPE {
+    if name == THROUGHPUT_SCOPE {
         config.deduplication_by_key = value == "MessageGroup";
     }
+    match to_label_value(set_by, name, value)? {
+        Some(value) => config.labels.0.insert(label(name), value),
+        None => config.labels.0.remove(&label(name)),
+    };
+    Ok(())
+}
+
+/// Sets `ContentBasedDeduplication`, which only a FIFO topic may enable.
+fn set_content_deduplication(
+    config: &mut TopicConfig,
+    set_by: SetBy,
+    name: &str,
+    value: &str,
+) -> Result<(), Fault> {
+    let is_on = optional_flag(name, value)?;
+    if is_on && !config.key_required {
+        if set_by == SetBy::Create {
+            return Err(set_by.unknown_name(name));
+        }
+        let reason =
+            format!("{name} Reason: Content-based deduplication can only be set for FIFO topics");
+        return Err(fault::parameter(reason));
+    }
+    config.content_deduplication = is_on;
+    Ok(())
+}
+
+/// Validates an attribute, and returns the text for its label, or `None` to remove the label.
+fn to_label_value(set_by: SetBy, name: &str, value: &str) -> Result<Option<String>, Fault> {
     let invalid = |why: &str| set_by.invalid_value(&format!("{name}: {why}"));
     let value = match name {
         _ if value.is_empty() => None,
         "ArchivePolicy" if filter::is_empty(value) => None,
         RETRY_DEDUPLICATION => Some(optional_flag(name, value)?.to_string()),
         "DeliveryPolicy" => Some(delivery::parse_topic_policy(value).map_err(|why| invalid(&why))?),
-        SIZE => {
+        MAXIMUM_MESSAGE_SIZE => {
             let size = value.parse::<usize>().ok();
             if !size.is_some_and(|size| (1_024..=1_048_576).contains(&size)) {
                 return Err(invalid("must be between 1024 and 1048576"));
@@ -129,18 +151,14 @@ pub(super) fn set_one(
         }
         _ => Some(value.to_owned()),
     };
-    match value {
-        Some(value) => config.labels.0.insert(label(name), value),
-        None => config.labels.0.remove(&label(name)),
-    };
-    Ok(())
+    Ok(value)
 }
 
 /// Returns a topic's size limit for a message's text and attributes together.
 pub(super) fn message_bytes_max(config: &TopicConfig) -> usize {
-    let text = config.labels.get(&label(SIZE));
+    let text = config.labels.get(&label(MAXIMUM_MESSAGE_SIZE));
     text.and_then(|size| size.parse().ok())
-        .unwrap_or(SIZE_DEFAULT)
+        .unwrap_or(MESSAGE_BYTES_DEFAULT)
 }
 
 /// Returns whether a topic deduplicates a message that an SDK publishes again in a retry.
@@ -218,7 +236,7 @@ mod tests {
         assert!(!is_default(&config, "MaximumMessageSize", "262144"));
         assert_eq!(config.labels.get("aws:sns:DisplayName"), None);
         assert_eq!(
-            set_one(&mut config, SetBy::Update, SCOPE, "MessageGroup").ok(),
+            set_one(&mut config, SetBy::Update, THROUGHPUT_SCOPE, "MessageGroup").ok(),
             Some(())
         );
         assert!(config.deduplication_by_key);

@@ -136,7 +136,7 @@ impl Message {
 
         let source = ["/topics/", topic.name.as_str()].concat();
         let format = call.context().format();
-        let mut event = message::event(format, id, source, now, texts.default);
+        let mut event = message::build_event(format, id, source, now, texts.default);
         event.subject = self.subject;
         let extensions = [
             (TEXTS, texts.by_protocol),

@@ -53,9 +53,9 @@ pub(super) fn to_fault(error: ServiceError) -> Fault {
 /// `GetSubscriptionAttributes`.
 pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let names = call.subscription_of(request.subscription_arn.as_deref())?;
-    let names = names.ok_or_else(fault::no_subscription)?;
-    let current = find(call, call.principal, &names).await?;
+    let arn = call.subscription_of(request.subscription_arn.as_deref())?;
+    let arn = arn.ok_or_else(fault::no_subscription)?;
+    let current = find(call, call.principal, &arn).await?;
     let description = settings::describe(call, &current.topic, &current.subscription);
     Ok(Output::new(&json!({ "Attributes": description })))
 }
@@ -63,9 +63,10 @@ pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn find(
     call: &Call,
     principal: Principal,
-    names: &SubscriptionArn,
+    arn: &SubscriptionArn,
 ) -> Result<TopicSubscription, Fault> {
-    let (catalog, SubscriptionArn { topic, name }) = (call.catalog(), names);
+    let catalog = call.catalog();
+    let SubscriptionArn { topic, name } = arn;
     let subscription = catalog.subscription(principal, topic.as_str(), name.as_str());
     let subscription = subscription.await.map_err(to_fault)?;
     // The permission to read the subscription covers its topic's settings.
@@ -80,19 +81,19 @@ pub(super) async fn find(
 /// `SetSubscriptionAttributes`.
 pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
-    let names = call.subscription_of(request.subscription_arn.as_deref())?;
-    let names = names.ok_or_else(fault::no_subscription)?;
+    let arn = call.subscription_of(request.subscription_arn.as_deref())?;
+    let arn = arn.ok_or_else(fault::no_subscription)?;
     let attributes = BTreeMap::from([(request.attribute_name, request.attribute_value)]);
     let set = |topic: &Topic, config: &mut SubscriptionConfig| {
-        settings::set(call, topic, &names.name, config, SetBy::Update, &attributes)
+        settings::set(call, topic, &arn.name, config, SetBy::Update, &attributes)
     };
     let TopicSubscription {
         topic,
         subscription,
-    } = edit(call, call.principal, &names, set).await?;
+    } = edit(call, call.principal, &arn, set).await?;
     if endpoint::has_push_queue(call, &topic, &subscription) {
         let config = &subscription.settings.config;
-        endpoint::change(call, &topic, &names.name, config).await?;
+        endpoint::change(call, &topic, &arn.name, config).await?;
     }
     Ok(Output::empty())
 }
@@ -101,16 +102,18 @@ pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
 pub(super) async fn edit(
     call: &Call,
     principal: Principal,
-    names: &SubscriptionArn,
+    arn: &SubscriptionArn,
     change: impl Fn(&Topic, &mut SubscriptionConfig) -> Result<(), Fault>,
 ) -> Result<TopicSubscription, Fault> {
     retry_conflicts(|| async {
-        let mut current = find(call, principal, names).await?;
+        let mut current = find(call, principal, arn).await?;
         let mut config = current.subscription.settings.config.clone();
         change(&current.topic, &mut config)?;
-        let unchanged = unchanged(current.subscription.settings.version);
-        let (catalog, SubscriptionArn { topic, name }) = (call.catalog(), names.clone());
-        let put = catalog.put_subscription(principal, topic, name, config, &unchanged);
+        let precondition = unchanged(current.subscription.settings.version);
+        let catalog = call.catalog();
+        let SubscriptionArn { topic, name } = arn.clone();
+        let put = catalog.put_subscription(principal, topic, name, config, &precondition);
+        // `thing` is the subscription as it was stored.
         current.subscription = put.await.map_err(to_fault)?.thing;
         Ok(current)
     })
@@ -138,8 +141,8 @@ fn summarize(call: &Call, entry: &ListEntry) -> Value {
     })
 }
 
-/// Returns a page of the subscriptions after the name `after`, plus one more if another page
-/// follows.
+/// Returns a page of the subscriptions after the name `after`. One extra subscription at the end
+/// shows that another page follows.
 async fn read_page(call: &Call, topic: &str, after: &str) -> Result<Vec<ListEntry>, Fault> {
     let span = list::span(after);
     let listing = call.catalog().subscriptions(call.principal, topic, span);
@@ -151,7 +154,7 @@ async fn read_page(call: &Call, topic: &str, after: &str) -> Result<Vec<ListEntr
 }
 
 /// Builds the response for the first page of `entries`. Its token encodes `TOPIC/SUBSCRIPTION`.
-fn page(call: &Call, mut entries: Vec<ListEntry>) -> Output {
+fn page_response(call: &Call, mut entries: Vec<ListEntry>) -> Output {
     let has_more = entries.len() > list::PAGE;
     entries.truncate(list::PAGE);
     let summaries = entries.iter().map(|entry| summarize(call, entry));
@@ -169,7 +172,7 @@ pub(super) async fn list_of_topic(call: &Call) -> Result<Output, Fault> {
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
     let after = list::decode_token(request.next_token.as_deref())?;
     let after = after.split_once('/').map_or("", |(_, name)| name);
-    Ok(page(call, read_page(call, topic, after).await?))
+    Ok(page_response(call, read_page(call, topic, after).await?))
 }
 
 /// `ListSubscriptions`.
@@ -182,17 +185,18 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         // The topic may have been deleted since the previous page.
         topic => read_page(call, topic, name).await.unwrap_or_default(),
     };
-    let span = Span {
+    // Continue with all topics whose names sort after the token's topic.
+    let later_topics = Span {
         after: topic,
         ..ALL
     };
     let catalog = call.catalog();
-    let topics = catalog.list::<Topic>(call.principal, span).await?;
+    let topics = catalog.list::<Topic>(call.principal, later_topics).await?;
     for topic in topics.iter().filter(|it| catalog.has_subscriptions(it)) {
         if entries.len() > list::PAGE {
             break;
         }
         entries.extend(read_page(call, topic.name.as_str(), "").await?);
     }
-    Ok(page(call, entries))
+    Ok(page_response(call, entries))
 }

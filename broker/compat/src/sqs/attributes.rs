@@ -18,13 +18,22 @@ use crate::aws::tags::{TAGS_MAX, is_reserved};
 pub(super) type Attributes = BTreeMap<String, String>;
 
 /// Attributes that are stored in labels.
-const LABEL_NAMES: [&str; 5] = [LIMIT, KMS_SECONDS, KMS_KEY, SSE, RETRY_DEDUPLICATION];
+const LABEL_NAMES: [&str; 5] = [
+    THROUGHPUT_LIMIT,
+    KMS_SECONDS,
+    KMS_KEY,
+    SSE,
+    RETRY_DEDUPLICATION,
+];
 
 /// Whether AWS limits the throughput of a FIFO queue per queue or per message group.
-pub(super) const LIMIT: &str = "FifoThroughputLimit";
+pub(super) const THROUGHPUT_LIMIT: &str = "FifoThroughputLimit";
+
+/// The default of [`THROUGHPUT_LIMIT`].
+const PER_QUEUE: &str = "perQueue";
 
 /// The scope of deduplication ids in a FIFO queue: the whole queue, or one message group.
-const SCOPE: &str = "DeduplicationScope";
+const DEDUPLICATION_SCOPE: &str = "DeduplicationScope";
 
 /// The KMS key with which AWS would encrypt the queue.
 const KMS_KEY: &str = "KmsMasterKeyId";
@@ -38,15 +47,12 @@ const KMS_SECONDS_DEFAULT: &str = "300";
 /// Whether SQS encrypts a queue with a key of its own.
 const SSE: &str = "SqsManagedSseEnabled";
 
-/// The [`SCOPE`] that deduplicates within each message group.
+/// The [`DEDUPLICATION_SCOPE`] that deduplicates within each message group.
 const BY_GROUP: &str = "messageGroup";
 
 const DELAYED: &str = "ApproximateNumberOfMessagesDelayed";
 const NOT_VISIBLE: &str = "ApproximateNumberOfMessagesNotVisible";
-const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
-
-/// The default of [`LIMIT`].
-const PER_QUEUE: &str = "perQueue";
+const RECEIVE_WAIT_SECONDS: &str = "ReceiveMessageWaitTimeSeconds";
 
 const READ_ONLY_NAMES: [&str; 6] = [
     "ApproximateNumberOfMessages",
@@ -60,13 +66,13 @@ const READ_ONLY_NAMES: [&str; 6] = [
 /// Attributes that map to native settings.
 const NATIVE_NAMES: [&str; 11] = [
     "ContentBasedDeduplication",
-    SCOPE,
+    DEDUPLICATION_SCOPE,
     "DelaySeconds",
     "FifoQueue",
     "MaximumMessageSize",
     "MessageRetentionPeriod",
     POLICY,
-    WAIT,
+    RECEIVE_WAIT_SECONDS,
     policy::ALLOW,
     policy::REDRIVE,
     "VisibilityTimeout",
@@ -78,7 +84,7 @@ pub(super) fn deduplicates_retries(config: &QueueConfig) -> bool {
 }
 
 /// Returns whether SQS itself has this attribute. Only those are returned for `All`.
-pub(super) fn is_of_aws(name: &str) -> bool {
+pub(super) fn is_standard_attribute(name: &str) -> bool {
     name != RETRY_DEDUPLICATION
 }
 
@@ -96,18 +102,23 @@ pub(super) fn set(
     for (name, value) in attributes {
         set_one(call, queue, config, name.trim(), value.trim())?;
     }
-    check_encryption(config, attributes)
+    resolve_encryption_conflict(config, attributes)
 }
 
 /// Parses `FifoQueue`, if it is given.
 pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> {
     let mut entries = attributes.iter();
     let entry = entries.find(|(name, _)| name.trim() == "FifoQueue");
-    entry.map(|(_, it)| boolean("FifoQueue", it)).transpose()
+    entry
+        .map(|(_, it)| parse_boolean("FifoQueue", it))
+        .transpose()
 }
 
 /// Keeps at most one kind of encryption enabled. The kind in the request replaces the other.
-fn check_encryption(config: &mut QueueConfig, attributes: &Attributes) -> Result<(), Fault> {
+fn resolve_encryption_conflict(
+    config: &mut QueueConfig,
+    attributes: &Attributes,
+) -> Result<(), Fault> {
     if config.labels.get(&label(KMS_KEY)).is_none() || !stored_flag(config, SSE) {
         return Ok(());
     }
@@ -149,33 +160,50 @@ fn set_one(
     value: &str,
 ) -> Result<(), Fault> {
     let is_fifo = config.kind == QueueKind::Fifo;
+    // Flags are stored at once. Other attributes are validated here, and stored below.
     match name {
-        LIMIT | SCOPE => check_fifo_attribute(name, value, is_fifo)?,
+        THROUGHPUT_LIMIT | DEDUPLICATION_SCOPE => check_fifo_attribute(name, value, is_fifo)?,
         SSE if value.is_empty() => {}
         RETRY_DEDUPLICATION | SSE => {
-            set_stored_flag(config, name, boolean(name, value)?);
+            set_stored_flag(config, name, parse_boolean(name, value)?);
             return Ok(());
         }
-        KMS_SECONDS if !value.is_empty() => drop(number::<u64>(name, value, 60, 86_400)?),
+        KMS_SECONDS if !value.is_empty() => {
+            // Only validated here. The label stores the text.
+            parse_number::<u64>(name, value, 60, 86_400)?;
+        }
         _ => {}
     }
     if LABEL_NAMES.contains(&name) {
-        // A default value is not stored, so a repeated `CreateQueue` may leave it out.
+        // A default value is not stored, so a repeated `CreateQueue` may leave it out. An empty
+        // value unsets any attribute, `PER_QUEUE` is the default limit, and `false` that of flags.
         match value {
             "" | PER_QUEUE | "false" => config.labels.0.remove(&label(name)),
             value => config.labels.0.insert(label(name), value.to_owned()),
         };
         return Ok(());
     }
+    set_native(call, queue, config, name, value)
+}
+
+/// Sets an attribute that maps to a native setting of the queue.
+fn set_native(
+    call: &Call,
+    queue: &str,
+    config: &mut QueueConfig,
+    name: &str,
+    value: &str,
+) -> Result<(), Fault> {
+    let is_fifo = config.kind == QueueKind::Fifo;
     match name {
-        "VisibilityTimeout" => config.visibility_seconds = number(name, value, 0, 43_200)?,
-        "DelaySeconds" => config.delay_seconds = number(name, value, 0, 900)?,
+        "VisibilityTimeout" => config.visibility_seconds = parse_number(name, value, 0, 43_200)?,
+        "DelaySeconds" => config.delay_seconds = parse_number(name, value, 0, 900)?,
         "MessageRetentionPeriod" => {
-            config.retention_seconds = Some(number(name, value, 60, 1_209_600)?);
+            config.retention_seconds = Some(parse_number(name, value, 60, 1_209_600)?);
         }
-        WAIT => config.wait_seconds = number(name, value, 0, 20)?,
+        RECEIVE_WAIT_SECONDS => config.wait_seconds = parse_number(name, value, 0, 20)?,
         "MaximumMessageSize" => {
-            let bytes_max: u64 = number(name, value, 1_024, 1_048_576)?;
+            let bytes_max: u64 = parse_number(name, value, 1_024, 1_048_576)?;
             // The current limit is not stored again, so that a repeated `CreateQueue` may state the
             // default explicitly.
             if usize::try_from(bytes_max).ok() != Some(config.event_bytes_max()) {
@@ -184,11 +212,11 @@ fn set_one(
         }
         policy::REDRIVE => policy::set_redrive(call, queue, config, value)?,
         policy::ALLOW => policy::set_allow(call, config, value)?,
-        // A standard queue accepts only `false`.
-        "ContentBasedDeduplication" if is_fifo || !boolean(name, value)? => {
-            config.content_deduplication = boolean(name, value)?;
+        // A standard queue accepts only `false`. For `true`, the last arm reports an unknown name.
+        "ContentBasedDeduplication" if is_fifo || !parse_boolean(name, value)? => {
+            config.content_deduplication = parse_boolean(name, value)?;
         }
-        SCOPE => config.deduplication_by_key = value == BY_GROUP,
+        DEDUPLICATION_SCOPE => config.deduplication_by_key = value == BY_GROUP,
         // `set` has handled `FifoQueue` already. The policy is not part of the configuration:
         // `queues` sets it.
         "FifoQueue" | POLICY => {}
@@ -222,7 +250,7 @@ fn check_fifo_attribute(name: &str, value: &str, is_fifo: bool) -> Result<(), Fa
         return Err(Fault::new(&Kind::ATTRIBUTE_NAME, message));
     }
     let values = match name {
-        SCOPE => ["queue", BY_GROUP],
+        DEDUPLICATION_SCOPE => ["queue", BY_GROUP],
         _ => [PER_QUEUE, "perMessageGroupId"],
     };
     if values.contains(&value) {
@@ -237,11 +265,11 @@ fn invalid_value(name: &str) -> Fault {
     Fault::new(&Kind::ATTRIBUTE_VALUE, message)
 }
 
-fn boolean(name: &str, value: &str) -> Result<bool, Fault> {
+fn parse_boolean(name: &str, value: &str) -> Result<bool, Fault> {
     flag::parse(value).ok_or_else(|| invalid_value(name))
 }
 
-fn number<N: TryFrom<u64>>(name: &str, value: &str, min: u64, max: u64) -> Result<N, Fault> {
+fn parse_number<N: TryFrom<u64>>(name: &str, value: &str, min: u64, max: u64) -> Result<N, Fault> {
     let number = value.parse().ok().filter(|it| (min..=max).contains(it));
     let number = number.and_then(|number| N::try_from(number).ok());
     number.ok_or_else(|| invalid_value(name))
@@ -301,34 +329,40 @@ pub(super) fn describe(
         "queue"
     };
     let deduplicates = config.content_deduplication.to_string();
-    let number = |it: u64| Some(it.to_string());
+    let number_text = |it: u64| Some(it.to_string());
     let name = queue.name.as_str();
     let retry_deduplication = stored_or(RETRY_DEDUPLICATION, "false");
     let bytes_max = config.event_bytes_max() as u64;
     let visibility = config.visibility_seconds.into();
     let attributes = [
-        ("ApproximateNumberOfMessages", number(counters.ready)),
-        (DELAYED, number(counters.delayed)),
-        (NOT_VISIBLE, number(counters.leased)),
+        ("ApproximateNumberOfMessages", number_text(counters.ready)),
+        (DELAYED, number_text(counters.delayed)),
+        (NOT_VISIBLE, number_text(counters.leased)),
         ("ContentBasedDeduplication", is_fifo.then_some(deduplicates)),
         ("CreatedTimestamp", Some(seconds(settings.created_at))),
-        (SCOPE, is_fifo.then(|| scope.to_owned())),
+        (DEDUPLICATION_SCOPE, is_fifo.then(|| scope.to_owned())),
         ("DelaySeconds", Some(config.delay_seconds.to_string())),
         ("FifoQueue", is_fifo.then(|| "true".to_owned())),
-        (LIMIT, is_fifo.then(|| stored_or(LIMIT, PER_QUEUE))),
+        (
+            THROUGHPUT_LIMIT,
+            is_fifo.then(|| stored_or(THROUGHPUT_LIMIT, PER_QUEUE)),
+        ),
         (KMS_SECONDS, reuse_period(config)),
         (KMS_KEY, stored(KMS_KEY)),
         (RETRY_DEDUPLICATION, Some(retry_deduplication)),
         ("LastModifiedTimestamp", Some(seconds(settings.updated_at))),
-        ("MaximumMessageSize", number(bytes_max)),
+        ("MaximumMessageSize", number_text(bytes_max)),
         ("MessageRetentionPeriod", retention),
         (POLICY, document(call, queue)),
         ("QueueArn", Some(call.queue_arn(name))),
-        (WAIT, number(config.wait_seconds.into())),
+        (
+            RECEIVE_WAIT_SECONDS,
+            number_text(config.wait_seconds.into()),
+        ),
         (policy::ALLOW, policy::allow(call, config)),
         (policy::REDRIVE, policy::redrive(call, name, config)),
         (SSE, Some(stored_flag(config, SSE).to_string())),
-        ("VisibilityTimeout", number(visibility)),
+        ("VisibilityTimeout", number_text(visibility)),
     ];
     let if_present = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
     attributes.into_iter().filter_map(if_present).collect()

@@ -206,7 +206,7 @@ pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     strict::check_names(call, config, &request.attribute_names)?;
     let is_requested = |name: &String| {
         let mut names = request.attribute_names.iter();
-        names.any(|it| it == name || (it == "All" && attributes::is_of_aws(name)))
+        names.any(|it| it == name || (it == "All" && attributes::is_standard_attribute(name)))
     };
     let mut selected = attributes::describe(call, &counted.queue, &counted.counters);
     selected.retain(|(name, _)| is_requested(name));

@@ -204,7 +204,7 @@ impl AttributeSelection {
         let attributes = if self.custom.is_empty() {
             Attributes::new()
         } else {
-            let mut attributes = message::attributes(&event);
+            let mut attributes = message::delivered_attributes(&event);
             attributes.retain(|name, _| self.selects(name));
             attributes
         };

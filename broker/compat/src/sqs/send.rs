@@ -246,7 +246,7 @@ impl Message {
             sequence_number: None,
         };
         let source = ["/queues/", queue.name.as_str()].concat();
-        let mut event = message::event(call.context().format(), id, source, now, body);
+        let mut event = message::build_event(call.context().format(), id, source, now, body);
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
         let trace = trace.or_else(|| call.head.trace.clone());

@@ -8,7 +8,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::{Name, QueueConfig, QueueKind, Timestamp};
 use millrace_service::Principal;
 
-use super::attributes::{Attributes, LIMIT, unknown};
+use super::attributes::{Attributes, THROUGHPUT_LIMIT, unknown};
 use super::label::label;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
@@ -50,11 +50,11 @@ pub(super) fn check_attributes(
     attributes: &Attributes,
 ) -> Result<(), Fault> {
     check_names(call, config, attributes.keys())?;
-    let is_per_group = config.labels.get(&label(LIMIT)).is_some();
+    let is_per_group = config.labels.get(&label(THROUGHPUT_LIMIT)).is_some();
     if call.settings.is_strict && is_per_group && !config.deduplication_by_key {
         let message = format!(
-            "Invalid value for the parameter {LIMIT}. Reason: perMessageGroupId requires the \
-             DeduplicationScope messageGroup."
+            "Invalid value for the parameter {THROUGHPUT_LIMIT}. Reason: perMessageGroupId \
+             requires the DeduplicationScope messageGroup."
         );
         return Err(Fault::new(&Kind::ATTRIBUTE_VALUE, message));
     }

@@ -28,7 +28,7 @@ const API_PREFIX: &str = "/v1/";
 pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     match head.uri.path() {
         path if path.starts_with(API_PREFIX) => check_origin(config, head),
-        path if token::is_open(path) => Ok(()),
+        path if token::is_public_path(path) => Ok(()),
         _ => check_host_name(config, head),
     }
 }

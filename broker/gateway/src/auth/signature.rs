@@ -7,7 +7,7 @@ use millrace_model::{Timestamp, limit};
 use millrace_service::{Principal, Service, ServiceError, Signer, Who};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
-use crate::http::body::{self, ReadOptions, is_small};
+use crate::http::body::{self, ReadOptions, has_small_body};
 use crate::http::call::Call;
 use crate::http::host;
 use crate::http::shape::BodyKind;
@@ -31,7 +31,8 @@ pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signe
     service.auth().signer(authorization.key).await
 }
 
-/// Verifies the signature over the head and `body`, and returns the key's owner.
+/// Verifies the signature over the head and `body`, and returns the identity ([`Who`]) of the
+/// key's owner.
 ///
 /// # Errors
 /// `invalid_credentials`.
@@ -41,16 +42,19 @@ pub(crate) fn verify(
     head: &Parts,
     body: &[u8],
 ) -> Result<Who, ServiceError> {
-    let (authorization, day_keys) = (authorization(head)?, gateway.day_keys());
+    let authorization = authorization(head)?;
+    let key_cache = gateway.day_keys();
     let mut headers = headers(head);
     let mut verified =
-        authorization.verify(&signer.secret, request(head, &headers, body), day_keys);
+        authorization.verify(&signer.secret, request(head, &headers, body), key_cache);
+    // A proxy may have replaced the `Host` header that the client signed. Try again with the
+    // broker's public host.
     if verified == Err(Wrong::Mismatch)
-        && let Some(public) = host::replaced(gateway.config(), head)
+        && let Some(public_host) = host::public_if_different(gateway.config(), head)
     {
         headers.retain(|(name, _)| *name != "host");
-        headers.push(("host", public));
-        verified = authorization.verify(&signer.secret, request(head, &headers, body), day_keys);
+        headers.push(("host", public_host));
+        verified = authorization.verify(&signer.secret, request(head, &headers, body), key_cache);
     }
     verified.map(|()| signer.who).map_err(invalid_credentials)
 }
@@ -115,6 +119,7 @@ fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     ))
 }
 
+/// Converts a signature error ([`Wrong`]) to the error for the client.
 fn invalid_credentials(error: Wrong) -> ServiceError {
     let detail = match error {
         Wrong::Incomplete(why) => why,
@@ -138,7 +143,8 @@ impl Call {
         body_kind: BodyKind,
     ) -> Result<Who, ServiceError> {
         let signer = find_signer(self.service(), &self.head).await?;
-        if !is_small(&self.head.headers) {
+        if !has_small_body(&self.head.headers) {
+            // `home` is the account that the key's owner belongs to.
             let account = self.service().auth().home(Principal::new(signer.who, None));
             self.permit = match body_kind {
                 BodyKind::Component => self.service().context().admit_component(account)?,

@@ -55,7 +55,7 @@ pub(crate) fn is_signed(head: &Parts) -> bool {
 
 /// Whether the native route of this path is public. Other protocols have requests at the same
 /// paths, which are not open.
-pub(crate) fn is_open(path: &str) -> bool {
+pub(crate) fn is_public_path(path: &str) -> bool {
     path.starts_with("/console") || path.starts_with("/docs") || PUBLIC_PATHS.contains(&path)
 }
 

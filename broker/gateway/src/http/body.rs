@@ -112,7 +112,7 @@ impl PendingBody {
 }
 
 /// Whether `Content-Length` is at most [`SMALL_BYTES_MAX`].
-pub(crate) fn is_small(headers: &HeaderMap) -> bool {
+pub(crate) fn has_small_body(headers: &HeaderMap) -> bool {
     let length = headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
     let length = length.and_then(|it| it.parse::<u64>().ok());
     length.is_some_and(|it| it <= SMALL_BYTES_MAX)

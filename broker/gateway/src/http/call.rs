@@ -46,7 +46,7 @@ impl Call {
     ///
     /// # Errors
     /// `invalid_name`, `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub(crate) fn enter(&mut self) -> Result<(), Failure> {
+    pub(crate) fn enter_account(&mut self) -> Result<(), Failure> {
         let from_header = account_header(&self.head.headers)?;
         let from_path = self.params.take_account(self.head.uri.path());
         if from_path.is_some()

@@ -67,7 +67,7 @@ pub(crate) fn is_tls(config: &GatewayConfig, headers: &HeaderMap) -> bool {
 
 /// Returns the public host if the request names a different one. A proxy may have replaced the
 /// `Host` header that the client signed.
-pub(crate) fn replaced<'a>(config: &'a GatewayConfig, head: &Parts) -> Option<&'a str> {
+pub(crate) fn public_if_different<'a>(config: &'a GatewayConfig, head: &Parts) -> Option<&'a str> {
     let host = public_origin(config)?.host;
     (host != requested(head)).then_some(host)
 }

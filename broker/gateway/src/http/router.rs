@@ -138,7 +138,7 @@ impl Router {
             exchange: Arc::default(),
             permit: Permit::default(),
         };
-        call.enter()?;
+        call.enter_account()?;
         route.handle(call).await
     }
 }

@@ -21,7 +21,7 @@ use tracing::Instrument as _;
 use crate::api::messaging::decode;
 use crate::auth::token::{self, Caller, Credential, is_signed};
 use crate::auth::{signature, verify};
-use crate::http::body::{self, PendingBody, ReadOptions, is_small};
+use crate::http::body::{self, PendingBody, ReadOptions, has_small_body};
 use crate::http::call::{Call, account_header};
 use crate::http::exchange::Exchange;
 use crate::http::params::Params;
@@ -135,7 +135,7 @@ impl AdapterRequest {
     /// The hosts that the client may have signed: the one in the request, and that of the public
     /// URL, which a proxy may have replaced.
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
-        let replaced = host::replaced(self.gateway.config(), &self.head);
+        let replaced = host::public_if_different(self.gateway.config(), &self.head);
         [host::requested(&self.head)].into_iter().chain(replaced)
     }
 
@@ -186,7 +186,7 @@ impl AdapterRequest {
         } else if !needs_no_caller && !body_has_credentials && self.who.is_none() {
             self.who = Some(self.authenticate_head().await?);
         }
-        if !is_small(&self.head.headers) {
+        if !has_small_body(&self.head.headers) {
             let is_known = needs_no_caller || self.signer.is_some() || self.who.is_some();
             self.permit = if is_known {
                 service.context().admit(self.payer())?

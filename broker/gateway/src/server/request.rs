@@ -46,10 +46,14 @@ const URI_BYTES_MAX: usize = 65_534;
 /// Maximum length of a client-supplied request id, in bytes.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// Responses up to this size are not charged to the memory budget.
-const SMALL_BYTES_MAX: usize = 16 * 1024;
+/// The largest body that does not count against a memory budget: of a response, or of a request
+/// that was read for its signature.
+const UNCHARGED_BYTES_MAX: usize = 16 * 1024;
 
 /// Handles a request that came over the connection of `exchange`.
+///
+/// A route, an adapter and an immediate response each have their own type of future. The nested
+/// `Either`s combine the three without boxing the future of a route, which is the common case.
 pub fn respond<B>(
     gateway: &Gateway,
     exchange: Arc<Exchange>,
@@ -97,8 +101,8 @@ where
     Either::Right(Either::Right(responder.finish(response)))
 }
 
-/// Returns the adapter for a request that matches no native route. SNS links point to `/` with a
-/// query, which the front page does not take, so they count as unmatched.
+/// Returns the adapter for a request that matches no native route. A request for `/` with a query
+/// also counts as unmatched: the front page has no parameters, and SNS links have that form.
 fn find_adapter(
     gateway: &Gateway,
     matched: Option<&RouteMatch>,
@@ -150,10 +154,11 @@ fn authenticate(responder: &Responder, route: &Route, head: &Parts) -> Result<Ca
         }
     }
     if matches!(route.body_kind, BodyKind::Webhook) {
+        // `Nobody` has no permissions. The handler checks the webhook's own credentials.
         return Ok(Caller::Known(Who::Nobody));
     }
-    let is_open = token::is_open(head.uri.path());
-    let caller = token::caller(&responder.gateway, client, head, is_open)?;
+    let is_public = token::is_public_path(head.uri.path());
+    let caller = token::caller(&responder.gateway, client, head, is_public)?;
     if let Caller::Known(who) = &caller {
         verify::mark_authenticated(client, *who);
     }
@@ -196,7 +201,8 @@ fn start_handler(
     let gateway = &responder.gateway;
     let admitted = match &caller {
         Caller::Known(who) => admit(gateway, route, *who).map(|permit| (*who, permit)),
-        // Unauthenticated clients must not use up others' memory.
+        // Unauthenticated clients must not use up others' memory. `Anybody` has full access, but
+        // is only a placeholder: `verify_and_handle` replaces it before the handler runs.
         Caller::Unverified(_) => Ok((Who::Anybody, Permit::default())),
     };
     let (who, permit) = match admitted {
@@ -217,7 +223,7 @@ fn start_handler(
         permit,
     };
     match caller {
-        Caller::Known(_) => match call.enter() {
+        Caller::Known(_) => match call.enter_account() {
             Ok(()) => {
                 responder.payer = Payer::Known(call.service().context().account());
                 route.handle(call)
@@ -237,7 +243,7 @@ fn admit(gateway: &GatewayState, route: &Route, who: Who) -> Result<Permit, Serv
     if !route.needs_admission {
         return Ok(Permit::default());
     }
-    // The caller's own account pays, since the request is not authorized yet.
+    // The caller's own (`home`) account pays, since the request is not authorized yet.
     let account = gateway.service().auth().home(Principal::new(who, None));
     gateway.service().context().admit(account)
 }
@@ -251,10 +257,10 @@ async fn verify_and_handle(
 ) -> Result<Response, Failure> {
     call.principal.who = verify::authenticate(&mut call, route.body_kind, &credential).await?;
     // A large body that was read for its signature stays charged until the response.
-    if call.permit.bytes() <= SMALL_BYTES_MAX {
+    if call.permit.bytes() <= UNCHARGED_BYTES_MAX {
         call.permit = admit(&call.gateway, route, call.principal.who)?;
     }
-    call.enter()?;
+    call.enter_account()?;
     account.get_or_init(|| call.service().context().account());
     route.handle(call).await
 }
@@ -295,7 +301,7 @@ impl Responder {
         failure.response()
     }
 
-    /// Charges a large response to a `GET` to the memory budget. Responses to other methods
+    /// Counts a large `GET` response against the memory budget. Responses to other methods
     /// report a change, so they always go out; they are small.
     ///
     /// # Errors
@@ -303,7 +309,7 @@ impl Responder {
     fn charge(&self, response: Response, is_read: bool) -> Result<Response, Failure> {
         let bytes = response.body().len();
         let is_charged = response.extensions().get::<Charged>().is_some();
-        if !is_read || is_charged || bytes <= SMALL_BYTES_MAX {
+        if !is_read || is_charged || bytes <= UNCHARGED_BYTES_MAX {
             return Ok(response);
         }
         let budget = self.gateway.service().context().responses();
@@ -366,13 +372,14 @@ fn method_not_allowed() -> Failure {
 
 /// Returns the failure for a request that hyper could not parse, and rejected with `status`.
 pub(crate) fn parse_failure(config: &GatewayConfig, status: StatusCode) -> Failure {
-    let head = config.head_bytes_max;
+    let head_bytes_max = config.head_bytes_max;
     match status {
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
-            let preauth = preauth::HEAD_BYTES_MAX;
+            let preauth_bytes_max = preauth::HEAD_BYTES_MAX;
             let detail = format!(
-                "a request may have at most {HEADERS_MAX} headers and {head} bytes before its \
-                 body ({preauth} until the connection is authenticated): send less"
+                "a request may have at most {HEADERS_MAX} headers and {head_bytes_max} bytes \
+                 before its body ({preauth_bytes_max} until the connection is authenticated): \
+                 send less"
             );
             Failure::new("headers_too_large", detail)
         }

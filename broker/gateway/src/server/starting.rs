@@ -2,7 +2,8 @@
 //! start.
 //!
 //! Other clients wait for the server, as they would in the listen backlog. With TLS, a probe can be
-//! recognized only after the handshake, so a slow start responds to all other requests with 503.
+//! recognized only after the handshake, so the connection cannot be left for the server. If the
+//! start takes longer than [`TLS_DELAY`], all other requests over TLS therefore get a 503.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -55,12 +56,12 @@ impl From<TcpListener> for Listener {
 
 /// A handle to the task that responds to probes.
 #[derive(Debug)]
-pub struct Starting {
+pub struct ProbeResponder {
     stop: watch::Sender<()>,
     task: JoinHandle<Listener>,
 }
 
-impl Starting {
+impl ProbeResponder {
     /// Starts responding to probes in a new task.
     #[must_use]
     pub fn begin(listener: Listener, tls: Option<Arc<ServerTls>>) -> Self {
@@ -82,6 +83,7 @@ async fn accept(
     tls: Option<Arc<ServerTls>>,
     mut stopped: watch::Receiver<()>,
 ) -> Listener {
+    // Leave TLS clients in the backlog at first. If the start ends meanwhile, none gets a 503.
     if tls.is_some() && timeout(TLS_DELAY, stopped.changed()).await.is_ok() {
         return listener;
     }
@@ -91,7 +93,10 @@ async fn accept(
         tokio::select! {
             biased;
             _ = stopped.changed() => break,
-            Some(done) = clients.join_next() => listener.waiting.extend(done.ok().flatten()),
+            Some(joined) = clients.join_next() => {
+                let unread_connection = joined.ok().flatten();
+                listener.waiting.extend(unread_connection);
+            }
             accepted = listener.socket.accept(), if has_capacity => match accepted {
                 Ok((stream, _)) => {
                     clients.spawn(serve_if_probe(stream, tls.clone(), stopped.clone()));
@@ -101,9 +106,8 @@ async fn accept(
             },
         }
     }
-    listener
-        .waiting
-        .extend(clients.join_all().await.into_iter().flatten());
+    let unread_connections = clients.join_all().await.into_iter().flatten();
+    listener.waiting.extend(unread_connections);
     listener
 }
 
@@ -113,13 +117,13 @@ async fn serve_if_probe(
     tls: Option<Arc<ServerTls>>,
     mut stopped: watch::Receiver<()>,
 ) -> Option<TcpStream> {
-    let mut first = [0; PROBES[0].len()];
+    let mut first_bytes = [0; PROBES[0].len()];
     if tls.is_none() {
-        let is_probe = tokio::select! {
-            peeked = stream.peek(&mut first) => peeked.is_ok(),
+        let has_peeked = tokio::select! {
+            peeked = stream.peek(&mut first_bytes) => peeked.is_ok(),
             _ = stopped.changed() => false,
         };
-        if !is_probe || !PROBES.contains(&first) {
+        if !has_peeked || !PROBES.contains(&first_bytes) {
             return Some(stream);
         }
     }
@@ -170,7 +174,7 @@ mod tests {
     async fn a_probe_is_answered_and_other_clients_wait_for_the_server() {
         let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("bound");
-        let starting = Starting::begin(socket.into(), None);
+        let responder = ProbeResponder::begin(socket.into(), None);
         let connect = async |request: &str| {
             let mut stream = TcpStream::connect(address).await.expect("connected");
             stream.write_all(request.as_bytes()).await.expect("sent");
@@ -191,7 +195,7 @@ mod tests {
         let response = probe("GET /readyz HTTP/1.1\r\n\r\n").await;
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
         assert!(response.contains("opening its data"), "{response}");
-        let waiting = starting.end().await.waiting;
+        let waiting = responder.end().await.waiting;
         assert_eq!(waiting.len(), 2);
         let unread_bytes = waiting
             .iter()

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
-use millrace_gateway::{Gateway, Listener, Starting};
+use millrace_gateway::{Gateway, Listener, ProbeResponder};
 use millrace_trust::ServerTls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ impl Listeners {
         tls: Option<Arc<ServerTls>>,
         start: impl Future<Output = T>,
     ) -> (Self, T) {
-        let starting = Starting::begin(self.main, tls);
+        let starting = ProbeResponder::begin(self.main, tls);
         let result = start.await;
         let (main, others) = (starting.end().await, self.others);
         (Self { main, others }, result)

@@ -173,7 +173,7 @@ pub(crate) fn read(segment: &SegmentFile) -> Option<Scan> {
         end = record.offset + u32::try_from(record.header.record_bytes()).ok()?;
         scan.add(record, end);
     }
-    scan.ended.then_some(scan)
+    scan.has_end_record.then_some(scan)
 }
 
 /// Reads records from the front of the remaining bytes.

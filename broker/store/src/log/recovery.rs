@@ -40,7 +40,8 @@ pub(crate) struct RecoveredLog {
 #[derive(Default)]
 struct Files {
     live: BTreeMap<SegmentId, PathBuf>,
-    free: Vec<Spare>,
+    /// Unused segment files, named `*.free`, that can become new segments.
+    spares: Vec<Spare>,
     spare_number: u64,
 }
 
@@ -96,17 +97,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
             (watermark, mark, is_new)
         }
         None => {
-            let free = files.free.iter().map(|spare| &spare.path);
-            if let Some(path) = files.live.values().chain(free).next() {
-                let reason = format!("the file is missing, but {} exists", path.display());
-                return Err(Damage::new(dir.join("watermark"), 0, reason).into());
-            }
-            let mark = Mark {
-                log: random(),
-                ..Mark::default()
-            };
-            let watermark = Watermark::create(dir, &mark)?;
-            sync_dir(dir)?;
+            let (watermark, mark) = create_watermark(dir, &files)?;
             (watermark, mark, true)
         }
     };
@@ -123,6 +114,23 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
     watermark_last_segment(&mut recovered_log.cursor, &mark)?;
     recovered_log.is_new = is_new && recovered_log.state.groups.is_empty();
     Ok(recovered_log)
+}
+
+/// Creates the watermark of a new log, with a random log id. Fails if segment files exist, because
+/// their watermark was then lost.
+fn create_watermark(dir: &Path, files: &Files) -> Result<(Watermark, Mark), LogError> {
+    let spare_paths = files.spares.iter().map(|spare| &spare.path);
+    if let Some(path) = files.live.values().chain(spare_paths).next() {
+        let reason = format!("the file is missing, but {} exists", path.display());
+        return Err(Damage::new(dir.join("watermark"), 0, reason).into());
+    }
+    let mark = Mark {
+        log: random(),
+        ..Mark::default()
+    };
+    let watermark = Watermark::create(dir, &mark)?;
+    sync_dir(dir)?;
+    Ok((watermark, mark))
 }
 
 /// Makes the watermark name the last segment before anything is acknowledged in it. Otherwise, the
@@ -147,8 +155,9 @@ fn create(
     mut watermark: Watermark,
     mark: &Mark,
 ) -> Result<RecoveredLog, LogError> {
-    let free = match files.free.pop() {
-        Some(free) => free,
+    let spare = match files.spares.pop() {
+        Some(spare) => spare,
+        // `|| false` never asks to stop zeroing the file early.
         None => create_spare(dir, files.spare_number, options.first_bytes(), || false)?,
     };
     let id = SegmentId(mark.segment.0.max(files.highest_segment_id()) + 1);
@@ -156,11 +165,11 @@ fn create(
         live: BTreeSet::from([id]),
         ..Checkpoint::default()
     };
-    let tail = Tail::begin(&free, id, mark.log, &checkpoint)?;
+    let tail = Tail::begin(&spare, id, mark.log, &checkpoint)?;
     sync_dir(dir)?;
     watermark.set(&Mark::at_tail(&tail, &checkpoint))?;
     let segments = BTreeMap::from([(id, LiveSegment::from_tail(&tail))]);
-    let state = State::new(BTreeMap::new(), segments, files.free, options);
+    let state = State::new(BTreeMap::new(), segments, files.spares, options);
     let cursor = WriteCursor {
         watermark,
         log_id: mark.log,
@@ -205,12 +214,12 @@ fn replay(
     } = SealedSegments::replay(sealed, options.sealed_bytes_read(last.size), &mut replay)?;
     replay.segment(&last, last_scan)?;
     let ReplayedState { groups, checkpoint } = replay.finish(&last)?;
-    files.free_unlisted(&segments, &last, options)?;
-    let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.ended);
+    files.recycle_unlisted(&segments, &last, options)?;
+    let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.has_end_record);
     tail.outline = Outline::from_scan(last_scan);
     segments.insert(tail.file.id, LiveSegment::from_tail(&tail));
     let watermarked_groups = mark.groups.iter().map(|(id, _)| *id).collect();
-    let mut state = State::new(groups, segments, files.free, options);
+    let mut state = State::new(groups, segments, files.spares, options);
     state.unverified = unverified;
     let cursor = WriteCursor {
         watermark,
@@ -244,9 +253,10 @@ impl Files {
                 files.live.insert(id, path);
             } else if name.ends_with(".free") {
                 files.spare_number = files.spare_number.max(parse_spare_number(&name) + 1);
-                files.keep_free(path, options)?;
+                files.keep_or_delete_spare(path, options)?;
             } else if path.extension().is_some_and(|it| it == outline::EXTENSION) {
-                // An older broker recycles segments without their outlines.
+                // Older releases leave the outline (a segment's index file) behind when they
+                // recycle its segment.
                 if !disk::exists(&path.with_extension("seg")) {
                     outline::remove(&path);
                 }
@@ -262,16 +272,21 @@ impl Files {
         self.live.keys().next_back().map_or(0, |id| id.0)
     }
 
-    /// Keeps a free file as a spare if it has a configured segment size, because a move may have
-    /// reserved it. Deletes it otherwise.
-    fn keep_free(&mut self, path: PathBuf, options: &LogOptions) -> Result<(), LogError> {
+    /// Keeps an unused file as a spare if it has a configured segment size, and deletes it
+    /// otherwise. Even surplus spares stay: they may hold disk space that was reserved for moving
+    /// data before the restart.
+    fn keep_or_delete_spare(
+        &mut self,
+        path: PathBuf,
+        options: &LogOptions,
+    ) -> Result<(), LogError> {
         let bytes = disk::metadata(&path)
             .map_err(IoFault::at("inspect", &path))?
             .len();
         let sizes = [options.first_bytes(), options.segment_bytes];
         let size = sizes.into_iter().find(|size| u64::from(*size) == bytes);
         if let Some(size) = size {
-            self.free.push(Spare { path, size });
+            self.spares.push(Spare { path, size });
         } else {
             disk::remove_file(&path).map_err(IoFault::at("remove", &path))?;
         }
@@ -284,7 +299,7 @@ impl Files {
         for (id, path) in self.live.iter().rev() {
             let mut buffer = Vec::new();
             if let Some(file) = SegmentFile::open(path, *id)? {
-                check_log(&file, mark)?;
+                check_log_id(&file, mark)?;
                 let scan = scan(&file, &mut buffer)?;
                 if scan.checkpoints().next().is_some() {
                     let scan = cut_torn_tail(&file, scan, &buffer, mark)?;
@@ -317,13 +332,13 @@ impl Files {
         }
         let file = SegmentFile::open(&path, id)?
             .ok_or_else(|| Damage::new(&path, 0, "the head of the segment cannot be read"))?;
-        check_log(&file, mark)?;
+        check_log_id(&file, mark)?;
         Ok(file)
     }
 
     /// Turns the segment files that are not live into spares. They were either released, or created
     /// but never used.
-    fn free_unlisted(
+    fn recycle_unlisted(
         &mut self,
         segments: &BTreeMap<SegmentId, LiveSegment>,
         last: &SegmentFile,
@@ -335,22 +350,27 @@ impl Files {
                 continue;
             }
             outline::remove(&path);
-            let free = path.with_file_name(format!("{}.free", live_name(id)));
-            disk::rename(&path, &free).map_err(IoFault::at("recycle", &path))?;
-            self.keep_free(free, options)?;
+            let spare_path = path.with_file_name(format!("{}.free", live_name(id)));
+            disk::rename(&path, &spare_path).map_err(IoFault::at("recycle", &path))?;
+            self.keep_or_delete_spare(spare_path, options)?;
         }
         Ok(())
     }
 }
 
 /// Returns the number in a spare's file name, or 0 if [`free_name`] did not produce the name.
-fn parse_spare_number(free: &str) -> u64 {
-    let digits = free.split('.').next().unwrap_or_default();
+fn parse_spare_number(file_name: &str) -> u64 {
+    let digits = file_name.split('.').next().unwrap_or_default();
     let number = u64::from_str_radix(digits, 16).unwrap_or(0);
-    if free_name(number) == free { number } else { 0 }
+    if free_name(number) == file_name {
+        number
+    } else {
+        0
+    }
 }
 
-fn check_log(file: &SegmentFile, mark: &Mark) -> Result<(), Damage> {
+/// Checks that the segment and the watermark have the same random log id in their `log` fields.
+fn check_log_id(file: &SegmentFile, mark: &Mark) -> Result<(), Damage> {
     if file.log == mark.log {
         return Ok(());
     }
@@ -369,7 +389,7 @@ fn cut_torn_tail(
     if mark.segment > file.id {
         return Err(lost_error(mark, &live_name(mark.segment)));
     }
-    if !scan.ended {
+    if !scan.has_end_record {
         erase_torn_records(file, &scan, buffer, mark)?;
     }
     // After a failed sync, the page cache may hold data that the disk lacks. Rewrite the records

@@ -30,7 +30,7 @@ pub(crate) struct Scan {
     /// The offset just after the last valid record.
     pub(crate) end: u32,
     /// Whether the last valid record is the segment's end record.
-    pub(crate) ended: bool,
+    pub(crate) has_end_record: bool,
     /// Why no further record could be read at `end`.
     pub(crate) reason: &'static str,
     /// The highest `synced` offset among the valid records.
@@ -57,7 +57,7 @@ pub(crate) fn scan(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, IoF
     buffer.resize(file.size as usize, 0);
     file.read_at(buffer, 0)?;
     let mut scan = Scan::empty();
-    while !scan.ended {
+    while !scan.has_end_record {
         let rest = buffer.get(scan.end as usize..).unwrap_or_default();
         match record_at(file, rest, scan.end) {
             Ok(record) => {
@@ -78,14 +78,14 @@ impl Scan {
         Self {
             records: Vec::new(),
             end: FIRST_RECORD,
-            ended: false,
+            has_end_record: false,
             reason: "no end record",
             synced: FIRST_RECORD,
         }
     }
 
     pub(crate) fn add(&mut self, record: ScannedRecord, end: u32) {
-        self.ended = record.header.kind == Kind::End;
+        self.has_end_record = record.header.kind == Kind::End;
         self.synced = self.synced.max(record.header.synced);
         self.records.push(record);
         self.end = end;

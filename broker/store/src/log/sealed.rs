@@ -59,7 +59,7 @@ impl SealedSegments {
 /// Scans a sealed segment. A missing end record is damage.
 fn scan_sealed(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, LogError> {
     let scan = scan(file, buffer)?;
-    if !scan.ended {
+    if !scan.has_end_record {
         return Err(Damage::new(&file.path, scan.end.into(), scan.reason).into());
     }
     Ok(scan)

@@ -68,7 +68,7 @@ impl OpenOptions {
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = path.as_ref();
         let (mut world, node) = (world(), node_of(path));
-        let disk = world.at(path)?;
+        let disk = world.disk_for_path(path)?;
         let epoch = disk.epoch;
         let found = disk.image.names.get(path).copied();
         let file = match found {
@@ -81,7 +81,7 @@ impl OpenOptions {
             }
             None if self.create => {
                 let file = disk.image.create(path);
-                world.changed(node)?;
+                world.count_change_or_crash(node)?;
                 Some(file)
             }
             None if disk.image.folders.contains(path) => None,
@@ -109,7 +109,7 @@ impl File {
 
     fn read_content<R>(&self, read_content: impl FnOnce(&Content) -> R) -> io::Result<R> {
         let mut world = world();
-        let image = &mut world.alive(self.node, self.epoch)?.image;
+        let image = &mut world.disk_for_handle(self.node, self.epoch)?.image;
         let file = self.file.and_then(|file| image.files.get(&file));
         Ok(read_content(file.ok_or_else(missing)?))
     }
@@ -117,10 +117,10 @@ impl File {
     /// Modifies the file, which counts as one change towards a scheduled crash.
     fn change(&self, change: impl FnOnce(&mut Content)) -> io::Result<()> {
         let mut world = world();
-        let image = &mut world.alive(self.node, self.epoch)?.image;
+        let image = &mut world.disk_for_handle(self.node, self.epoch)?.image;
         let file = self.file.and_then(|file| image.files.get_mut(&file));
         change(file.ok_or_else(missing)?);
-        world.changed(self.node)
+        world.count_change_or_crash(self.node)
     }
 
     pub fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
@@ -155,11 +155,11 @@ impl File {
         let mut world = world();
         // Whether the sync takes effect only after the point at which a scheduled crash strikes.
         let late = world.random() % 2 == 0;
-        world.alive(self.node, self.epoch)?;
+        world.disk_for_handle(self.node, self.epoch)?;
         if late {
-            world.changed(self.node)?;
+            world.count_change_or_crash(self.node)?;
         }
-        let image = &mut world.alive(self.node, self.epoch)?.image;
+        let image = &mut world.disk_for_handle(self.node, self.epoch)?.image;
         match self.file {
             Some(file) => image.files.get_mut(&file).ok_or_else(missing)?.sync(),
             None => image.sync_names(),
@@ -167,7 +167,7 @@ impl File {
         if late {
             Ok(())
         } else {
-            world.changed(self.node)
+            world.count_change_or_crash(self.node)
         }
     }
 
@@ -218,7 +218,7 @@ impl DirEntry {
 /// As in the standard library.
 pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let mut world = world();
-    let disk = world.at(path.as_ref())?;
+    let disk = world.disk_for_path(path.as_ref())?;
     let ancestors = path.as_ref().ancestors().map(Path::to_path_buf);
     disk.image.folders.extend(ancestors);
     Ok(())
@@ -227,25 +227,25 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 /// As in the standard library.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let mut world = world();
-    let disk = world.at(from.as_ref())?;
+    let disk = world.disk_for_path(from.as_ref())?;
     let renamed = disk.image.rename(from.as_ref(), to.as_ref());
     renamed.ok_or_else(missing)?;
-    world.changed(node_of(from.as_ref()))
+    world.count_change_or_crash(node_of(from.as_ref()))
 }
 
 /// As in the standard library.
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let mut world = world();
-    let disk = world.at(path.as_ref())?;
+    let disk = world.disk_for_path(path.as_ref())?;
     disk.image.remove(path.as_ref()).ok_or_else(missing)?;
-    world.changed(node_of(path.as_ref()))
+    world.count_change_or_crash(node_of(path.as_ref()))
 }
 
 /// As in the standard library, but atomic with respect to crashes.
 pub(crate) fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     let mut world = world();
-    let disk = world.at(path)?;
+    let disk = world.disk_for_path(path)?;
     let files: Vec<_> = disk.image.names.keys().cloned().collect();
     for file in files.iter().filter(|file| file.starts_with(path)) {
         disk.image.remove(file).ok_or_else(missing)?;
@@ -255,7 +255,7 @@ pub(crate) fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
         .retain(|folder| !folder.starts_with(path));
     disk.databases
         .retain(|database, _| !database.starts_with(path));
-    world.changed(node_of(path))
+    world.count_change_or_crash(node_of(path))
 }
 
 /// As in the standard library.
@@ -273,7 +273,7 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
 /// As in the standard library, in the order of names.
 pub fn read_dir(path: impl AsRef<Path>) -> io::Result<impl Iterator<Item = io::Result<DirEntry>>> {
     let mut world = world();
-    let disk = world.at(path.as_ref())?;
+    let disk = world.disk_for_path(path.as_ref())?;
     if !disk.image.folders.contains(path.as_ref()) {
         return Err(missing());
     }
@@ -286,7 +286,7 @@ pub fn read_dir(path: impl AsRef<Path>) -> io::Result<impl Iterator<Item = io::R
 /// Returns whether a file or directory exists at `path`.
 pub fn exists(path: &Path) -> bool {
     let mut world = world();
-    let Ok(disk) = world.at(path) else {
+    let Ok(disk) = world.disk_for_path(path) else {
         return false;
     };
     disk.image.names.contains_key(path) || disk.image.folders.contains(path)
@@ -346,7 +346,9 @@ pub(crate) struct FileSystemStats {
 /// Reports the free space that the harness has configured.
 pub(crate) fn statvfs(path: &Path) -> rustix::io::Result<FileSystemStats> {
     let mut world = world();
-    let disk = world.at(path).map_err(|_| rustix::io::Errno::IO)?;
+    let disk = world
+        .disk_for_path(path)
+        .map_err(|_| rustix::io::Errno::IO)?;
     Ok(FileSystemStats {
         f_bavail: disk.free_bytes(),
         f_frsize: 1,

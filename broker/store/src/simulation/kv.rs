@@ -174,7 +174,7 @@ impl Builder {
 
     pub(crate) fn open(self) -> Result<Database> {
         let mut world = world();
-        let disk = world.at(&self.0)?;
+        let disk = world.disk_for_path(&self.0)?;
         let (path, node, epoch) = (Arc::from(self.0.as_path()), node_of(&self.0), disk.epoch);
         disk.databases.entry(self.0).or_default();
         Ok(Database { path, node, epoch })
@@ -195,14 +195,14 @@ impl Database {
 
     fn with<R>(&self, call: impl FnOnce(&mut StoredDatabase) -> R) -> Result<R> {
         let mut world = world();
-        let disk = world.alive(self.node, self.epoch)?;
+        let disk = world.disk_for_handle(self.node, self.epoch)?;
         let stored = disk.databases.get_mut(&*self.path);
         Ok(call(stored.expect("an open database is on its disk")))
     }
 
     fn change(&self, change: Change) -> Result<()> {
         self.with(|stored| stored.change(change))?;
-        world().changed(self.node)?;
+        world().count_change_or_crash(self.node)?;
         Ok(())
     }
 
@@ -240,8 +240,8 @@ impl Database {
 
     pub(crate) fn persist(&self, _: PersistMode) -> Result<()> {
         // Count the change first, so that a scheduled crash can prevent the sync.
-        world().alive(self.node, self.epoch)?;
-        world().changed(self.node)?;
+        world().disk_for_handle(self.node, self.epoch)?;
+        world().count_change_or_crash(self.node)?;
         self.with(StoredDatabase::sync)
     }
 

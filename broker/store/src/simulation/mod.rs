@@ -1,8 +1,8 @@
 //! The environment of simulated nodes: one disk per node, seeded randomness, and the time of day.
 //!
 //! The path `/sim/N` is the disk of node N, which tracks synced and unsynced data separately. After
-//! [`crash`], it holds the synced data and a seeded part of the rest. Every operation then fails
-//! until [`revive`], so that a node cannot change its disk while it is torn down.
+//! [`crash`], it holds the synced data and a seeded part of the rest. The disk is then *dead*:
+//! every operation fails until [`revive`], so that a node cannot change it while being torn down.
 //!
 //! One thread runs all nodes, so the global lock is never contended.
 
@@ -30,6 +30,27 @@ pub enum Loss {
     Torn,
 }
 
+/// The position of an entry in the log of a group.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LogPosition {
+    group: u32,
+    index: u64,
+}
+
+/// Identifies the content of a log entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct AppliedEntry {
+    term: u64,
+    checksum: u32,
+}
+
+/// Identifies an entry of a queue.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct QueueEntry {
+    queue: u32,
+    sequence: u64,
+}
+
 /// The global state of a simulation.
 pub(crate) struct World {
     random: u64,
@@ -38,11 +59,11 @@ pub(crate) struct World {
     disks: BTreeMap<u64, Disk>,
     /// The node that each tokio runtime simulates.
     nodes: Vec<(tokio::runtime::Id, u64)>,
-    /// The term and body checksum of the first entry applied at each group and index.
-    applied: BTreeMap<(u32, u64), (u64, u32)>,
+    /// The first entry that any node applied at each position.
+    applied: BTreeMap<LogPosition, AppliedEntry>,
     violations: Vec<String>,
-    /// Queue and sequence of each entry whose lease was returned uncounted.
-    returned: BTreeSet<(u32, u64)>,
+    /// The entries whose lease the broker released without counting it as a receive.
+    returned: BTreeSet<QueueEntry>,
 }
 
 /// The disk of one node.
@@ -122,15 +143,17 @@ pub fn current_node() -> Option<u64> {
 
 /// Records that the current node applied an entry. It is a violation if another node applied a
 /// different entry at the same index.
-pub fn note_applied(group: u32, index: u64, term: u64, sum: u32) {
+pub fn note_applied(group: u32, index: u64, term: u64, checksum: u32) {
     let node = current_node().unwrap_or_default();
     let mut world = world();
-    let first = *world.applied.entry((group, index)).or_insert((term, sum));
-    if first != (term, sum) {
+    let position = LogPosition { group, index };
+    let entry = AppliedEntry { term, checksum };
+    let first = *world.applied.entry(position).or_insert(entry);
+    if first != entry {
         let violation = format!(
-            "node {node} applies {term}/{sum:08x} at entry {index} of group {group}, where \
+            "node {node} applies {term}/{checksum:08x} at entry {index} of group {group}, where \
              another applied {}/{:08x}",
-            first.0, first.1
+            first.term, first.checksum
         );
         world.violations.push(violation);
     }
@@ -138,16 +161,16 @@ pub fn note_applied(group: u32, index: u64, term: u64, sum: u32) {
 
 /// Notes that the broker returned a lease of an entry without counting the receive.
 pub fn note_returned(queue: u32, sequence: u64) {
-    world().returned.insert((queue, sequence));
+    world().returned.insert(QueueEntry { queue, sequence });
 }
 
 /// Returns whether [`note_returned`] was called for an entry.
 pub fn was_returned(queue: u32, sequence: u64) -> bool {
-    world().returned.contains(&(queue, sequence))
+    world().returned.contains(&QueueEntry { queue, sequence })
 }
 
-/// Returns the violations recorded since the last call.
-pub fn violations() -> Vec<String> {
+/// Removes and returns the recorded violations.
+pub fn take_violations() -> Vec<String> {
     std::mem::take(&mut world().violations)
 }
 
@@ -181,7 +204,7 @@ pub fn set_slow(node: u64, ms: u64) {
 }
 
 /// Limits the free space on the disk of `node` to `free_bytes`. `None` removes the limit.
-pub fn set_full(node: u64, free_bytes: Option<u64>) {
+pub fn limit_free_space(node: u64, free_bytes: Option<u64>) {
     let mut world = world();
     let disk = world.disk(node);
     let bytes = disk.image.bytes();
@@ -207,7 +230,7 @@ pub fn crash_after(node: u64, changes: u64, loss: Loss) {
     world().disk(node).scheduled_crash = Some((changes, loss));
 }
 
-/// Returns whether the disk of `node` has crashed. If so, the harness must stop the node before
+/// Returns whether the disk of `node` is dead. If so, the harness must stop the node before
 /// calling [`revive`].
 pub fn is_dead(node: u64) -> bool {
     world().disk(node).dead
@@ -250,8 +273,8 @@ impl World {
     /// Returns the disk of `node` for a handle that was opened in `epoch`.
     ///
     /// # Errors
-    /// The node has crashed since the handle was opened.
-    pub(crate) fn alive(&mut self, node: u64, epoch: u64) -> io::Result<&mut Disk> {
+    /// The disk is dead, or was revived since the handle was opened.
+    pub(crate) fn disk_for_handle(&mut self, node: u64, epoch: u64) -> io::Result<&mut Disk> {
         let disk = self.disk(node);
         if disk.dead || disk.epoch != epoch {
             return Err(powered_off());
@@ -262,8 +285,8 @@ impl World {
     /// Returns the disk that contains `path`.
     ///
     /// # Errors
-    /// The node is off.
-    pub(crate) fn at(&mut self, path: &Path) -> io::Result<&mut Disk> {
+    /// The disk is dead.
+    pub(crate) fn disk_for_path(&mut self, path: &Path) -> io::Result<&mut Disk> {
         let disk = self.disk(node_of(path));
         if disk.dead {
             return Err(powered_off());
@@ -274,8 +297,8 @@ impl World {
     /// Counts a change to the disk, and triggers the scheduled crash if it is due.
     ///
     /// # Errors
-    /// The disk died with this change.
-    pub(crate) fn changed(&mut self, node: u64) -> io::Result<()> {
+    /// This change triggered the crash, so the disk is now dead.
+    pub(crate) fn count_change_or_crash(&mut self, node: u64) -> io::Result<()> {
         let disk = self.disk(node);
         disk.changes += 1;
         match &mut disk.scheduled_crash {
@@ -319,4 +342,4 @@ pub static IGNORES_FENCES: AtomicBool = AtomicBool::new(false);
 pub static STALLS_MOVES: AtomicBool = AtomicBool::new(false);
 
 /// Enables a deliberate bug: nodes delete a retiring group before it is empty.
-pub static DISSOLVES_EARLY: AtomicBool = AtomicBool::new(false);
+pub static DELETES_GROUPS_EARLY: AtomicBool = AtomicBool::new(false);

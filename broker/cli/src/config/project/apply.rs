@@ -327,5 +327,5 @@ fn print_progress(out: Output, line: &str) -> Result<()> {
     if out.is_json() {
         return Ok(());
     }
-    output::write((output::harmless(line) + "\n").as_bytes())
+    output::write((output::sanitize_text(line) + "\n").as_bytes())
 }

@@ -36,7 +36,7 @@ impl Report<'_> {
         } else {
             self.text()
         };
-        output::write(output::harmless(&text).as_bytes())
+        output::write(output::sanitize_text(&text).as_bytes())
     }
 
     /// Returns the items that the report shows.

@@ -65,7 +65,7 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
                 let mut outcome = run_case(&mut client, &project, &creations, case).await?;
                 outcome.environment.clone_from(&environment);
                 if !out.is_json() {
-                    output::write(output::harmless(&outcome.text()).as_bytes())?;
+                    output::write(output::sanitize_text(&outcome.text()).as_bytes())?;
                 }
                 outcomes.push(outcome);
             }

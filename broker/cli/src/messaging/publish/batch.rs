@@ -1,4 +1,8 @@
 //! Sends a file of CloudEvents in requests that are as large as the API allows.
+//!
+//! The *batch* is the whole file, and a *chunk* is the part of it that one request carries. An
+//! event's *index* counts from 0, as in the JSON output, and its *number* from 1, as in texts. So
+//! `--skip N` resumes at index N, which is after the event with number N.
 
 use std::ops::Range;
 use std::path::Path;
@@ -80,55 +84,65 @@ pub(super) async fn post(
     let mut tally = Tally::default();
     let mut start_index = skip;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
-    for batch in batches(rest) {
+    for chunk in chunks(rest) {
         let result = tokio::select! {
-            result = tally.send(client, endpoint, batch, start_index, headers) => result,
+            result = tally.send(client, endpoint, chunk, start_index, headers) => result,
             _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
         };
-        if result.is_err() && batch.len() < events.len() {
+        let end_index = start_index + chunk.len();
+        // Stop if the request has no result. A file that fits into one request needs no advice.
+        if result.is_err() && chunk.len() < events.len() {
             bar.finish_and_clear();
-            failure::note(
-                &tally.resume_advice(start_index..start_index + batch.len(), events.len()),
-            );
+            failure::note(&tally.unknown_outcome_advice(start_index..end_index, events.len()));
         }
         result?;
-        bar.inc(batch.len() as u64);
+        bar.inc(chunk.len() as u64);
+        // Stop an ordered batch at its first rejection.
         if source.is_ordered && tally.failed > 0 {
             bar.finish_and_clear();
-            failure::note(&tally.stop_advice(start_index + batch.len()));
+            failure::note(&tally.ordered_rejection_advice(end_index));
             break;
         }
-        let has_keys = || batch.iter().any(|it| it.get().contains("\"partitionkey\""));
-        start_index += batch.len();
-        if std::mem::take(&mut tally.is_backed_up) && start_index < events.len() && has_keys() {
+        // Stop after a temporary rejection if later events could overtake those with the same key.
+        let was_backed_up = std::mem::take(&mut tally.is_backed_up);
+        if was_backed_up && end_index < events.len() && may_have_partition_keys(chunk) {
             bar.finish_and_clear();
-            failure::note(&tally.order_advice(start_index));
+            failure::note(&tally.backpressure_advice(end_index));
             break;
         }
+        start_index = end_index;
     }
     bar.finish_and_clear();
     tally.report(out)
 }
 
-fn batches<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t RawValue]> {
+/// Searches the events' text for the attribute, without parsing them. A false match in the data
+/// only stops the batch early.
+fn may_have_partition_keys(events: &[&RawValue]) -> bool {
+    events
+        .iter()
+        .any(|it| it.get().contains("\"partitionkey\""))
+}
+
+fn chunks<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t RawValue]> {
     json_file::batches(events, REQUEST_EVENTS_MAX, REQUEST_BYTES_MAX, |it| it)
 }
 
 impl Tally {
-    /// Sends one request, and records its results. `first` is the index of its first event.
+    /// Sends one request, and records its results.
     async fn send(
         &mut self,
         client: &mut Client,
         endpoint: &Endpoint,
         events: &[&RawValue],
-        first: usize,
+        first_index: usize,
         headers: &Headers,
     ) -> Result<()> {
         let body = serde_json::to_vec(events)?;
         let mut request_headers = vec![("content-type", "application/cloudevents-batch+json")];
         // Each request needs its own key, which must be the same when the file is sent again.
         let key = headers.get("idempotency-key").unwrap_or_default();
-        let key = format!("{key}-{first}");
+        let key = format!("{key}-{first_index}");
         for (name, value) in headers.pairs() {
             let is_key = name == "idempotency-key";
             request_headers.push((name, if is_key { &key } else { value }));
@@ -144,14 +158,14 @@ impl Tally {
         match decode::<Published>(&json) {
             Ok(published) => {
                 for (index, result) in published.messages.into_iter().enumerate() {
-                    self.record(first + index, result);
+                    self.record(first_index + index, result);
                 }
             }
             Err(error) if response.status.is_success() => return Err(error),
             // The broker has rejected the whole request.
             Err(_) => {
                 let problem = decode(&json).unwrap_or_default();
-                self.record_rejection(first, events.len() as u64, problem);
+                self.record_rejection(first_index, events.len() as u64, problem);
             }
         }
         Ok(())
@@ -160,9 +174,11 @@ impl Tally {
     fn record(&mut self, index: usize, result: PublishResult) {
         if let Some(error) = result.error {
             if error.code == "not_attempted" {
-                return self.unattempted.push(index);
+                self.unattempted.push(index);
+                return;
             }
-            return self.record_rejection(index, 1, error);
+            self.record_rejection(index, 1, error);
+            return;
         }
         self.accepted += 1;
         self.deliveries += result.deliveries.unwrap_or(0);
@@ -183,44 +199,48 @@ impl Tally {
         }
     }
 
-    /// Explains how to resume after a stop before the event at index `next`.
-    fn order_advice(&self, next: usize) -> String {
+    /// Explains how to resume after a temporary rejection stopped the batch before `next_index`.
+    fn backpressure_advice(&self, next_index: usize) -> String {
         let how = match &self.rejected[..] {
-            [only] if only.end == next => format!("resume with `--skip {}`", only.start),
-            _ => format!("send the rejected ones again, then resume with `--skip {next}`"),
+            [only] if only.end == next_index => format!("resume with `--skip {}`", only.start),
+            _ => format!("send the rejected ones again, then resume with `--skip {next_index}`"),
         };
         format!(
-            "stopped after event {next}, so that later events with the same key do not overtake \
-             the rejected ones; when the destination accepts events again, {how}"
+            "stopped after event {next_index}, so that later events with the same key do not \
+             overtake the rejected ones; when the destination accepts events again, {how}"
         )
     }
 
-    /// Explains how to resume an ordered batch whose last request ended before index `next`.
-    fn stop_advice(&self, next: usize) -> String {
-        let first = self.rejected.first().map_or(next, |it| it.start);
+    /// Explains how to resume an ordered batch whose last request ended before `next_index`.
+    fn ordered_rejection_advice(&self, next_index: usize) -> String {
+        let rejected_index = self.rejected.first().map_or(next_index, |it| it.start);
         let unsent_count = self.failed + self.unattempted.len() as u64;
-        if unsent_count == (next - first) as u64 {
+        // If every event from the first rejection on is unsent, a single `--skip` resumes.
+        let is_rest_unsent = unsent_count == (next_index - rejected_index) as u64;
+        if is_rest_unsent {
+            let rejected_number = rejected_index + 1;
             return format!(
-                "stopped at event {}; remove the cause and resume with `--skip {first}`, or leave \
-                 that event out with `--skip {}`",
-                first + 1,
-                first + 1
+                "stopped at event {rejected_number}; remove the cause and resume with \
+                 `--skip {rejected_index}`, or leave that event out with `--skip {rejected_number}`"
             );
         }
         // Other partitions have accepted later events.
         let rejected = self.rejected.iter().cloned().flatten();
-        let unsent = rejected.chain(self.unattempted.iter().copied());
-        let unsent = Vec::from_iter(unsent.map(|it| (it + 1).to_string()));
+        let unsent_indexes = rejected.chain(self.unattempted.iter().copied());
+        let unsent_numbers = Vec::from_iter(unsent_indexes.map(|index| (index + 1).to_string()));
         format!(
-            "stopped after event {next}; send these events again, then resume with \
-             `--skip {next}`: {}",
-            unsent.join(", ")
+            "stopped after event {next_index}; send these events again, then resume with \
+             `--skip {next_index}`: {}",
+            unsent_numbers.join(", ")
         )
     }
 
     /// Explains which events are stored, and how to resume, if the request for `pending` has no
     /// result.
-    fn resume_advice(&self, pending: Range<usize>, total: usize) -> String {
+    ///
+    /// The idempotency key of a request includes the index of its first event. Any other `--skip`
+    /// than the advised one therefore changes the key, and the broker cannot detect the duplicates.
+    fn unknown_outcome_advice(&self, pending: Range<usize>, total: usize) -> String {
         let Range { start, end } = pending;
         let (accepted, failed) = (self.accepted, self.failed);
         let rejected = match failed {
@@ -260,8 +280,8 @@ impl Tally {
     fn rejections(&self) -> String {
         let mut text = format!("rejected: {}", output::count(self.failed, "event"));
         for (index, error) in &self.errors {
-            // The text counts events from 1, and the JSON output from 0.
-            let (number, detail, code) = (index + 1, &error.detail, &error.code);
+            let number = index + 1;
+            let Problem { detail, code, .. } = error;
             let place = match output::one_line(error.pointer.as_deref().unwrap_or_default()) {
                 pointer if pointer.is_empty() => pointer,
                 pointer => format!(", at {pointer}"),
@@ -305,7 +325,7 @@ mod tests {
         for (index, count) in [(4, 1), (1_500, 500), (2_000, 1)] {
             tally.record_rejection(index, count, Problem::default());
         }
-        let text = tally.resume_advice(3_000..4_000, 5_000);
+        let text = tally.unknown_outcome_advice(3_000..4_000, 5_000);
         assert!(text.ends_with("all of them: 5, 1501 to 2001"), "{text}");
     }
 
@@ -360,7 +380,7 @@ mod tests {
     fn requests_keep_both_limits() {
         let sizes = |text: String| {
             let events = split(&text).expect("events");
-            Vec::from_iter(batches(&events).map(<[_]>::len))
+            Vec::from_iter(chunks(&events).map(<[_]>::len))
         };
         let event = |bytes: usize| format!("\"{}\"\n", "x".repeat(bytes));
         assert_eq!(sizes("{}\n".repeat(2500)), [1000, 1000, 500]);

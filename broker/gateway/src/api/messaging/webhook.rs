@@ -13,7 +13,7 @@ use millrace_service::{Incoming, Service, Who};
 
 use crate::api::messaging::publish::{Target, respond};
 use crate::auth::verify;
-use crate::http::body::{self, ReadOptions, is_small};
+use crate::http::body::{self, ReadOptions, has_small_body};
 use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
@@ -73,7 +73,7 @@ async fn read(call: &mut Call) -> Result<VerifiedDelivery, Failure> {
 /// responses do not reveal topic names. A large body is not charged to the memory budget for
 /// events.
 async fn read_unverified_body(call: &mut Call) -> Result<Bytes, Failure> {
-    if !is_small(&call.head.headers) {
+    if !has_small_body(&call.head.headers) {
         call.permit = call.service().context().admit_component(Account::DEFAULT)?;
     }
     let config = call.gateway.config();
