@@ -114,6 +114,11 @@ impl Client {
         self
     }
 
+    /// Returns the account that the flags, the environment or the profile have selected.
+    pub(crate) fn account(&self) -> Option<&str> {
+        self.account.as_deref()
+    }
+
     /// Selects the account of later requests, and returns the previous selection.
     pub(crate) fn replace_account(&mut self, account: Option<String>) -> Option<String> {
         std::mem::replace(&mut self.account, account)

@@ -7,15 +7,12 @@ use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::listing::{ACCOUNTS, Resources, SUBSCRIPTIONS, kinds};
+use super::listing::{ACCOUNTS, DEFAULT_ACCOUNT, Resources, SUBSCRIPTIONS, kinds};
 use crate::input::values::Subscription;
 use crate::output;
 
 /// The member with the resources of other accounts.
 pub(super) const SECTIONS: &str = "account_resources";
-
-/// The number of the default account.
-pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
 
 /// The configuration of a broker.
 #[derive(Debug, Serialize)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use serde_json::Value;
 
-use super::document::{DEFAULT_ACCOUNT, Document};
+use super::document::Document;
 use super::listing::{self, ACCOUNTS, PAUSABLE, Resources, SUBSCRIPTIONS};
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
@@ -46,10 +46,7 @@ pub(super) async fn export(
     };
     let mut own = listing::read_resources(client, &mut is_optional).await?;
     let read_only = ReadOnly::fetch(client).await;
-    // Read the selected account by taking it out of the client and putting it back.
-    let selected = client.replace_account(None);
-    client.replace_account(selected.clone());
-    let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
+    let selected = listing::selected_account(client);
     let mut omissions = Omissions::default();
     omissions.add("", &mut own, project);
     omissions.remove_shipped(client, "").await;
@@ -77,6 +74,10 @@ pub(super) async fn export(
             }
             Err(error) => return Err(error.context(format!("account {account}"))),
         }
+    }
+    if selected.is_some() && project.is_some() {
+        // A project inside one account cannot own accounts.
+        own.remove(ACCOUNTS);
     }
     notes.extend(omissions.notes());
     let own = exported(own, &read_only);

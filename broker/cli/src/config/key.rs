@@ -84,8 +84,8 @@ pub(super) async fn in_account<T>(
     account: Option<&String>,
     work: impl AsyncFnOnce(&mut Client) -> T,
 ) -> T {
-    let previous_account = client.replace_account(None);
-    client.replace_account(account.cloned().or_else(|| previous_account.clone()));
+    let account = account.map(String::as_str).or(client.account());
+    let previous_account = client.replace_account(account.map(str::to_owned));
     let result = work(client).await;
     client.replace_account(previous_account);
     result

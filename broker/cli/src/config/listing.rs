@@ -103,6 +103,15 @@ pub(crate) async fn read_resources(
     Ok(resources)
 }
 
+/// The number of the default account.
+pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
+
+/// Returns the account that the client has selected, unless it is the default one.
+pub(super) fn selected_account(client: &Client) -> Option<String> {
+    let account = client.account().filter(|it| *it != DEFAULT_ACCOUNT);
+    account.map(str::to_owned)
+}
+
 /// Reads the subscriptions of `topics`, keyed by `TOPIC/NAME`.
 async fn subscriptions(
     client: &mut Client,

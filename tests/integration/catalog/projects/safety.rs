@@ -223,3 +223,18 @@ fn the_empty_section_of_an_account_deletes_its_resources() {
     project.edit(&file("{}"));
     assert_contains(&project.run("apply").ok(), "deleted queue");
 }
+
+#[test]
+fn a_project_inside_a_selected_account_owns_no_accounts() {
+    let broker = Broker::start();
+    let file = format!("project: p\naccounts: {{'{SHOP}': {{}}}}");
+    let project = Checkout::new(broker.url(), &file);
+    project.run("apply").ok();
+    let in_shop = |line: &str| project.run(&format!("{line} --account {SHOP}"));
+    assert_contains(&in_shop("apply").failed(), "select no account");
+
+    in_shop("queue create q").ok();
+    project.edit(&in_shop("config export --project p").ok());
+    in_shop("apply").ok();
+    assert_contains(&in_shop("plan --check").ok(), " 0 to delete");
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -35,6 +35,15 @@ pub(super) struct BrokerState {
 
 impl BrokerState {
     pub(super) async fn read(client: &mut Client, project: &Project) -> Result<Self> {
+        // Otherwise the selected account would be read twice, and its second copy be deleted.
+        let names_accounts =
+            !project.accounts.is_empty() || project.resources.keys().any(|it| it.kind == ACCOUNTS);
+        if names_accounts && let Some(account) = listing::selected_account(client) {
+            bail!(
+                "account {account} is selected, but the file has `accounts` or \
+                 `account_resources`: remove them, or select no account"
+            );
+        }
         let mut state = Self {
             resources: BTreeMap::new(),
             missing_components: find_missing_components(client, project).await?,
@@ -71,7 +80,7 @@ impl BrokerState {
         let list =
             async |client: &mut Client| listing::read_resources(client, &mut is_optional).await;
         let mut listing = in_account(client, account, list).await?;
-        if account.is_some() {
+        if account.is_some() || listing::selected_account(client).is_some() {
             // An operator can list the accounts from any account, but they belong to none.
             listing.remove(ACCOUNTS);
         }
