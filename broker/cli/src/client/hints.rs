@@ -25,9 +25,13 @@ impl Hints {
         format!("{head}{}{operands}", self.flags_missing_in(head))
     }
 
-    /// Adds the flags to the `commands` in `text`. Both come from a response; brokers up to release
-    /// 0.3.0 list no commands.
+    /// Adds the flags to the `commands` in `text`. Both come from a response. Brokers up to release
+    /// 0.3.0 and users' alarm notes list no commands, so there the flags follow the text.
     pub(crate) fn complete_advice(&self, text: &str, commands: &[String]) -> String {
+        let flags = self.flags_missing_in("");
+        if commands.is_empty() && !flags.is_empty() && text.contains("millrace ") {
+            return format!("{text} (Run `millrace` with `{}`.)", flags.trim_start());
+        }
         commands.iter().fold(text.to_owned(), |text, command| {
             let completed = self.complete(command);
             text.replace(&format!("`{command}`"), &format!("`{completed}`"))
@@ -65,6 +69,16 @@ mod tests {
         let completed = "millrace link update l --account 111111111111";
         assert_eq!(hints.complete("millrace link update l"), completed);
         assert_eq!(hints.complete(completed), completed);
+    }
+
+    #[test]
+    fn advice_without_a_list_of_commands_names_the_flags() {
+        let hints = Hints(vec![("--profile", "p".to_owned())]);
+        assert_eq!(
+            hints.complete_advice("Run `millrace top`.", &[]),
+            "Run `millrace top`. (Run `millrace` with `--profile p`.)"
+        );
+        assert_eq!(hints.complete_advice("Wait.", &[]), "Wait.");
     }
 
     #[test]

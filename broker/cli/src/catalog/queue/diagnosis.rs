@@ -13,7 +13,8 @@ use crate::output::{Output, wrapped};
 /// The advice in a finding. Brokers up to release 0.3.0 list no commands.
 #[derive(Deserialize)]
 struct Advice {
-    fix: Option<String>,
+    fix: String,
+    #[serde(default)]
     commands: Vec<String>,
 }
 
@@ -26,10 +27,10 @@ pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<
             continue;
         };
         let hints = &client.hints;
-        finding["fix"] = hints
-            .complete_advice(&fix.unwrap_or_default(), &commands)
-            .into();
-        finding["commands"] = commands.iter().map(|it| hints.complete(it)).collect();
+        finding["fix"] = hints.complete_advice(&fix, &commands).into();
+        if !commands.is_empty() {
+            finding["commands"] = commands.iter().map(|it| hints.complete(it)).collect();
+        }
     }
     let Diagnosis { findings } = decode(&response)?;
     let paragraphs: Vec<_> = findings.iter().map(format_finding).collect();
