@@ -108,7 +108,7 @@ pub(super) fn routes(listener: &str) -> Vec<Route> {
     add("SNS", actions("sns.rs", "const ACTIONS"), &|it| {
         sns(it, listener)
     });
-    add("CMQ", actions("cmq.rs", "const OLD"), &|it| {
+    add("CMQ", actions("cmq.rs", "const V2"), &|it| {
         old_cmq(it, listener)
     });
     add("CMQ 3", actions("cmq.rs", "const CMQ"), &|it| {
