@@ -12,7 +12,7 @@ use millrace_model::{Declined, Problem, Refusal, Unavailable, limit, problem};
 const PLUGIN_CONFIG: &str = "/plugin/config";
 
 /// Why a request, or one event of a request, was refused. It keeps the cause, so that each protocol
-/// can answer in its own words; [`ServiceError::told`] has the words of the broker.
+/// can word its own response; [`ServiceError::to_declined`] has the native wording.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ServiceError {
     /// The rules say no.
