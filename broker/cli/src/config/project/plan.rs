@@ -154,7 +154,7 @@ impl Planner<'_> {
         Ok(items)
     }
 
-    /// Builds the item of a deletion, or of a resource that the broker refuses.
+    /// Builds the plan item for a deleted or refused resource, which has no fields to compare.
     fn without_comparison(
         &self,
         key: &Key,

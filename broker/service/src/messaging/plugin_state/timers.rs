@@ -90,7 +90,7 @@ impl Messaging<'_> {
         }
     }
 
-    /// Returns the time by which a group fires timers. It ignores jumps of the wall clock.
+    /// Reads the group's clock, which decides when timers fire and ignores wall-clock jumps.
     pub(crate) async fn group_time(self, group: GroupId) -> Result<Timestamp, ServiceError> {
         if !self.context.full_catalog().has(Feature::Timers) {
             return Ok(self.context.clock().now());

@@ -116,7 +116,7 @@ impl Sending<'_> {
                 Origin::options(self.origin, at, self.options.of(&events[at], rules)),
                 marks.get(at).copied().unwrap_or_default(),
             );
-            // Each event gets its own key, since a raise changes how a batch is split.
+            // Each event gets its own idempotency key: new partitions split a retry differently.
             let request_key = self
                 .options
                 .deduplication
