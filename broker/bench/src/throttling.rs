@@ -102,7 +102,8 @@ fn throttled_fraction(samples: &[Sample]) -> Option<f64> {
     let usual = *cpu_times.get(cpu_times.len() / 4)?;
     let threshold = usual * THROTTLED_FACTOR;
     let throttled = samples.iter().filter(|it| it.cpu_seconds > threshold);
-    let throttled: f64 = throttled.map(|it| it.wall_seconds).sum();
+    // An empty `sum` is -0.0, which would be printed with its sign.
+    let throttled = throttled.fold(0.0, |sum, it| sum + it.wall_seconds);
     Some(throttled / samples.iter().map(|it| it.wall_seconds).sum::<f64>())
 }
 
@@ -117,7 +118,7 @@ mod tests {
             wall_seconds,
         };
         let usual = [sample(1.0, 4.0), sample(1.1, 4.0), sample(2.9, 4.0)];
-        assert_eq!(throttled_fraction(&usual), Some(0.0));
+        assert_eq!(throttled_fraction(&usual).map(f64::to_bits), Some(0));
         let with_a_slow_one = [&usual[..], &[sample(9.0, 12.0)]].concat();
         assert_eq!(throttled_fraction(&with_a_slow_one), Some(0.5));
         assert_eq!(throttled_fraction(&[]), None);
