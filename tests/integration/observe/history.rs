@@ -188,6 +188,23 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
 }
 
 #[test]
+fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"visibility_seconds": 600}));
+    send(&client, "q", &json!("slow"));
+    assert_eq!(receive(&client, "q", 1).len(), 1);
+    send(&client, "q", &json!("failing"));
+    for _ in 0..5 {
+        let messages = receive(&client, "q", 1);
+        settle(&client, "q", "nack", &messages, json!({"delay_seconds": 0})).expect(200);
+    }
+    let finding = &client.read("/v1/queues/q/diagnosis")["findings"][0];
+    assert_eq!(finding["code"], "poison", "{finding}");
+    assert_eq!(finding["evidence"]["messages"], 5);
+}
+
+#[test]
 fn what_cannot_be_told_is_refused_with_the_reason() {
     let broker = Broker::start();
     let client = broker.client();

@@ -165,7 +165,7 @@ impl Observe<'_> {
             account: self.context.account(),
             counters,
             partitions,
-            receives: self.receives_of_first(queue).await,
+            receives: self.most_receives(queue).await,
             are_keys_full: self.are_keys_full(queue).await,
             has_letters,
             has_others: self.has_had_other_messages(queue),
@@ -258,8 +258,8 @@ impl Observe<'_> {
             )
     }
 
-    /// The receive count of the first message that was received and not acked.
-    async fn receives_of_first(self, queue: &Queue) -> u32 {
+    /// The highest receive count among the first messages. The very first may only be slow.
+    async fn most_receives(self, queue: &Queue) -> u32 {
         let config = &queue.settings.config;
         let backs_off = config.retry_seconds.is_empty() && config.transactions.is_none();
         let query = Query::Peek {
@@ -276,8 +276,8 @@ impl Observe<'_> {
         let Ok(Ok(entries)) = entries.await else {
             return 0;
         };
-        let mut receives = entries.iter().map(|it| it.receive_count);
-        receives.find(|it| *it > 0).unwrap_or_default()
+        let receives = entries.iter().map(|it| it.receive_count);
+        receives.max().unwrap_or_default()
     }
 
     /// The first of these queues that the caller may see.

@@ -41,7 +41,7 @@ pub(super) struct Facts<'q> {
     pub(super) counters: QueueCounters,
     /// The counters of each partition.
     pub(super) partitions: Vec<QueueCounters>,
-    /// How often the first message was received.
+    /// The highest receive count among the first messages.
     pub(super) receives: u32,
     /// Whether the queue has `max_leased_per_key`, and no key below it has a ready message.
     pub(super) are_keys_full: bool,
@@ -288,7 +288,8 @@ impl Facts<'_> {
 
     fn poison(&self) -> Option<Finding> {
         let times = self.receives;
-        let text = format!("The oldest message was received {times} times and never acked.");
+        let text =
+            format!("One of the oldest messages was received {times} times and never acked.");
         let evidence = counted(times.into());
         let config = &self.queue.settings.config;
         let template = match config.dead_letter {

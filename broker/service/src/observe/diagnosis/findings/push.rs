@@ -48,7 +48,7 @@ impl Facts<'_> {
         });
         let poison = self.poison().map(|it| Finding {
             text: format!(
-                "The oldest message was pushed {} times without success.{}",
+                "One of the oldest messages was pushed {} times without success.{}",
                 self.receives,
                 self.last_failure()
             ),
