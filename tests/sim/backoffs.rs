@@ -1,6 +1,8 @@
 //! Checks that an entry of [`ONE`] that keeps failing rests between its attempts.
 //!
-//! The check uses the times in the leases, which come from the group's clock like the backoff.
+//! Neither clock suffices alone. A group's time can jump ahead with a new leader, which shortens
+//! a backoff in simulated time. A queue can move to a group whose time is behind, so that its next
+//! lease seems to begin too early. A rest counts as too short if it is by both clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +18,23 @@ const FIRST_DELAY_MS: u64 = 1_000;
 /// A lease: its entry's sequence, and its receive count.
 type Attempt = (u64, u32);
 
+/// When a lease began by its group's clock, and when it reached the consumer in simulated time.
+#[derive(Clone, Copy)]
+struct Start {
+    group_ms: u64,
+    simulated_ms: u64,
+}
+
+impl Start {
+    fn ms_since(self, earlier: Self) -> u64 {
+        let by_group = self.group_ms.saturating_sub(earlier.group_ms);
+        by_group.max(self.simulated_ms.saturating_sub(earlier.simulated_ms))
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Backoffs {
-    began_at: BTreeMap<Attempt, u64>,
+    starts: BTreeMap<Attempt, Start>,
     /// The leases that ended in a confirmed nack without a delay.
     failed: BTreeSet<Attempt>,
 }
@@ -29,10 +45,13 @@ pub(crate) fn always_fails(receipt: &Receipt) -> bool {
 }
 
 impl Backoffs {
-    pub(crate) fn note_lease(&mut self, lease: &Lease, seconds: u32) {
+    pub(crate) fn note_lease(&mut self, lease: &Lease, seconds: u32, now_ms: u64) {
         let attempt = (lease.receipt.sequence, lease.receipt.receive_count);
-        let began_at = lease.visible_at.0 - u64::from(seconds) * 1_000;
-        self.began_at.insert(attempt, began_at);
+        let start = Start {
+            group_ms: lease.visible_at.0 - u64::from(seconds) * 1_000,
+            simulated_ms: now_ms,
+        };
+        self.starts.insert(attempt, start);
     }
 
     pub(crate) fn note_failures(&mut self, receipts: &[Receipt]) {
@@ -44,8 +63,8 @@ impl Backoffs {
     pub(crate) fn too_early(&self) -> Option<String> {
         self.failed.iter().find_map(|&(sequence, count)| {
             let least = FIRST_DELAY_MS << count.checked_sub(FIRST_DELAYED)?;
-            let next = self.began_at.get(&(sequence, count + 1))?;
-            let ms = next.saturating_sub(*self.began_at.get(&(sequence, count))?);
+            let next = self.starts.get(&(sequence, count + 1))?;
+            let ms = next.ms_since(*self.starts.get(&(sequence, count))?);
             (ms < least).then(|| {
                 format!("no backoff: entry {sequence} of {ONE} is back {ms} ms after lease {count}")
             })

@@ -88,10 +88,11 @@ impl Client {
         };
         for message in messages {
             if let Some(seconds) = request.visibility_seconds.filter(|_| queue == ONE) {
-                self.scene
-                    .backoffs
-                    .borrow_mut()
-                    .note_lease(&message.lease, seconds);
+                self.scene.backoffs.borrow_mut().note_lease(
+                    &message.lease,
+                    seconds,
+                    self.scene.now_ms.get(),
+                );
             }
             if message.lease.receipt.receive_count == 1 && self.scene.is_planted(lost) {
                 self.ack(queue, vec![message.lease.receipt]).await;
