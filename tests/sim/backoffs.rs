@@ -1,8 +1,7 @@
 //! Checks that an entry of [`ONE`] that keeps failing rests between its attempts.
 //!
-//! Neither clock suffices alone. A group's time can jump ahead with a new leader, which shortens
-//! a backoff in simulated time. A queue can move to a group whose time is behind, so that its next
-//! lease seems to begin too early. A rest counts as too short if it is by both clocks.
+//! A backoff is too short only if both the group's clock and simulated time say so. Either can be
+//! misleading: a new leader's clock may be ahead, and a queue may move to a group that is behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +17,7 @@ const FIRST_DELAY_MS: u64 = 1_000;
 /// A lease: its entry's sequence, and its receive count.
 type Attempt = (u64, u32);
 
-/// When a lease began by its group's clock, and when it reached the consumer in simulated time.
+/// The start of a lease on both clocks. The simulated time is taken when the consumer gets it.
 #[derive(Clone, Copy)]
 struct Start {
     group_ms: u64,

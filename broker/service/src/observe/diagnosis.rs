@@ -258,7 +258,8 @@ impl Observe<'_> {
             )
     }
 
-    /// The highest receive count among the first messages. The very first may only be slow.
+    /// Returns the highest receive count of the oldest messages, so that a slow message does not
+    /// hide a failing one behind it.
     async fn most_receives(self, queue: &Queue) -> u32 {
         let config = &queue.settings.config;
         let backs_off = config.retry_seconds.is_empty() && config.transactions.is_none();

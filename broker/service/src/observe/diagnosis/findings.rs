@@ -41,7 +41,7 @@ pub(super) struct Facts<'q> {
     pub(super) counters: QueueCounters,
     /// The counters of each partition.
     pub(super) partitions: Vec<QueueCounters>,
-    /// The highest receive count among the first messages.
+    /// The highest receive count of the oldest messages.
     pub(super) receives: u32,
     /// Whether the queue has `max_leased_per_key`, and no key below it has a ready message.
     pub(super) are_keys_full: bool,
