@@ -258,27 +258,26 @@ impl Observe<'_> {
             )
     }
 
-    /// Returns the highest receive count of the oldest messages, so that a slow message does not
-    /// hide a failing one behind it.
+    /// Returns the highest receive count of each partition's oldest messages, so that a slow
+    /// message does not hide a failing one behind it.
     async fn most_receives(self, queue: &Queue) -> u32 {
-        let config = &queue.settings.config;
-        let backs_off = config.retry_seconds.is_empty() && config.transactions.is_none();
-        let query = Query::Peek {
-            queue: queue.id,
-            states: States {
-                // A failing message is delayed until its next try.
-                delayed: config.push.is_some() || backs_off,
-                ..States::ALL
-            },
-            after: None,
-            limit: FIRST_MESSAGES_MAX,
+        let states = States {
+            // A failing message is delayed until its next try. An open transaction is not failing.
+            delayed: queue.settings.config.transactions.is_none(),
+            ..States::ALL
         };
-        let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
-        let Ok(Ok(entries)) = entries.await else {
-            return 0;
-        };
-        let receives = entries.iter().map(|it| it.receive_count);
-        receives.max().unwrap_or_default()
+        let reads = queue.partitions().map(|partition| {
+            let query = Query::Peek {
+                queue: partition.id,
+                states,
+                after: None,
+                limit: FIRST_MESSAGES_MAX,
+            };
+            self.context.read::<Vec<Peeked>>(partition.group, query)
+        });
+        let pages = join_all(Vec::from_iter(reads)).await;
+        let entries = pages.into_iter().flatten().flatten().flatten();
+        entries.map(|it| it.receive_count).max().unwrap_or_default()
     }
 
     /// The first of these queues that the caller may see.

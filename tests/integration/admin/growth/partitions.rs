@@ -272,6 +272,33 @@ fn the_other_partitions_serve_while_one_has_no_leader() {
 }
 
 #[test]
+fn a_failing_message_is_diagnosed_in_any_partition() {
+    let broker = three_groups();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"partitions": 3}));
+    let is_diagnosed = || {
+        let diagnosis = client.read("/v1/queues/q/diagnosis");
+        let mut findings = diagnosis["findings"].as_array().unwrap().iter();
+        findings.any(|it| it["code"] == "poison")
+    };
+    for number in 0..30 {
+        send(&client, "q", &json!(number));
+    }
+    let leased = lease_all(&client);
+    for partition in 0..3 {
+        let is_in_partition = |it: &&Value| it["sequence"].as_u64().unwrap() >> 47 == partition;
+        let mut failing = vec![leased.iter().find(is_in_partition).unwrap().clone()];
+        assert!(!is_diagnosed(), "before partition {partition}");
+        for _ in 0..4 {
+            settle(&client, "q", "nack", &failing, json!({"delay_seconds": 0})).expect(200);
+            failing = lease_all(&client);
+        }
+        assert!(is_diagnosed(), "partition {partition}");
+        settle(&client, "q", "ack", &failing, json!({})).expect(200);
+    }
+}
+
+#[test]
 fn what_partitions_rule_out_is_refused_by_name() {
     let broker = Broker::start();
     let client = broker.client();
