@@ -3,6 +3,8 @@
 mod early;
 mod help;
 mod ignored;
+#[cfg(test)]
+mod manual;
 mod mistakes;
 #[cfg(test)]
 mod reference;

@@ -181,12 +181,10 @@ fn blocks(text: &str) -> Vec<Block> {
 
 /// Runs all blocks in one shell; gives the output of each.
 fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<String> {
-    let mut script = PRELUDE.to_owned();
+    let mut script = String::new();
     for block in blocks {
         let _ = writeln!(script, "{}echo '{END}'", block.commands);
     }
-    let binary = millrace();
-    let programs = binary.parent().expect("a folder").display().to_string();
     for server in SERVERS {
         script = script.replace(server, broker.url());
     }
@@ -196,13 +194,8 @@ fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<Str
         script = script.replace(":744", &format!(":{clients}"));
         script = script.replace(":745", &format!(":{nodes}"));
     }
-    let path = env::var("PATH").unwrap_or_default();
-    let output = Cli::program("bash")
-        .args(["-c", &script])
-        .dir(folder)
-        .env("PATH", format!("{programs}:{path}"))
+    let output = shell(&script, folder)
         .env("MILLRACE_SERVER", broker.url())
-        .env("XDG_CONFIG_HOME", folder)
         .run();
     let advice = "mark commands `console` that a test cannot type";
     assert!(
@@ -214,8 +207,20 @@ fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<Str
     output.stdout.split(END).map(str::to_owned).collect()
 }
 
+/// A shell that has `millrace` on its path and no profiles, and stops at the first failure.
+pub(super) fn shell(script: &str, folder: &Path) -> Cli {
+    let binary = millrace();
+    let programs = binary.parent().expect("a folder").display();
+    let path = env::var("PATH").unwrap_or_default();
+    Cli::program("bash")
+        .args(["-c", &format!("{PRELUDE}{script}")])
+        .dir(folder)
+        .env("PATH", format!("{programs}:{path}"))
+        .env("XDG_CONFIG_HOME", folder)
+}
+
 /// All but the last digit of ten ports that nobody uses.
-fn free_ports() -> u16 {
+pub(super) fn free_ports() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut tens = std::iter::repeat_with(|| fastrand::u16(1_100..3_200));
     let found = tens.find(|ten| (0..10).all(|last| is_free(ten * 10 + last)));
