@@ -10,9 +10,7 @@ use millrace_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::scene::{
-    counter, drain, publish, queue, queue_with, receive, send, settle, subscribe, topic,
-};
+use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, subscribe, topic};
 
 /// A sample is taken every ten seconds; a busy machine may be late.
 const SAMPLE_MAX: Duration = Duration::from_secs(30);
@@ -204,20 +202,6 @@ fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
     let finding = &client.read("/v1/queues/q/diagnosis")["findings"][0];
     assert_eq!(finding["code"], "poison", "{finding}");
     assert_eq!(finding["evidence"]["messages"], 5);
-}
-
-#[test]
-fn a_failing_message_is_diagnosed_while_it_waits_for_its_retry() {
-    let broker = Broker::start();
-    let client = broker.client();
-    queue_with(&client, "q", &json!({"retry_seconds": [0, 0, 0, 0, 600]}));
-    send(&client, "q", &json!("failing"));
-    for _ in 0..5 {
-        settle(&client, "q", "nack", &receive(&client, "q", 1), json!({})).expect(200);
-    }
-    assert_eq!(counter(&client, "q", "delayed"), 1);
-    let finding = &client.read("/v1/queues/q/diagnosis")["findings"][0];
-    assert_eq!(finding["code"], "poison", "{finding}");
 }
 
 #[test]

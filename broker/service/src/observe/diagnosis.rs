@@ -8,6 +8,7 @@ mod cluster;
 mod filters;
 mod findings;
 mod links;
+mod most_received;
 mod nodes;
 mod placement;
 mod plugins;
@@ -26,13 +27,12 @@ use millrace_model::catalog::Queue;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::log::query::{Peeked, States};
 use millrace_model::messaging::timer::TimerPage;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Finding, Severity};
 use millrace_model::observe::metric::{Figures, QueueFigures};
 use millrace_model::observe::push_status::PushHistory;
-use millrace_model::{Catalog, Name, Query, TopicId};
+use millrace_model::{Catalog, Name, TopicId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -50,9 +50,6 @@ const CURSOR_WAIT: Duration = Duration::from_secs(2);
 
 /// Most queues that a finding names as the sources of dead letters.
 const SOURCES_MAX: usize = 20;
-
-/// How many of a queue's first messages are examined, since some may not be due yet.
-const FIRST_MESSAGES_MAX: u32 = 20;
 
 /// What leads to a queue.
 #[derive(Clone, Copy)]
@@ -164,8 +161,8 @@ impl Observe<'_> {
             queue,
             account: self.context.account(),
             counters,
+            most_received: self.most_received(queue, &partitions).await,
             partitions,
-            receives: self.most_receives(queue).await,
             are_keys_full: self.are_keys_full(queue).await,
             has_letters,
             has_others: self.has_had_other_messages(queue),
@@ -256,28 +253,6 @@ impl Observe<'_> {
                 log.ready(queue.group, queue.id, Duration::ZERO).await,
                 Ok(Ok(false))
             )
-    }
-
-    /// Returns the highest receive count of each partition's oldest messages, so that a slow
-    /// message does not hide a failing one behind it.
-    async fn most_receives(self, queue: &Queue) -> u32 {
-        let states = States {
-            // A failing message is delayed until its next try. An open transaction is not failing.
-            delayed: queue.settings.config.transactions.is_none(),
-            ..States::ALL
-        };
-        let reads = queue.partitions().map(|partition| {
-            let query = Query::Peek {
-                queue: partition.id,
-                states,
-                after: None,
-                limit: FIRST_MESSAGES_MAX,
-            };
-            self.context.read::<Vec<Peeked>>(partition.group, query)
-        });
-        let pages = join_all(Vec::from_iter(reads)).await;
-        let entries = pages.into_iter().flatten().flatten().flatten();
-        entries.map(|it| it.receive_count).max().unwrap_or_default()
     }
 
     /// The first of these queues that the caller may see.

@@ -45,13 +45,14 @@ pub(super) struct QueueRow {
     pub(super) now: QueueFigures,
     /// Change of the ready messages within [`RECENT`].
     pub(super) change: i128,
-    /// Messages received, acked, dead-lettered and expired within [`RECENT`].
+    /// What happened to its messages within [`RECENT`].
     pub(super) recent: RecentActivity,
 }
 
 #[derive(Default)]
 pub(super) struct RecentActivity {
     pub(super) received: u64,
+    pub(super) redelivered: u64,
     pub(super) acked: u64,
     pub(super) dead_lettered: u64,
     pub(super) expired: u64,
@@ -166,6 +167,7 @@ impl QueueRow {
             change: i128::from(now.state.ready) - i128::from(before.state.ready),
             recent: RecentActivity {
                 received: last.received.saturating_sub(first.received),
+                redelivered: last.redelivered.saturating_sub(first.redelivered),
                 acked: last.acked.saturating_sub(first.acked),
                 expired: last.expired.saturating_sub(first.expired),
                 dead_lettered: last.dead_lettered.saturating_sub(first.dead_lettered),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use millrace_tests::{Broker, Client, Endpoint, eventually};
+use millrace_tests::{Broker, Client, Endpoint, assert_contains, cli, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, scattered};
@@ -276,10 +276,11 @@ fn a_failing_message_is_diagnosed_in_any_partition() {
     let broker = three_groups();
     let client = broker.client();
     queue_with(&client, "q", &json!({"partitions": 3}));
-    let is_diagnosed = || {
+    let advice = || {
         let diagnosis = client.read("/v1/queues/q/diagnosis");
         let mut findings = diagnosis["findings"].as_array().unwrap().iter();
-        findings.any(|it| it["code"] == "poison")
+        let finding = findings.find(|it| it["code"] == "poison")?;
+        Some(finding["commands"][0].as_str()?.replace("millrace ", ""))
     };
     for number in 0..30 {
         send(&client, "q", &json!(number));
@@ -288,12 +289,13 @@ fn a_failing_message_is_diagnosed_in_any_partition() {
     for partition in 0..3 {
         let is_in_partition = |it: &&Value| it["sequence"].as_u64().unwrap() >> 47 == partition;
         let mut failing = vec![leased.iter().find(is_in_partition).unwrap().clone()];
-        assert!(!is_diagnosed(), "before partition {partition}");
+        assert_eq!(advice(), None, "before partition {partition}");
         for _ in 0..4 {
             settle(&client, "q", "nack", &failing, json!({"delay_seconds": 0})).expect(200);
             failing = lease_all(&client);
         }
-        assert!(is_diagnosed(), "partition {partition}");
+        let shown = cli(&advice().unwrap()).server(broker.url()).ok();
+        assert_contains(&shown, &format!(" {} ", failing[0]["sequence"]));
         settle(&client, "q", "ack", &failing, json!({})).expect(200);
     }
 }

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::{PATIENCE, cli};
 use crate::scene::{
-    get, numbered, post_all, publish, queue, queue_with, send, subscribe, three_groups, topic,
+    get, numbered, post_all, publish, queue, queue_with, receive, send, settle, subscribe,
+    three_groups, topic,
 };
 
 /// Waits until the first finding is this one, and returns it.
@@ -23,6 +24,34 @@ fn run_advice(server: &str, finding: &Value) {
     let command = finding["commands"][0].as_str().unwrap();
     assert_contains(finding["fix"].as_str().unwrap(), &format!("`{command}`"));
     cli(server, &Vec::from_iter(command.split(' ').skip(1))).unwrap();
+}
+
+#[test]
+fn a_message_that_waits_for_its_retry_is_named_behind_scheduled_ones() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"retry_seconds": [0, 0, 0, 0, 600]}));
+    let headers = [
+        ("content-type", "text/plain"),
+        ("millrace-delay-seconds", "600"),
+    ];
+    for _ in 0..150 {
+        client
+            .send("POST", "/v1/queues/q/messages", &headers, b"later")
+            .expect(200);
+    }
+    send(&client, "q", &json!("fine"));
+    settle(&client, "q", "ack", &receive(&client, "q", 1), json!({})).expect(200);
+    send(&client, "q", &json!("failing"));
+    for _ in 0..5 {
+        settle(&client, "q", "nack", &receive(&client, "q", 1), json!({})).expect(200);
+    }
+    let finding = first(&client, "q", "poison");
+    let text = "Message 152 was received 5 times and never acked.";
+    assert_eq!(finding["text"], text);
+    let command = finding["commands"][0].as_str().unwrap();
+    let shown = cli(broker.url(), &Vec::from_iter(command.split(' ').skip(1)));
+    assert_contains(&shown.unwrap(), "failing");
 }
 
 #[test]

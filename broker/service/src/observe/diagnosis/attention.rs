@@ -215,6 +215,9 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
     };
     let is_stuck = row.recent.acked == 0 && totals.received > totals.acked;
     let is_unattended = age >= WAITED_MIN && state.leased == 0 && row.recent.received == 0;
+    // A failing message waits for its retry or has just had one, even while others are acked.
+    let may_be_failing =
+        state.delayed > 0 && totals.redelivered > 0 || has_entries && row.recent.redelivered > 0;
     let levels = [
         receivers.push_fails > 0,
         state.fill >= FULL,
@@ -226,7 +229,7 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
             || receivers.again > 0
             || state.fill >= NEARLY_FULL,
         age >= BEHIND_MIN || is_push && has_entries || is_paused && state.ready > 0,
-        is_stuck && (has_entries && totals.redelivered > 0 || is_push),
+        is_stuck && (has_entries && totals.redelivered > 0 || is_push) || may_be_failing,
     ];
     let level = (0..).zip(levels).find(|(_, holds)| *holds)?.0;
     Some(Suspicion {

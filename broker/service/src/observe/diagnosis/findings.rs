@@ -1,5 +1,6 @@
 //! The rules that turn the facts about a queue into findings.
 
+mod failing;
 mod limits;
 mod push;
 mod stuck;
@@ -11,6 +12,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Account, Advice, CliCommand, Name, Timestamp, limit};
 
+use super::most_received::MostReceived;
 use super::throughput::{Throughput, number};
 
 /// After messages have waited this many seconds, the queue counts as having no consumer.
@@ -21,12 +23,6 @@ pub(super) const BEHIND_MIN: u64 = 10;
 
 /// Slower changes are not worth a word, in messages a second.
 const GROWTH_MIN: f64 = 0.5;
-
-/// So many receives without an ack hint at a message that cannot be handled.
-const RECEIVES_MIN: u32 = 5;
-
-/// Leases seem too short when redeliveries reach both this share of receives and this count.
-const AGAIN: (f64, u64) = (0.2, 10);
 
 /// A queue is nearly full from this share on, and its bytes are full from the second.
 const FULL: (f64, f64) = (0.8, 0.98);
@@ -41,8 +37,7 @@ pub(super) struct Facts<'q> {
     pub(super) counters: QueueCounters,
     /// The counters of each partition.
     pub(super) partitions: Vec<QueueCounters>,
-    /// The highest receive count of the oldest messages.
-    pub(super) receives: u32,
+    pub(super) most_received: MostReceived,
     /// Whether the queue has `max_leased_per_key`, and no key below it has a ready message.
     pub(super) are_keys_full: bool,
     /// Whether dead letters come here.
@@ -261,44 +256,6 @@ impl Facts<'_> {
             ],
         );
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))
-    }
-
-    fn again(&self) -> Option<Finding> {
-        let (lately, _) = self.flow.recent()?;
-        let ratio = number(lately.redelivered) / number(lately.received.max(1));
-        if ratio < AGAIN.0 || lately.redelivered < AGAIN.1 {
-            return None;
-        }
-        let percent = (ratio * 100.0).round();
-        let text = format!(
-            "{percent} % of recent deliveries were redeliveries: consumers nack messages, or \
-             leases expire before the messages are acked."
-        );
-        let evidence = Evidence {
-            ratio: Some(ratio),
-            ..counted(lately.redelivered)
-        };
-        let seconds = self.queue.settings.config.visibility_seconds;
-        let fix = format!(
-            "Check the consumers for errors. If they are only slow, raise the queue's \
-             `visibility_seconds` (currently {seconds}), extend leases, or receive fewer messages."
-        );
-        Some(finding(Cause::LeasesEndTooSoon, Severity::Warn, text, evidence).with(fix))
-    }
-
-    fn poison(&self) -> Option<Finding> {
-        let times = self.receives;
-        let text =
-            format!("One of the oldest messages was received {times} times and never acked.");
-        let evidence = counted(times.into());
-        let config = &self.queue.settings.config;
-        let template = match config.dead_letter {
-            Some(_) => "Inspect the message with {}.",
-            None => "Inspect the message with {}, and set a `dead_letter` queue.",
-        };
-        let fix = Advice::new(template, [self.command("peek", &self.queue.name)]);
-        let found = finding(Cause::Poison, Severity::Warn, text, evidence);
-        (times >= RECEIVES_MIN).then(|| found.with(fix))
     }
 
     fn dying(&self) -> Option<Finding> {

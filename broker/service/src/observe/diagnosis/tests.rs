@@ -45,7 +45,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
             ..QueueCounters::default()
         },
         partitions: Vec::new(),
-        receives: 0,
+        most_received: Default::default(),
         are_keys_full: false,
         pushes: Default::default(),
         now: Timestamp::default(),
@@ -106,7 +106,7 @@ fn an_endpoint_takes_nothing_while_all_messages_rest() {
     });
     let rests = |receives, left| {
         let mut facts = facts(&queue, 0, 0, flow(0, left));
-        (facts.counters.delayed, facts.receives) = (3, receives);
+        (facts.counters.delayed, facts.most_received.receives) = (3, receives);
         causes(&facts)
     };
     assert_eq!(rests(2, 0), [Cause::PushFails]);
@@ -157,13 +157,31 @@ fn messages_that_come_again_hint_at_short_leases_or_at_poison() {
         ..flow(50, 50)
     };
     let mut facts = facts(&queue, 9, 1, again);
-    facts.receives = 7;
+    facts.most_received.receives = 7;
     let all = [
         Cause::LeasesEndTooSoon,
         Cause::Poison,
         Cause::DeadLettersGrow,
     ];
     assert_eq!(causes(&facts), all);
+}
+
+#[test]
+fn an_unanswered_transaction_gets_no_advice_for_messages() {
+    let queue = queue(QueueConfig {
+        transactions: serde_json::from_str("{}").unwrap(),
+        ..QueueConfig::default()
+    });
+    let again = Point {
+        redelivered: 20,
+        ..flow(50, 50)
+    };
+    let mut facts = facts(&queue, 9, 1, again);
+    (facts.most_received.sequence, facts.most_received.receives) = (3, 7);
+    assert_eq!(causes(&facts), [Cause::Poison]);
+    let fix = "Inspect it with `millrace queue peek mails --after 2 --limit 1`, and commit it or \
+               roll it back.";
+    assert_eq!(facts.findings()[0].fix.as_deref(), Some(fix));
 }
 
 #[test]

@@ -152,8 +152,8 @@ export const findings: Record<Cause, Words> = {
   }),
   poison: (it, isPush) => ({
     title: isPush
-      ? `One of the oldest messages was pushed ${some(it.messages ?? 0, 'time')} without success`
-      : `One of the oldest messages was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
+      ? `A message was pushed ${some(it.messages ?? 0, 'time')} without success`
+      : `A message was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
     why: 'Inspect the message, and make sure that the queue has a dead-letter queue.',
   }),
   dead_letters_grow: (it) => ({

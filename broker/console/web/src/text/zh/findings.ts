@@ -135,7 +135,7 @@ export const findings: Record<Cause, Words> = {
     why: `最近接收的消息中有 ${percent(it.ratio ?? 0)} 是重复投递。请延长租约，或让消费者每次少取一些。`,
   }),
   poison: (it, isPush) => ({
-    title: '一条较早的消息一再失败',
+    title: '一条消息一再失败',
     why: isPush
       ? `它被推送了 ${count(it)} 次，均未成功。请检查该消息，并确保队列设有死信队列。`
       : `它被接收了 ${count(it)} 次，从未被确认。要么租约太短，要么没有消费者能处理它。`,

@@ -48,8 +48,9 @@ impl Facts<'_> {
         });
         let poison = self.poison().map(|it| Finding {
             text: format!(
-                "One of the oldest messages was pushed {} times without success.{}",
-                self.receives,
+                "Message {} was pushed {} times without success.{}",
+                self.most_received.sequence,
+                self.most_received.receives,
                 self.last_failure()
             ),
             ..it
@@ -126,8 +127,10 @@ impl Facts<'_> {
         let entries = self.counters.entries();
         let accepts_others = !self.pushes.successes.is_empty()
             || self.flow.recent().is_some_and(|(it, _)| it.left > 0);
-        let all_rest =
-            self.receives > 0 && !accepts_others && entries > 0 && entries == self.counters.delayed;
+        let all_rest = self.most_received.receives > 0
+            && !accepts_others
+            && entries > 0
+            && entries == self.counters.delayed;
         let text = format!(
             "The endpoint accepts no messages: {} waiting for a retry.{}",
             are(entries),
