@@ -10,7 +10,9 @@ use millrace_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, subscribe, topic};
+use crate::scene::{
+    drain, post_all, publish, queue, queue_with, receive, send, settle, subscribe, topic,
+};
 
 /// A sample is taken every ten seconds; a busy machine may be late.
 const SAMPLE_MAX: Duration = Duration::from_secs(30);
@@ -202,6 +204,44 @@ fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
     let finding = &client.read("/v1/queues/q/diagnosis")["findings"][0];
     assert_eq!(finding["code"], "poison", "{finding}");
     assert_eq!(finding["evidence"]["messages"], 5);
+}
+
+#[test]
+fn the_backlog_of_a_slow_key_does_not_hide_a_failing_message() {
+    // The failing message is ready behind a short backlog, and delayed behind a long one.
+    for (backlog, delay) in [(110, 0), (700, 600)] {
+        let broker = Broker::start();
+        let client = broker.client();
+        queue_with(
+            &client,
+            "q",
+            &json!({"kind": "fifo", "visibility_seconds": 600}),
+        );
+        let event = |id: u32, key: &str| {
+            json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": "t",
+                "partitionkey": key})
+        };
+        let mut events = Vec::from_iter((0..backlog).map(|id| event(id, "slow")));
+        events.push(event(backlog, "failing"));
+        post_all(&client, "queues/q", None, events);
+        assert_eq!(receive(&client, "q", 1)[0]["sequence"], 1);
+        for delay in [0, 0, 0, 0, delay] {
+            let messages = receive(&client, "q", 1);
+            settle(
+                &client,
+                "q",
+                "nack",
+                &messages,
+                json!({"delay_seconds": delay}),
+            )
+            .expect(200);
+        }
+        let diagnosis = client.read("/v1/queues/q/diagnosis").to_string();
+        assert_contains(
+            &diagnosis,
+            &format!("Message {} was received 5 times", backlog + 1),
+        );
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Finds the message of a queue that has been received most often.
 
+use std::iter;
+
 use futures::future::join_all;
 use millrace_model::Query;
 use millrace_model::catalog::Queue;
@@ -8,11 +10,14 @@ use millrace_model::log::query::{Peeked, States};
 
 use crate::Observe;
 
-/// The ready messages that are examined in each partition. Redelivered ones are among the first.
-const READY_MAX: u32 = 20;
+/// How many messages each of the two searches examines, in all partitions together.
+const EXAMINED_MAX: u32 = 640;
 
-/// The leased and the delayed messages that are examined, each in all partitions together.
-const HELD_MAX: u32 = 1_000;
+/// The states of a message during an attempt, and between two.
+const NOT_READY: States = States {
+    ready: false,
+    ..States::ALL
+};
 
 /// A message and its receive count, which is 0 if no message has been received.
 #[derive(Clone, Copy, Default)]
@@ -22,27 +27,19 @@ pub(super) struct MostReceived {
 }
 
 impl Observe<'_> {
-    /// Examines the oldest messages of each state apart, so that a backlog does not hide a message
-    /// that is leased or waits for its retry. `counters` are those of the partitions.
+    /// Examines the oldest messages, in one read because they change their state. A longer backlog
+    /// could hide a message, so its oldest leased and delayed ones are examined too.
+    /// `counters` are those of the partitions.
     pub(super) async fn most_received(
         self,
         queue: &Queue,
         counters: &[QueueCounters],
     ) -> MostReceived {
-        let only = |ready, leased, delayed| States {
-            ready,
-            delayed,
-            leased,
-        };
-        let held_max = HELD_MAX / queue.partition_count();
+        let limit = EXAMINED_MAX / queue.partition_count();
         let mut reads = Vec::new();
         for (partition, counters) in queue.partitions().zip(counters) {
-            let pages = [
-                (counters.ready, only(true, false, false), READY_MAX),
-                (counters.leased, only(false, true, false), held_max),
-                (counters.delayed, only(false, false, true), held_max),
-            ];
-            for (_, states, limit) in pages.into_iter().filter(|it| it.0 > 0) {
+            let is_long = counters.entries() > u64::from(limit);
+            for states in iter::once(States::ALL).chain(is_long.then_some(NOT_READY)) {
                 let query = Query::Peek {
                     queue: partition.id,
                     states,
