@@ -1,15 +1,16 @@
 //! Queues move at random moments, with movers that stall and catalog updates that arrive late.
 //! Clients must see the same as in a reference model without moves.
 
+mod compare;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use millrace_machine::MemoryTables;
 use millrace_model::log::command::{
     Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
     RedriveStep, Rewind, Send, Settle, SettleVerb,
 };
-use millrace_model::log::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, States};
 use millrace_model::{
     Answer, Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
     PayloadRef, Proposal, Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision,
@@ -37,6 +38,8 @@ struct Run {
     receipts: Vec<Receipt>,
     /// The entries of the standard queue that have been delayed.
     delayed: BTreeSet<u64>,
+    /// The queues in which a redrive ran while delayed entries were in transit.
+    overtaken: BTreeSet<u32>,
 }
 
 fn name(queue: u32) -> Name {
@@ -64,6 +67,7 @@ impl Run {
             nonce: 0,
             receipts: vec![],
             delayed: BTreeSet::new(),
+            overtaken: BTreeSet::new(),
         };
         if format > FormatVersion::MIN {
             run.all
@@ -359,6 +363,9 @@ impl Run {
         let Some(moved) = self.run(queue, Proposal::bare(command(redrive))).map(count) else {
             return;
         };
+        if has_cursor && !absent.is_empty() {
+            self.overtaken.insert(queue);
+        }
         // As with a receive, an incoming queue may move fewer entries.
         if !self.is_complete(queue) {
             redrive.max = moved as u32;
@@ -409,77 +416,6 @@ impl Run {
             return;
         }
         assert_eq!(outcome, self.naive.run(self.all.at, &command, &[]));
-    }
-
-    /// Asserts that at most one group serves each queue, with the same counts as the model.
-    fn compare(&self) {
-        for queue in (1..=QUEUES).map(QueueId) {
-            let serving = self.all.groups.values();
-            let serving = serving.filter(|it| it.machine.receivable(queue).is_some());
-            let serving: Vec<_> = serving.collect();
-            assert!(serving.len() <= 1, "queue {queue} is in two groups");
-            for group in serving {
-                let answer = group.machine.query(&Query::Counters(queue)).unwrap();
-                let Answer::Counters(counters) = answer else {
-                    panic!("{answer:?}");
-                };
-                let expected = self.naive.counters(queue);
-                let entries = |it: &millrace_model::config::queue::QueueCounters| {
-                    (it.ready + it.leased + it.delayed, it.bytes)
-                };
-                assert_eq!(entries(&counters), entries(&expected));
-            }
-        }
-    }
-
-    /// Completes all moves, and compares the final state with the model.
-    fn finish_moves(&mut self) {
-        self.all.lags = false;
-        for _ in 0..200 {
-            (1..=GROUPS).for_each(|group| self.all.adopt(group));
-            (1..=QUEUES).for_each(|queue| self.all.hand_over(QueueId(queue), 100, false));
-            self.tick();
-        }
-        let catalog = self.all.meta.machine.catalog();
-        for queue in 1..=QUEUES {
-            let placed = &catalog.queues[&name(queue)];
-            assert_eq!(placed.moving, None, "the move ends");
-            let group = &self.all.groups[&placed.group];
-            let counters = group.machine.query(&Query::Counters(placed.id)).unwrap();
-            let mut expected = self.naive.counters(placed.id);
-            if let Answer::Counters(counters) = &counters
-                && self.format.has(Feature::CompleteMoves)
-            {
-                // The rewinds below compare those that are not too old.
-                expected.rewindable = counters.rewindable;
-            }
-            assert_eq!(counters, Answer::Counters(expected));
-            let figures = group.machine.queue_stats(placed.id).unwrap();
-            assert_eq!(figures.totals, self.naive.stats(placed.id).totals);
-            let query = Query::Peek {
-                queue: placed.id,
-                states: States::ALL,
-                after: None,
-                limit: 1_000,
-            };
-            let Answer::Peeked(entries) = group.machine.query(&query).unwrap() else {
-                panic!("entries");
-            };
-            let known = |entry: Peeked| Peeked {
-                payload: payload_of(&group.text(entry.payload)),
-                ..entry
-            };
-            let entries: Vec<_> = entries.into_iter().map(known).collect();
-            assert_eq!(entries, self.naive.peek()[&placed.id]);
-        }
-        (1..=QUEUES).for_each(|queue| self.rewind(queue, REWIND_MS));
-        // The source groups have removed the rows of the queues that left.
-        for group in self.all.groups.values() {
-            let tables: &MemoryTables = group.machine.tables();
-            let queues = tables.rows().keys().filter(|key| key[0] == b'q').count();
-            let here = catalog.queues.values().filter(|it| it.group == group.id);
-            assert_eq!(queues, here.count());
-        }
     }
 }
 
