@@ -208,7 +208,7 @@ fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
 
 #[test]
 fn the_backlog_of_a_slow_key_does_not_hide_a_failing_message() {
-    // The failing message is ready behind a short backlog, and delayed behind a long one.
+    // Two cases: a ready message behind a short backlog, and a delayed one behind a long one.
     for (backlog, delay) in [(110, 0), (700, 600)] {
         let broker = Broker::start();
         let client = broker.client();

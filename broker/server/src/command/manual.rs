@@ -39,7 +39,7 @@ fn command_lines(page: &Path) -> Vec<Vec<OsString>> {
         let line = line.rsplit("/usr/bin/").next()?;
         let words = line.split_whitespace().skip_while(|it| it.contains('='));
         let words = words.take_while(|it| !it.starts_with(['#', '|', '>', '&']));
-        // Some arguments are JSON or a file, which the parser would read.
+        // The parser opens JSON files, so replace their names with inline JSON.
         let words = words.map(|it| if it.ends_with(".json") { "[]" } else { it });
         let words = Vec::from_iter(words.map(|it| OsString::from(it.trim_matches(['\'', '"']))));
         (words.first()? == "millrace").then_some(words)

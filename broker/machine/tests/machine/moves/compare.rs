@@ -60,7 +60,7 @@ impl Run {
             if let Answer::Counters(counters) = &counters
                 && self.format.has(Feature::CompleteMoves)
             {
-                // The rewinds below compare those that are not too old.
+                // The rewinds below check the acked entries within the rewind window.
                 expected.rewindable = counters.rewindable;
                 if self.overtaken.contains(&queue) {
                     let age = counters.oldest_ready_age_seconds;

@@ -215,7 +215,7 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
     };
     let is_stuck = row.recent.acked == 0 && totals.received > totals.acked;
     let is_unattended = age >= WAITED_MIN && state.leased == 0 && row.recent.received == 0;
-    // A failing message waits for its retry or has just had one, even while others are acked.
+    // A queue with recent acks can still have a failing message that is being retried.
     let may_be_failing =
         state.delayed > 0 && totals.redelivered > 0 || has_entries && row.recent.redelivered > 0;
     let levels = [

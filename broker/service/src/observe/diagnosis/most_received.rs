@@ -13,7 +13,7 @@ use crate::Observe;
 /// How many messages each of the two searches examines, in all partitions together.
 const EXAMINED_MAX: u32 = 640;
 
-/// The states of a message during an attempt, and between two.
+/// Leased and delayed messages.
 const NOT_READY: States = States {
     ready: false,
     ..States::ALL

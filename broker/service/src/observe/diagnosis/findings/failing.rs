@@ -1,4 +1,4 @@
-//! The findings for messages that are received again and again.
+//! Findings for repeatedly redelivered messages.
 
 use millrace_model::Advice;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
@@ -6,7 +6,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use super::super::throughput::number;
 use super::{Facts, counted, finding};
 
-/// So many receives without an ack hint at a message that cannot be handled.
+/// The receive count from which an unacked message is reported as `poison`.
 const RECEIVES_MIN: u32 = 5;
 
 /// Leases seem too short when redeliveries reach both this share of receives and this count.
@@ -16,7 +16,7 @@ impl Facts<'_> {
     pub(super) fn again(&self) -> Option<Finding> {
         let (lately, _) = self.flow.recent()?;
         let ratio = number(lately.redelivered) / number(lately.received.max(1));
-        // The query of a transaction is meant to repeat.
+        // Transaction queries are redelivered by design.
         let has_transactions = self.queue.settings.config.transactions.is_some();
         if ratio < AGAIN.0 || lately.redelivered < AGAIN.1 || has_transactions {
             return None;
