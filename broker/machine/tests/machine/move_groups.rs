@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_machine::Departure;
-use millrace_model::log::command::CatalogCommand;
+use millrace_model::log::command::{CatalogCommand, Part};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Catalog, Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp,
@@ -24,6 +24,8 @@ pub(crate) struct Groups {
     pub(crate) taken: BTreeMap<(QueueId, Revision), Taken>,
     /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
+    /// Where the target of a move continues its first pass, for the queues that are in one.
+    pub(crate) first_pass: BTreeMap<QueueId, u64>,
 }
 
 impl Groups {
@@ -37,6 +39,7 @@ impl Groups {
             lags: false,
             taken: BTreeMap::new(),
             last: BTreeMap::new(),
+            first_pass: BTreeMap::new(),
         }
     }
 
@@ -83,8 +86,7 @@ impl Groups {
     pub(crate) fn hand_over(&mut self, queue: QueueId, max: usize, again: bool) {
         if again {
             if let Some((to, part)) = self.last.get(&queue).cloned() {
-                let group = self.groups.get_mut(&to).unwrap();
-                group.apply(self.at, &[part]);
+                self.send_part(queue, to, part);
             }
             return;
         }
@@ -98,24 +100,33 @@ impl Groups {
             return self.may_end(home, departure.revision);
         };
         self.last.insert(queue, (departure.to, part.clone()));
-        let begun = match &part.command {
+        for (queue, taken) in self.send_part(queue, departure.to, part) {
+            self.taken.insert((queue, departure.revision), taken);
+        }
+    }
+
+    /// Applies a part of a move, and returns what each of its queues needs next.
+    fn send_part(&mut self, queue: QueueId, to: GroupId, part: Proposal) -> Vec<(QueueId, Taken)> {
+        let queues = match &part.command {
             Command::TakeOver(it) => match &it.part {
-                millrace_model::log::command::Part::Begin(queues) => {
-                    queues.iter().map(|it| it.queue).collect()
-                }
+                Part::Begin(queues) => queues.iter().map(|it| it.queue).collect(),
                 _ => vec![queue],
             },
             other => panic!("{other:?}"),
         };
-        let group = self.groups.get_mut(&departure.to).unwrap();
-        match group.apply(self.at, &[part]).outcomes.remove(0) {
-            Outcome::TakenOver(taken) => {
-                let begun = begun.into_iter().map(|id| (id, departure.revision));
-                self.taken.extend(begun.zip(taken));
-            }
-            Outcome::Refused(Refusal::StalePlan(_)) => {}
+        let group = self.groups.get_mut(&to).unwrap();
+        let needs = match group.apply(self.at, &[part]).outcomes.remove(0) {
+            Outcome::TakenOver(taken) => Vec::from_iter(queues.into_iter().zip(taken)),
+            Outcome::Refused(Refusal::StalePlan(_)) => vec![],
             other => panic!("{other:?}"),
+        };
+        for &(queue, taken) in &needs {
+            match taken {
+                Taken::Urgent { next } => self.first_pass.insert(queue, next),
+                _ => self.first_pass.remove(&queue),
+            };
         }
+        needs
     }
 
     /// Finds the group in which a queue is frozen.

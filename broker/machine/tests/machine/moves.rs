@@ -38,8 +38,6 @@ struct Run {
     receipts: Vec<Receipt>,
     /// The entries of the standard queue that have been delayed.
     delayed: BTreeSet<u64>,
-    /// The queues in which a redrive ran while delayed entries were in transit.
-    overtaken: BTreeSet<u32>,
 }
 
 fn name(queue: u32) -> Name {
@@ -67,7 +65,6 @@ impl Run {
             nonce: 0,
             receipts: vec![],
             delayed: BTreeSet::new(),
-            overtaken: BTreeSet::new(),
         };
         if format > FormatVersion::MIN {
             run.all
@@ -363,9 +360,6 @@ impl Run {
         let Some(moved) = self.run(queue, Proposal::bare(command(redrive))).map(count) else {
             return;
         };
-        if has_cursor && !absent.is_empty() {
-            self.overtaken.insert(queue);
-        }
         // As with a receive, an incoming queue may move fewer entries.
         if !self.is_complete(queue) {
             redrive.max = moved as u32;
@@ -374,6 +368,10 @@ impl Run {
             self.naive
                 .run_without(self.all.at, &command(redrive), QueueId(queue), &absent);
         assert_eq!(moved, count(expected));
+        if has_cursor {
+            let end = self.all.first_pass.get(&QueueId(queue)).copied();
+            self.naive.skip_absent(QueueId(queue), &absent, end);
+        }
     }
 
     fn rewind(&mut self, queue: u32, mut ago: u64) {

@@ -1,7 +1,7 @@
 //! Compares the groups with the reference model, during the moves and after them.
 
 use millrace_machine::MemoryTables;
-use millrace_model::log::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{Peeked, States};
 use millrace_model::{Answer, Feature, Query, QueueId};
 
 use super::{REWIND_MS, Run, name, payload_of};
@@ -29,19 +29,6 @@ impl Run {
         }
     }
 
-    /// The age is estimated from the first ready entry and one more. A redrive that overtakes
-    /// entries in transit can change which one that is.
-    fn check_estimated_age(&self, queue: QueueId, age: Option<u64>) {
-        let entries = &self.naive.peek()[&queue];
-        let ready = entries.iter().filter(|it| it.state == EntryState::Ready);
-        let ages = Vec::from_iter(ready.map(|it| self.all.at.since(it.ready_at()) / 1_000));
-        let is_right = match age {
-            Some(age) => ages.contains(&age) && age >= ages[0],
-            None => ages.is_empty(),
-        };
-        assert!(is_right, "the age is {age:?}, with entries of {ages:?}");
-    }
-
     /// Completes all moves, and compares the final state with the model.
     pub(super) fn finish_moves(&mut self) {
         self.all.lags = false;
@@ -62,11 +49,6 @@ impl Run {
             {
                 // The rewinds below check the acked entries within the rewind window.
                 expected.rewindable = counters.rewindable;
-                if self.overtaken.contains(&queue) {
-                    let age = counters.oldest_ready_age_seconds;
-                    self.check_estimated_age(placed.id, age);
-                    expected.oldest_ready_age_seconds = age;
-                }
             }
             assert_eq!(counters, Answer::Counters(expected));
             let figures = group.machine.queue_stats(placed.id).unwrap();

@@ -47,6 +47,17 @@ impl Naive {
         Outcome::RedriveProgress(RedriveProgress { moved, next })
     }
 
+    /// After a redrive, the entries that were never received start at the first one that is
+    /// present. It skips those that are `absent` during a move, up to the sequence `end`.
+    pub(crate) fn skip_absent(&mut self, id: QueueId, absent: &[u64], end: Option<u64>) {
+        let behind = self.behind(id, Some(self.queues[&id].taken)).into_iter();
+        let skipped =
+            behind.take_while(|it| absent.contains(it) && end.is_none_or(|end| *it < end));
+        if let Some(last) = skipped.last() {
+            self.queues.get_mut(&id).unwrap().taken = last;
+        }
+    }
+
     /// Goes through the entries by sequence, and returns how many moved.
     fn redrive_from(&mut self, redrive: &Redrive, cursor: &mut RedriveCursor) -> u64 {
         let mut moved = 0;
