@@ -131,6 +131,23 @@ test('one of three reasons among 1,000 dead letters is redriven in three clicks'
   assert.deepEqual([await ready('billing'), await ready('billing-dead')], [500, 501])
 })
 
+test('a failing message comes with the command that shows it', async () => {
+  await createQueues('tax')
+  await addLetters('tax', 2, 'refused')
+  const receive = () => ask('POST', '/v1/queues/tax-dead/receive', { visibility_seconds: 3_600 })
+  await receive()
+  for (let count = 0; count < 5; count += 1) {
+    const receipts = (await receive()).messages.map((one) => one.receipt)
+    await ask('POST', '/v1/queues/tax-dead/nack', { receipts, delay_seconds: 0 })
+  }
+  await go('queues/tax-dead')
+  const card = page.locator('.card', { hasText: 'received 5 times and never acknowledged' })
+  const command = await button('Copy peek command', card).getAttribute('title')
+  assert.equal(command, 'millrace queue peek tax-dead --after 1 --limit 1')
+  // A dead-letter queue cannot have one of its own.
+  assert.doesNotMatch(await card.innerText(), /dead-letter queue/)
+})
+
 test('an event is followed to its dead letter, which is sent back to its source', async () => {
   await go('topics/orders?tab=events&event=600')
   await shows(`rejected by the consumer: ${REASONS[1]}`)

@@ -24,13 +24,12 @@
     'push_fails',
     'push_retries',
     'leases_end_too_soon',
-    'poison',
   ]
   const signs = { good: 'check', info: 'info', warn: 'alert', bad: 'alert' } as const
   const toConsumers: Cause[] = ['no_receivers', 'receivers_slower']
 </script>
 
-{#each findings as { code, severity, evidence, text: title, fix } (code)}
+{#each findings as { code, severity, evidence, text: title, fix, commands } (code)}
   <!-- A newer broker may report a code that this console does not know. -->
   {@const words = language.text.findings[code]?.(evidence, !!queue.push) ?? { title, why: fix }}
   <div class="row wrap card {severity}">
@@ -44,6 +43,8 @@
       </a>
     {:else if toConsumers.includes(code)}
       <Copy text={peek} label={text.copyPeek} />
+    {:else if code === 'poison'}
+      <Copy text={commands?.[0] ?? peek} label={text.copyPeek} />
     {/if}
   </div>
 {/each}

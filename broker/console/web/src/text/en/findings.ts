@@ -154,7 +154,7 @@ export const findings: Record<Cause, Words> = {
     title: isPush
       ? `A message was pushed ${some(it.messages ?? 0, 'time')} without success`
       : `A message was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
-    why: 'Inspect the message, and make sure that the queue has a dead-letter queue.',
+    why: 'Inspect the message to see why it comes back.',
   }),
   dead_letters_grow: (it) => ({
     title: 'Messages are being dead-lettered',

@@ -137,8 +137,8 @@ export const findings: Record<Cause, Words> = {
   poison: (it, isPush) => ({
     title: '一条消息一再失败',
     why: isPush
-      ? `它被推送了 ${count(it)} 次，均未成功。请检查该消息，并确保队列设有死信队列。`
-      : `它被接收了 ${count(it)} 次，从未被确认。要么租约太短，要么没有消费者能处理它。`,
+      ? `它被推送了 ${count(it)} 次，均未成功。请检查该消息。`
+      : `它被接收了 ${count(it)} 次，从未被确认。请检查该消息。`,
   }),
   dead_letters_grow: (it) => ({
     title: '有消息彻底失败',
