@@ -144,7 +144,7 @@ test('a failing message comes with the command that shows it', async () => {
   const card = page.locator('.card', { hasText: 'received 5 times and never acknowledged' })
   const command = await button('Copy peek command', card).getAttribute('title')
   assert.equal(command, 'millrace queue peek tax-dead --after 1 --limit 1')
-  // A dead-letter queue cannot have one of its own.
+  // The message is already a dead letter, so advising a dead-letter queue would not help.
   assert.doesNotMatch(await card.innerText(), /dead-letter queue/)
 })
 

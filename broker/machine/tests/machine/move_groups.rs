@@ -24,7 +24,7 @@ pub(crate) struct Groups {
     pub(crate) taken: BTreeMap<(QueueId, Revision), Taken>,
     /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
-    /// Where the target of a move continues its first pass, for the queues that are in one.
+    /// The next sequence to copy, for each queue whose move is in its first pass.
     pub(crate) first_pass: BTreeMap<QueueId, u64>,
 }
 
@@ -105,7 +105,7 @@ impl Groups {
         }
     }
 
-    /// Applies a part of a move, and returns what each of its queues needs next.
+    /// Applies one part of a move in the target group and returns each queue's progress.
     fn send_part(&mut self, queue: QueueId, to: GroupId, part: Proposal) -> Vec<(QueueId, Taken)> {
         let queues = match &part.command {
             Command::TakeOver(it) => match &it.part {

@@ -47,7 +47,7 @@ impl Run {
             if let Answer::Counters(counters) = &counters
                 && self.format.has(Feature::CompleteMoves)
             {
-                // The rewinds below check the acked entries within the rewind window.
+                // The count may include expired entries. The rewinds below check the others.
                 expected.rewindable = counters.rewindable;
             }
             assert_eq!(counters, Answer::Counters(expected));

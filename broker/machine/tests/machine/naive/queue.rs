@@ -52,7 +52,7 @@ pub(super) struct Queue {
     pub(super) config: QueueConfig,
     pub(super) dead_letter: Option<QueueId>,
     pub(super) next: u64,
-    /// The highest sequence that has been received, or that a redrive has taken or skipped.
+    /// The highest sequence that was received, redriven in order, or skipped by a redrive.
     pub(super) taken: u64,
     /// A lower bound for the oldest entry's time. It only decides when a tick is due.
     pub(super) oldest: Timestamp,

@@ -47,8 +47,8 @@ impl Naive {
         Outcome::RedriveProgress(RedriveProgress { moved, next })
     }
 
-    /// After a redrive, the entries that were never received start at the first one that is
-    /// present. It skips those that are `absent` during a move, up to the sequence `end`.
+    /// Models `skip_removed` during a move: after a redrive, `taken` advances past the `absent`
+    /// entries, which are in transit. It stops before `end`, the position of the first pass.
     pub(crate) fn skip_absent(&mut self, id: QueueId, absent: &[u64], end: Option<u64>) {
         let behind = self.behind(id, Some(self.queues[&id].taken)).into_iter();
         let skipped =
