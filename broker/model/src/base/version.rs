@@ -187,6 +187,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks
             | Self::FailingMessages
