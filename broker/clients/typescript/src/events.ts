@@ -87,7 +87,7 @@ export function newEvent(options: EventOptions): CloudEvent {
   const { delaySeconds, extensions, ...unknown } = rest
   const [stray] = Object.keys(unknown)
   if (stray) {
-    const meant = closest(stray, OPTIONS) ?? 'extensions'
+    const meant = closest('event', stray, OPTIONS) ?? 'extensions'
     throw new TypeError(`${stray} is not an option of an event; use \`${meant}\``)
   }
   const reserved = Object.keys(extensions ?? {}).find((it) => RESERVED.test(it))

@@ -2,22 +2,26 @@
 
 import { Log } from './log.js'
 
-/** The names that other Millrace libraries and the API use, and the options that they may mean. */
+/** The names that other Millrace libraries and the API use for an option of these calls. */
 const ALIASES = new Map([
-  ['server', 'urls'],
-  ['seconds', 'delaySeconds'],
-  ['limit', 'timeoutSeconds'],
-  ['visibility', 'leaseSeconds'],
-  ['maxmessages', 'max'],
-  ['errorhandler', 'onError'],
-  ['partitionkey', 'key'],
+  ['server', { option: 'urls', calls: ['Client'] }],
+  ['seconds', { option: 'delaySeconds', calls: ['Retry', 'nack', 'event'] }],
+  ['limit', { option: 'timeoutSeconds', calls: ['flush', 'close'] }],
+  ['visibility', { option: 'leaseSeconds', calls: ['work', 'receive', 'extend'] }],
+  ['maxmessages', { option: 'max', calls: ['receive'] }],
+  ['errorhandler', { option: 'onError', calls: ['work'] }],
+  ['partitionkey', { option: 'key', calls: ['event'] }],
 ])
+
+/** A shorter option resembles ordinary words, as `token` does `tokens`. */
+const DISTINCTIVE_LETTERS_MIN = 10
 
 const defaultLog = new Log(console)
 
+const letters = (name: string) => name.toLowerCase().replace(/[_-]/g, '')
+
 /** A name without its case, separators and unit. */
-const stem = (name: string) =>
-  name.toLowerCase().replace(/[_-]/g, '').replace(/(?<=.)(seconds|secs|ms|time|file|func)$/, '')
+const stem = (name: string) => letters(name).replace(/(?<=.)(seconds|secs|ms|time|file|func)$/, '')
 
 /** Whether so many insertions, deletions, replacements or swaps turn one text into the other. */
 function isWithin(edits: number, a: string, b: string): boolean {
@@ -30,31 +34,52 @@ function isWithin(edits: number, a: string, b: string): boolean {
 }
 
 /** The known option that was probably meant. */
-export function closest(name: string, known: readonly string[]): string | undefined {
+export function closest(call: string, name: string, known: readonly string[]): string | undefined {
   const given = stem(name)
+  const alias = ALIASES.get(given)
+  if (alias?.calls.includes(call)) return alias.option
+
   const isClose = (a: string, b: string) => isWithin(Math.min(Math.floor(b.length / 3), 2), a, b)
   return (
-    known.find((it) => stem(it) === given || it === ALIASES.get(given)) ??
-    known.find((it) => isClose(given, stem(it)) || isClose(name, it))
+    known.find((option) => stem(option) === given) ??
+    known.find((option) => isClose(given, stem(option)) || isClose(name, option))
   )
 }
+
+/** Whether a name is too much like the option to be an application's own key. */
+const isUnmistakable = (name: string, option: string) =>
+  option.length >= DISTINCTIVE_LETTERS_MIN && isWithin(1, letters(name), letters(option))
 
 /** A method that is used as a listener gets something else, such as the name of a signal. */
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value) &&
   !(value instanceof URL || value instanceof AbortSignal || value instanceof Event)
 
-/** Other unknown options only warn, since a program may pass its whole configuration. */
+/**
+ * A program may pass its whole configuration, so unknown keys only warn. One that stands in for a
+ * missing option throws if it is unmistakable, or if the object has nothing but such keys.
+ */
 export function checkOptions<T extends object>(
   call: string, options: T, known: readonly (keyof T & string)[], log = defaultLog,
 ): void {
   if (!isOptions(options)) {
     throw new TypeError(`the options of ${call} must be an object, such as { ${known[0]} }`)
   }
-  for (const name of Object.keys(options)) {
-    if ((known as readonly string[]).includes(name)) continue
-    const meant = closest(name, known)
-    if (meant) throw new TypeError(`${name} is not an option of ${call}; use \`${meant}\``)
-    log.once(`${name} is not an option of ${call}, and is ignored`)
+
+  const names = Object.keys(options)
+  const unknown = names.filter((name) => !(known as readonly string[]).includes(name))
+  const misspelled = new Map<string, string>()
+  for (const name of unknown) {
+    const meant = closest(call, name, known)
+    if (meant && !(meant in options)) misspelled.set(name, meant)
+  }
+
+  for (const name of unknown) {
+    const meant = misspelled.get(name)
+    if (meant && (misspelled.size === names.length || isUnmistakable(name, meant))) {
+      throw new TypeError(`${name} is not an option of ${call}; use \`${meant}\``)
+    }
+    const hint = meant ? `; did you mean \`${meant}\`?` : ''
+    log.once(`${name} is not an option of ${call}, and is ignored${hint}`)
   }
 }

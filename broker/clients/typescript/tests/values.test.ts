@@ -118,6 +118,52 @@ test('any other unknown option gives one warning', () => {
   assert.deepEqual(lines, ['millrace: colour is not an option of work, and is ignored'])
 })
 
+test('a client starts with a configuration that has further keys', async () => {
+  const hints = {
+    server: '', url: '', limit: '', partitionKey: '',
+    timeout: '; did you mean `timeoutSeconds`?',
+    tokens: '; did you mean `token`?',
+  }
+  for (const [name, hint] of Object.entries(hints)) {
+    const [configured, lines] = logging({ urls: process.env.MILLRACE_SERVER, [name]: 5 })
+    await configured.request('GET', '/v1/me')
+    assert.deepEqual(lines, [`millrace: ${name} is not an option of Client, and is ignored${hint}`])
+  }
+})
+
+test('every call takes a configuration that has further keys', async () => {
+  const [configured, lines] = logging()
+  const queue = await newQueue({}, configured)
+  const calls: [(options: never) => unknown, object][] = [
+    [(options) => queue.work(() => {}, options), { concurrency: 2, order: 'asc' }],
+    [(options) => queue.work(() => {}, options), { leaseSeconds: 5, lease_seconds: 5 }],
+    [(options) => queue.work(() => {}).run(options), { untilEmpty: true, signals: [] }],
+    [(options) => queue.work(() => {}).stop(options), { graceSeconds: 1, trace: true }],
+    [(options) => queue.receive(options), { max: 1, tax: 20 }],
+    [(options) => queue.nack([], options), { delaySeconds: 1, season: 2 }],
+    [(options) => queue.reject([], options), { reason: 'bad', reasons: [] }],
+    [(options) => queue.extend([], options), { leaseSeconds: 5, visibility: 'public' }],
+    [(options) => configured.request('GET', '/v1/me', options), { query: {}, header: true }],
+    [(options) => configured.flush(options), { timeoutSeconds: 60, limit: 5 }],
+    [(options) => configured.close(options), { timeoutSeconds: 60, timeout: 5 }],
+  ]
+  for (const [call, options] of calls) await call(options as never)
+
+  assert.equal(lines.filter((line) => line.includes('is not an option')).length, calls.length)
+  assert.equal(new Retry({ delaySeconds: 1, seconds: 2 } as never).delaySeconds, 1)
+})
+
+test('a clear misspelling is an error beside other options too', () => {
+  const options = { ordered: true, concurency: 2 }
+  assert.throws(() => client.queue('any').work(() => {}, options), /use `concurrency`/)
+  assert.throws(() => logging({ timeout_seconds: 5 } as never), /use `timeoutSeconds`/)
+})
+
+test("another library's name for an option counts only in that option's call", async () => {
+  assert.doesNotThrow(() => new Client({ limit: 5 } as never))
+  await assert.rejects(client.flush({ limit: 5 } as never), /use `timeoutSeconds`/)
+})
+
 test('stop and close still work as listeners of a signal', async () => {
   const own = new Client({ logger })
   own.queue('any').work(() => {}).stop('SIGTERM' as never)
