@@ -107,6 +107,11 @@ impl Upgrade {
         let archive = release().join("fixtures.tar.xz");
         let tar = Cli::program("tar").arg("-xJf").arg(archive);
         tar.line("components data/shared-secrets").dir(&files).ok();
+        if has_format_5() {
+            let archive = release().join("projects/fixtures.tar.xz");
+            let tar = Cli::program("tar").arg("-xJf").arg(archive);
+            tar.arg("components").dir(&files).ok();
+        }
         let secrets = files.path().join("data/shared-secrets");
         let variables = [
             ("MILLRACE_GROUPS", (GROUPS - 1).to_string()),
@@ -143,12 +148,19 @@ impl Upgrade {
         if has_format_3() {
             self.run_script(node, "on-hold/populate.txt");
         }
+        if has_format_5() {
+            self.run_script(node, "projects/populate.txt");
+            self.run_script(node, "projects/staged.txt");
+        }
     }
 
     fn use_stored_data(&mut self, node: u64) {
         self.run_script(node, "used.txt");
         if has_format_3() {
             self.run_script(node, "on-hold/used.txt");
+        }
+        if has_format_5() {
+            self.run_script(node, "projects/used.txt");
         }
         if is_lenient() {
             self.run_script(node, "lenient-used.txt");
@@ -321,6 +333,11 @@ fn next_format() -> u64 {
 /// Whether the release can run the scripts in `on-hold`.
 fn has_format_3() -> bool {
     released_format() >= 3
+}
+
+/// Whether the release can run the scripts in `projects`.
+fn has_format_5() -> bool {
+    released_format() >= 5
 }
 
 /// Whether the release accepts the configuration in `lenient.txt`.

@@ -10,6 +10,8 @@ use millrace_tests::{Broker, Cli, Groups, Session, cli, faketime};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::token_server::TokenServer;
+
 /// Holds `data`, `backup` and `components`, and `remote` if the scripts need a second broker.
 pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
 
@@ -17,7 +19,7 @@ pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
 pub(super) const POPULATED: &str = "@2016-01-01 00:00:00";
 /// When `restored.txt` runs.
 pub(super) const RESTORED: &str = "@2016-01-01 00:10:00";
-/// When `held.txt` runs.
+/// When `held.txt` or `staged.txt` runs.
 pub(super) const HELD: &str = "@2016-01-01 00:20:00";
 /// When the fixtures are opened.
 pub(super) const OPENED: &str = "@2016-01-01 01:00:00";
@@ -25,6 +27,13 @@ pub(super) const OPENED: &str = "@2016-01-01 01:00:00";
 pub(super) const LATER: &str = "@2016-01-01 03:00:00";
 
 const FREE: &str = "127.0.0.1:0";
+
+/// The servers at fixed addresses. The lock is dropped last.
+pub(super) struct Remote {
+    _token_server: TokenServer,
+    pub(super) broker: Broker,
+    _lock: File,
+}
 
 /// A temporary folder with the contents of [`ARCHIVE`].
 pub(super) struct Fixture {
@@ -87,14 +96,18 @@ impl Fixture {
     }
 
     /// Starts the second broker, if the fixture has one. Other tests wait for its address.
-    pub(super) fn open_remote(&self, clock: &str) -> Option<(Broker, File)> {
+    pub(super) fn open_remote(&self, clock: &str) -> Option<Remote> {
         self.path("remote").exists().then(|| {
             // Another user may own the file.
             let path = std::env::temp_dir().join("millrace-remote.lock");
             let lock = File::open(&path).or_else(|_| File::create(&path)).unwrap();
             lock.lock().unwrap();
             let flags = ["--listen", Session::REMOTE];
-            (self.start("remote", clock, &flags), lock)
+            Remote {
+                broker: self.start("remote", clock, &flags),
+                _token_server: TokenServer::start(),
+                _lock: lock,
+            }
         })
     }
 

@@ -3,11 +3,13 @@
 //!
 //! This folder also tests that deprecated names keep their meaning.
 
+mod commands;
 pub(crate) mod deprecated;
 mod fixture;
 mod interface;
 mod record;
 mod stored;
+mod token_server;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,10 +33,12 @@ fn releases() -> Vec<PathBuf> {
 const BALANCED: &str = "balanced";
 /// The folder of its third fixture, which has what format 3 added.
 const ON_HOLD: &str = "on-hold";
+/// The folder of its fourth fixture, which has what format 5 added.
+const PROJECTS: &str = "projects";
 
 /// The folder of each fixture of each release.
 fn fixtures() -> Vec<PathBuf> {
-    let all = |release: PathBuf| [release.join(BALANCED), release.join(ON_HOLD), release];
+    let all = |release: PathBuf| [BALANCED, ON_HOLD, PROJECTS, ""].map(|name| release.join(name));
     let folders = releases().into_iter().flat_map(all);
     folders.filter(|it| it.is_dir()).collect()
 }
@@ -62,8 +66,8 @@ fn read(folder: &Path, name: &str) -> String {
 
 /// The machine copies these alarms into its rows, so any change makes replicas diverge.
 #[test]
-fn the_built_in_alarms_of_formats_2_and_3_are_unchanged() {
-    for format in [2, 3].map(millrace_model::FormatVersion) {
+fn the_built_in_alarms_of_formats_2_to_5_are_unchanged() {
+    for format in [2, 3, 5].map(millrace_model::FormatVersion) {
         let all = millrace_model::observe::alarm::shipped(format);
         let digest = millrace_model::base::digest::of(&serde_json::to_vec(&all).unwrap());
         let expected = "c7a8306a3d6ce00932cc8ec8221eb2132fb0180851c4df434eb43fc70558aa2a";

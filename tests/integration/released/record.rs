@@ -1,15 +1,15 @@
 //! Records a release: `tests/release/record` runs this with the binary of that release.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use millrace_tests::{Broker, Cli, Session, repository};
 use serde_json::json;
 
-use super::fixture::{ARCHIVE, Fixture, HELD, LATER, OPENED, POPULATED, RESTORED};
+use super::fixture::{ARCHIVE, Fixture, HELD, LATER, OPENED, POPULATED, RESTORED, Remote};
 use super::stored::cluster_status;
-use super::{BALANCED, ON_HOLD, interface, read};
+use super::{BALANCED, ON_HOLD, PROJECTS, commands, interface, read};
 
 #[test]
 #[ignore = "run by tests/release/record"]
@@ -21,11 +21,23 @@ fn record_a_release() {
         release.join("scripts"),
         release.join(variable("RELEASE_VERSION")),
     );
-    for folder in [ON_HOLD, BALANCED] {
+    for folder in [PROJECTS, ON_HOLD, BALANCED] {
         record_fixture(&source, &scripts.join(folder), &release.join(folder));
     }
     record_fixture(&source, &scripts, &release);
     interface::record(&source, &release);
+}
+
+/// Writes the script `name` into `release`, with the responses that `run` fills in.
+fn record_script(scripts: &Path, release: &Path, name: &str, run: impl FnOnce(&str) -> String) {
+    if !scripts.join(name).exists() {
+        return;
+    }
+
+    let script = read(scripts, name);
+    let (_, steps) = script.split_once('\n').expect("a first line");
+    let title = format!("# Recorded from the script {name} by tests/release/record.\n");
+    fs::write(release.join(name), title + &run(steps)).unwrap();
 }
 
 fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
@@ -36,13 +48,8 @@ fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
     let audit = Fixture::unpack(release).check();
     let copy = Fixture::unpack(release);
     let record = |session: &mut Session, name| {
-        if !scripts.join(name).exists() {
-            return;
-        }
-        let script = populated.substitute(&read(scripts, name));
-        let (_, steps) = script.split_once('\n').expect("a first line");
-        let title = format!("# Recorded from the script {name} by tests/release/record.\n");
-        fs::write(release.join(name), title + &session.run(steps)).unwrap();
+        let run = |steps: &str| session.run(&populated.substitute(steps));
+        record_script(scripts, release, name, run);
     };
     let _remote = copy.open_remote(OPENED);
     let (mut broker, mut session) = copy.open(OPENED, &[]);
@@ -59,6 +66,9 @@ fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
     let (_broker, mut session) = copy.open(LATER, &[]);
     record(&mut session, "later.txt");
 
+    let run_commands = |steps: &str| commands::run(release, steps);
+    record_script(scripts, release, commands::SCRIPT, run_commands);
+
     pack(&original, release);
 }
 
@@ -68,7 +78,13 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     let copy = Cli::program("cp").arg("-r");
     copy.args([source.join("components"), fixture.path("")])
         .ok();
-    if scripts.ends_with(BALANCED) || scripts.ends_with(ON_HOLD) {
+    if scripts.ends_with(PROJECTS) {
+        // A project file can name only components in its own folder.
+        let folders = [scripts.join("files/."), fixture.path("components")];
+        Cli::program("cp").arg("-r").args(folders).ok();
+    }
+    let with_remote = [BALANCED, ON_HOLD, PROJECTS];
+    if with_remote.iter().any(|folder| scripts.ends_with(folder)) {
         fs::create_dir(fixture.path("remote")).unwrap();
     }
     let remote = fixture.open_remote(POPULATED);
@@ -77,6 +93,9 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     match remote {
         Some(remote) if scripts.ends_with(ON_HOLD) => {
             restore_and_hold(&fixture, scripts, &mut session, broker, remote);
+        }
+        Some(_remote) if scripts.ends_with(PROJECTS) => {
+            link_and_stage(&fixture, scripts, &mut session, broker);
         }
         _ => broker.kill(),
     }
@@ -97,6 +116,17 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     (fixture, session)
 }
 
+/// Stages an import late enough that it has not expired when the fixture is opened. The broker is
+/// killed in the end.
+fn link_and_stage(fixture: &Fixture, scripts: &Path, session: &mut Session, broker: Broker) {
+    session.run(&read(scripts, "linked.txt"));
+    drop(broker);
+
+    let (broker, _) = fixture.open(HELD, &[]);
+    broker.url().clone_into(&mut session.url);
+    session.run(&read(scripts, "staged.txt"));
+}
+
 /// Restores the second broker from a backup that lacks `lost.txt`, and puts the first on hold.
 /// Both are killed in the end.
 fn restore_and_hold(
@@ -104,10 +134,10 @@ fn restore_and_hold(
     scripts: &Path,
     session: &mut Session,
     broker: Broker,
-    remote: (Broker, File),
+    remote: Remote,
 ) {
     session.run(&read(scripts, "linked.txt"));
-    fixture.back_up(&remote.0, &fixture.path("remote-backup"));
+    fixture.back_up(&remote.broker, &fixture.path("remote-backup"));
     session.run(&read(scripts, "lost.txt"));
     drop((broker, remote));
     fixture.restore("remote", "remote-backup", RESTORED);

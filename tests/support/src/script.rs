@@ -26,8 +26,13 @@
 //! `type` have defaults. `${endpoint}` is the URL of a listener of the session, and `GET endpoint`
 //! lists the requests that it has received. `${long}` is a word of 1,100 letters, `${operator}` the
 //! operator's token, and `${remote}` the URL of the second broker.
+//!
+//! `RUN plan shop.yaml` runs `millrace` with these words and `--output json`, in the folder of the
+//! components. Its `<` line has the exit code and the output, in which a sentence is `"(text)"`
+//! and a list of sentences is empty.
 
 mod pattern;
+mod report;
 mod signature;
 mod step;
 
@@ -53,7 +58,7 @@ const REPEAT_AFTER: Duration = Duration::from_millis(50);
 pub struct Session {
     /// The broker that gets the requests.
     pub url: String,
-    /// The environment of curl, whose signatures must have the broker's time.
+    /// The environment of curl and `millrace`, which must have the broker's time.
     pub clock: Vec<(String, String)>,
     components: PathBuf,
     endpoint: Endpoint,
@@ -166,6 +171,9 @@ impl Session {
     }
 
     fn send(&self, request: &Request) -> (u16, Value) {
+        if request.method == "RUN" {
+            return self.run_command(request);
+        }
         if request.path == "endpoint" {
             return (200, self.pushed());
         }
@@ -196,6 +204,24 @@ impl Session {
             }
             _ => (response.status, json_or_text(&response.text())),
         }
+    }
+
+    /// Returns the exit code and the output.
+    fn run_command(&self, request: &Request) -> (u16, Value) {
+        let finished = Cli::new(&[&request.path, "--output", "json"])
+            .args(&request.options)
+            .dir(&self.components)
+            .env("MILLRACE_SERVER", &self.url)
+            .token(Some(Self::OPERATOR_TOKEN))
+            .envs(self.clock.iter().cloned())
+            .run();
+        eprint!("{}", finished.stderr);
+
+        let mut output = json_or_text(&finished.stdout);
+        report::normalize(&mut output);
+
+        let code = finished.code.and_then(|code| code.try_into().ok());
+        (code.expect("no signal ends the command"), output)
     }
 
     fn send_signed(&self, action: &str, request: &Request) -> (u16, Value) {

@@ -48,7 +48,7 @@ fn parse_json(text: &str) -> Value {
 pub(super) struct Request {
     pub(super) method: String,
     pub(super) path: String,
-    options: Vec<String>,
+    pub(super) options: Vec<String>,
     pub(super) body: String,
 }
 

@@ -1,0 +1,3 @@
+# Has an unknown section.
+project: returns
+queus: {}

@@ -1,0 +1,1 @@
+if .total >= 100 then to("large") else to("small") end
