@@ -1,0 +1,143 @@
+"""Builds and runs the test suites of a released commit."""
+
+import fcntl
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from verdict import Results, integration_results, scenario_results
+
+ROOT = Path(__file__).resolve().parents[3]
+CACHE = ROOT / ".cache/previous"
+# An ignored test that a step of the default tier runs.
+MARKED_TEST = re.compile(r'run by tests/run [\w-]+"\]\s*(?:async )?fn (\w+)')
+# The files of a driver that follow the library's version and dependencies.
+PACKAGING = {"install", "package", "unpack", "Cargo.toml", "Cargo.lock", "requirements.txt"}
+# The programs in a library's folder that use only its public API. The tests of Python and Java
+# also use private names, which may change.
+PUBLIC_PROGRAMS = re.compile(
+    r"broker/clients/(\w+/README\.md|go/\w+_test\.go|(rust|typescript)/tests/.*)"
+)
+
+
+def output_of(command: list[str | Path], folder: Path = ROOT) -> str:
+    return subprocess.check_output(command, cwd=folder, stdin=subprocess.DEVNULL, text=True)
+
+
+def run_shown(command: list[str | Path], folder: Path) -> tuple[str, int]:
+    """Shows a command's output while it runs, and returns it with the exit code."""
+    lines = []
+    with subprocess.Popen(
+        command, cwd=folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, errors="replace"
+    ) as process:
+        for line in process.stdout or ():
+            print(line, end="", flush=True)
+            lines.append(line)
+    return "".join(lines), process.returncode
+
+
+def extract(commit: str, folder: Path, *paths: str) -> None:
+    archive = subprocess.check_output(["git", "archive", commit, *paths], cwd=ROOT)
+
+    # The files get the current time (-m): cargo would take older ones as already compiled.
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-m", "-C", folder], input=archive, check=True)
+
+
+class Integration:
+    """The release's integration tests, with the pages, plugins and fixtures that they read."""
+
+    def __init__(self, commit: str) -> None:
+        self._source = CACHE / commit / "source"
+        # The harness keeps compiled plugins two levels above its binary.
+        self._binary = CACHE / commit / "deps/integration"
+
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with (CACHE / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+
+            # The binary contains the path of its source, so a moved cache is built again.
+            stamp = CACHE / commit / "built-from"
+            if not stamp.exists() or stamp.read_text() != str(self._source):
+                self._build(commit)
+                stamp.write_text(str(self._source))
+
+    def _build(self, commit: str) -> None:
+        print(f"building the tests of {commit} into {CACHE} (once)", flush=True)
+        shutil.rmtree(CACHE / commit, ignore_errors=True)
+        extract(commit, self._source)
+
+        # Inside the source, cargo would merge the release's settings with those of the checkout.
+        command: list[str | Path] = ["cargo", "test", "--locked", "--no-run", "--test=integration"]
+        command += ["--manifest-path", self._source / "Cargo.toml"]
+        command += ["--target-dir", CACHE / "target", "--message-format=json-render-diagnostics"]
+        messages = map(json.loads, output_of(command).splitlines())
+        (executable,) = (
+            message["executable"]
+            for message in messages
+            if message.get("executable") and message["target"]["name"] == "integration"
+        )
+
+        self._binary.parent.mkdir()
+        shutil.copy(executable, self._binary)
+
+    def _list(self, *options: str) -> list[str]:
+        listing = output_of([self._binary, "--list", *options])
+        return re.findall(r"^(\S+): test$", listing, re.MULTILINE)
+
+    def tests(self) -> list[str]:
+        """Those of the default tier, except the architecture rules, which only read the source."""
+        files = (self._source / "tests/integration").rglob("*.rs")
+        marked = {name for file in files for name in MARKED_TEST.findall(file.read_text())}
+
+        left_out = {test for test in self._list("--ignored") if test.split("::")[-1] not in marked}
+        return [test for test in self._list("--skip", "architecture::") if test not in left_out]
+
+    def run(self, tests: list[str]) -> Results:
+        command: list[str | Path] = [self._binary, "--include-ignored", "--exact", *tests]
+        return integration_results(tests, *run_shown(command, self._source / "tests"))
+
+
+class Conformance:
+    """The release's scenarios and driver for a language, in a folder with today's libraries."""
+
+    def __init__(self, commit: str, language: str, folder: Path) -> None:
+        self._language = language
+        self._suite = folder / "tests/clients"
+
+        released = output_of(["git", "ls-tree", "-r", "--name-only", commit]).splitlines()
+        extract(commit, folder, "tests/clients", *filter(PUBLIC_PROGRAMS.fullmatch, released))
+
+        for path in todays_files():
+            (folder / path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / path, folder / path)
+
+        # The drivers share their tools and compiled dependencies with today's.
+        (ROOT / ".cache").mkdir(exist_ok=True)
+        (folder / ".cache").symlink_to(ROOT / ".cache")
+
+    def tests(self) -> list[str]:
+        # The runner has no option that lists them.
+        program = "import runpy; run = runpy.run_path('run'); "
+        program += "print(*map(run['name'], run['SCENARIOS']))"
+        return output_of([sys.executable, "-c", program], self._suite).split()
+
+    def run(self, tests: list[str]) -> Results:
+        command: list[str | Path] = [self._suite / "run", self._language, "--only", ",".join(tests)]
+        return scenario_results(tests, *run_shown(command, self._suite))
+
+
+def todays_files() -> list[str]:
+    """The libraries as they are in the working tree, and what lints and installs them."""
+
+    def files_in(*paths: str) -> list[str]:
+        listing = output_of(["git", "ls-files", "-co", "--exclude-standard", *paths])
+        return [path for path in listing.splitlines() if (ROOT / path).exists()]
+
+    libraries = [path for path in files_in("broker/clients") if not PUBLIC_PROGRAMS.fullmatch(path)]
+    drivers = files_in("tests/clients/drivers")
+    packaging = [path for path in drivers if Path(path).name in PACKAGING]
+    return libraries + packaging + files_in(".ci/linters", "clippy.toml")
