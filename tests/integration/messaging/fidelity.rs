@@ -2,6 +2,7 @@
 
 mod advice;
 mod event_data;
+mod forwarding;
 mod large_messages;
 mod logs;
 mod protocols;

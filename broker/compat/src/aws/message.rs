@@ -7,6 +7,7 @@
 
 mod attribute;
 mod digest;
+pub(crate) mod forwarded;
 
 use std::fmt::Write as _;
 
@@ -26,6 +27,10 @@ const ID_BYTES_MAX: usize = 128;
 /// Upper bound for a stored event without its data and `messageattributes`. Ten extensions count
 /// twice, because JSON escaping can double their size. The remainder is for context attributes.
 const OTHER_BYTES_MAX: usize = (10 * 2 + 2) * limit::ATTRIBUTE_BYTES_MAX;
+
+/// Attributes become extensions until an event has this many, which leaves room for the trace and
+/// for `messageattributes`.
+const EXTENSIONS_MAX: usize = limit::EXTENSIONS_MAX - TRACE.len() - 1;
 
 /// Builds the event for a message body.
 pub(crate) fn build_event(
@@ -99,9 +104,10 @@ pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attribute
             let value = Extension::Text(text.clone());
             event.extensions.push((name.clone(), value));
         }
+        let has_room = event.extensions.len() < EXTENSIONS_MAX;
         match attribute.extension(&name) {
-            Some(value) => event.extensions.push((name, value)),
-            None => non_extensions.push((name, attribute)),
+            Some(value) if has_room => event.extensions.push((name, value)),
+            _ => non_extensions.push((name, attribute)),
         }
     }
     if non_extensions.is_empty() {

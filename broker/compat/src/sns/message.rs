@@ -71,7 +71,8 @@ impl Message {
                 return Err(fault::plain(message));
             }
         }
-        if self.message_attributes.len() > ATTRIBUTES_MAX {
+        let is_forwarded = message::forwarded::is_marked(&self.message_attributes);
+        if self.message_attributes.len() > ATTRIBUTES_MAX && !is_forwarded {
             let message = format!("A message has at most {ATTRIBUTES_MAX} attributes.");
             return Err(fault::attribute(message));
         }

@@ -205,6 +205,7 @@ impl AttributeSelection {
             Attributes::new()
         } else {
             let mut attributes = message::delivered_attributes(&event);
+            message::forwarded::mark_if_needed(&event, &body, &mut attributes);
             attributes.retain(|name, _| self.selects(name));
             attributes
         };

@@ -14,6 +14,7 @@ use super::batch::{self, Failed};
 use crate::aws::action::Output;
 use crate::aws::call::Call;
 use crate::aws::fault::{Fault, Kind};
+use crate::aws::message::forwarded::{self, SQS_ATTRIBUTES_MAX};
 use crate::aws::message::{self, Attributes};
 use crate::aws::{list, number};
 use crate::sqs::receive::message_id;
@@ -24,9 +25,6 @@ const DELAY_SECONDS_MAX: i64 = 900;
 /// The reason that SQS gives for a parameter that only the other kind of queue accepts.
 const WRONG_QUEUE_TYPE: &str =
     "The request include parameter that is not valid for this queue type.";
-
-/// The maximum number of attributes of a message.
-const ATTRIBUTES_MAX: usize = 10;
 
 /// The system attribute that a sender can set.
 const TRACE: &str = "AWSTraceHeader";
@@ -101,7 +99,7 @@ struct Refused {
 pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
     let message: Message = call.input_with_messages()?;
     let queue = queue(call, message.queue_url.as_deref()).await?;
-    message.check(&queue)?;
+    message.check(call, &queue)?;
     let prepared = message.prepare(call, &queue, call.user().as_deref());
     let mut sent = send_all(call, &queue, vec![prepared]).await;
     let sent = sent.pop().ok_or_else(|| Fault::missing("MessageBody"))?;
@@ -114,7 +112,7 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
     let queue = queue(call, request.queue_url.as_deref()).await?;
     let ids: Vec<_> = request.entries.iter().map(Message::id).collect();
     batch::check("SendMessageBatchRequestEntry", &ids)?;
-    let bytes = request.entries.iter().map(Message::size).sum::<usize>();
+    let bytes: usize = request.entries.iter().map(|entry| entry.size(call)).sum();
     if bytes > limit::EVENT_BYTES_MAX {
         let max = limit::EVENT_BYTES_MAX;
         let message = format!(
@@ -130,7 +128,7 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
     let sender = call.user();
     let (mut prepared, mut results) = (Vec::new(), Vec::new());
     for message in request.entries {
-        match message.check(&queue) {
+        match message.check(call, &queue) {
             Ok(()) => prepared.push(message.prepare(call, &queue, sender.as_deref())),
             Err(fault) => results.push(Err(Failed::new(message.id().to_owned(), fault))),
         }
@@ -224,16 +222,25 @@ impl Message {
         self.message_body.as_deref().unwrap_or("")
     }
 
+    /// Returns whether the message is exempt from the rules that only SQS has: see [`forwarded`].
+    fn is_forwarded(&self, call: &Call) -> bool {
+        !call.settings.is_strict && forwarded::is_marked(&self.message_attributes)
+    }
+
     /// Returns the size that counts towards limits: the body and the attributes.
-    fn size(&self) -> usize {
+    fn size(&self, call: &Call) -> usize {
         let attributes = self.message_attributes.iter();
         let attributes = attributes.map(|(name, attribute)| attribute.size(name));
-        self.body().len() + attributes.sum::<usize>()
+        let bytes = self.body().len() + attributes.sum::<usize>();
+        if self.is_forwarded(call) {
+            return bytes - forwarded::added_bytes(&self.message_attributes);
+        }
+        bytes
     }
 
     /// Converts a validated message to an event.
     fn prepare(self, call: &Call, queue: &Queue, sender: Option<&str>) -> Prepared {
-        let bytes = self.size();
+        let bytes = self.size(call);
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
         let body = self.message_body.unwrap_or_default();
@@ -275,10 +282,12 @@ impl Message {
         }
     }
 
-    fn check(&self, queue: &Queue) -> Result<(), Fault> {
-        self.check_body()?;
-        self.check_size(queue)?;
-        self.check_attributes()?;
+    fn check(&self, call: &Call, queue: &Queue) -> Result<(), Fault> {
+        if !self.is_forwarded(call) {
+            self.check_body()?;
+        }
+        self.check_size(call, queue)?;
+        self.check_attributes(call)?;
         self.check_fifo_ids(queue)?;
         self.check_delay(queue)
     }
@@ -296,9 +305,9 @@ impl Message {
         Err(Fault::new(&Kind::CONTENTS, message))
     }
 
-    fn check_size(&self, queue: &Queue) -> Result<(), Fault> {
+    fn check_size(&self, call: &Call, queue: &Queue) -> Result<(), Fault> {
         let max = queue.settings.config.event_bytes_max();
-        if self.size() <= max {
+        if self.size(call) <= max {
             return Ok(());
         }
         let verdict = match self.id {
@@ -310,16 +319,26 @@ impl Message {
         )))
     }
 
-    fn check_attributes(&self) -> Result<(), Fault> {
+    fn check_attributes(&self, call: &Call) -> Result<(), Fault> {
         let attributes = &self.message_attributes;
-        if attributes.len() > ATTRIBUTES_MAX {
+        let is_forwarded = self.is_forwarded(call);
+        let count = if call.settings.is_strict {
+            attributes.len()
+        } else {
+            forwarded::own_count(attributes)
+        };
+        if count > SQS_ATTRIBUTES_MAX && !is_forwarded {
             let message = format!(
-                "Number of message attributes [{}] exceeds the allowed maximum [{ATTRIBUTES_MAX}].",
+                "Number of message attributes [{}] exceeds the allowed maximum \
+                 [{SQS_ATTRIBUTES_MAX}].",
                 attributes.len()
             );
             return Err(Fault::parameter(message));
         }
-        let mut problems = attributes.iter().filter_map(|(name, it)| it.problem(name));
+
+        let mut problems = attributes
+            .iter()
+            .filter_map(|(name, attribute)| attribute.problem(name, is_forwarded));
         if let Some(problem) = problems.next() {
             return Err(Fault::parameter(problem));
         }

@@ -8,7 +8,7 @@ use crate::scene::queue;
 
 const MIB: usize = 1 << 20;
 
-fn receive(client: &Client, queue: &str) -> Value {
+pub(super) fn receive(client: &Client, queue: &str) -> Value {
     let input = json!({
         "QueueUrl": url(queue), "MessageAttributeNames": ["All"],
         "WaitTimeSeconds": 20, "VisibilityTimeout": 3_600,

@@ -31,7 +31,6 @@ pub(crate) struct Attribute {
 }
 
 impl Attribute {
-    #[cfg(test)]
     pub(crate) fn new(kind: &str, value: &str) -> Self {
         Self::from_model(MessageAttribute {
             name: String::new(),
@@ -40,7 +39,6 @@ impl Attribute {
         })
     }
 
-    #[cfg(test)]
     pub(crate) fn text(value: &str) -> Self {
         Self::new("String", value)
     }
@@ -118,8 +116,15 @@ impl Attribute {
         }
     }
 
-    /// Returns SQS's error message if the attribute is invalid.
-    pub(crate) fn problem(&self, name: &str) -> Option<String> {
+    /// Returns whether this is a string that only other APIs allow: empty, or not valid in XML.
+    pub(super) fn has_unusual_text(&self) -> bool {
+        let text = self.string_value.as_deref();
+        self.kind() == "String" && text.is_some_and(|text| text.is_empty() || !is_xml(text))
+    }
+
+    /// Returns SQS's error message if the attribute is invalid. In a forwarded message, a string
+    /// can have any value.
+    pub(crate) fn problem(&self, name: &str, is_forwarded: bool) -> Option<String> {
         // SQS accepts letters beyond ASCII, although its message does not say so.
         let is_allowed = |it: char| it.is_alphabetic() || it.is_ascii_digit() || "_-.".contains(it);
         if name.is_empty() || !name.chars().all(is_allowed) {
@@ -145,7 +150,8 @@ impl Attribute {
             ));
         }
         let kind = &self.data_type;
-        if self.bytes().is_none() {
+        let is_exempt = is_forwarded && self.has_unusual_text();
+        if self.bytes().is_none() && !is_exempt {
             return Some(format!(
                 "Message (user) attribute '{name}' must contain a non-empty value of type '{kind}'."
             ));
@@ -157,7 +163,7 @@ impl Attribute {
             ));
         }
         let is_too_long = kind.len() > limit::NAME_BYTES_MAX;
-        (is_too_long || !is_xml(value)).then(|| {
+        (is_too_long || !(is_exempt || is_xml(value))).then(|| {
             format!(
                 "The message attribute '{name}' is invalid: its type must have at most 256 \
                  characters, and its value may contain only XML 1.0 characters."
