@@ -311,6 +311,12 @@ impl Group {
             match &mut answer {
                 Answer::Audit(audit) => audit.applied = applied.applied.load(Ordering::Acquire),
                 Answer::Time(at) => *at = self.now(),
+                // The machine's time stands still between batches, but messages keep waiting.
+                Answer::Counters(counters) => {
+                    if let Some(age) = &mut counters.oldest_ready_age_seconds {
+                        *age += self.now().since(applier.machine.at()) / 1_000;
+                    }
+                }
                 _ => {}
             }
             Ok(answer)

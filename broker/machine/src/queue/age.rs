@@ -1,7 +1,7 @@
 //! Computes how long ready entries have waited for a consumer, not counting delays and leases.
 //!
-//! No index orders entries by that time, so only a few are examined. They include the one that has
-//! waited longest, unless several delays ended out of order.
+//! No index orders entries by that time, so only a few are examined. They include the first one
+//! that was never received, so the age rises while retries hold a queue up.
 
 use millrace_model::{Fault, Feature, Tables, Timestamp};
 
@@ -40,6 +40,7 @@ impl Queue {
 
     /// Updates `waiting_since` without filling the window.
     pub(super) fn update_waiting_since(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
+        self.unreceived_since = None;
         self.waiting_since = match self.ready() {
             0 => None,
             _ if self.rules.kind.has_lanes() => self.lanes_waiting_since(tables)?,
@@ -59,7 +60,10 @@ impl Queue {
         if sequences.first().is_some_and(|it| *it < self.row.fresh) {
             sequences.extend(self.ready_from(tables, self.row.fresh, 1)?);
         }
-        self.min_ready_at(tables, sequences)
+        let since = self.min_ready_at(tables, sequences)?;
+
+        // A queue with lanes has no `fresh` cursor, but the last batch has found that entry.
+        Ok(since.into_iter().chain(self.unreceived_since).min())
     }
 
     /// Estimates the same time for a queue with lanes (keys or priorities). Starts from the queue's
@@ -84,7 +88,9 @@ impl Queue {
             }
         };
         let lane = lane.expect("each entry of the queue has a lane");
-        self.min_ready_at(tables, self.longest_waiting(tables, lane)?)
+        let in_lanes = self.min_ready_at(tables, self.longest_waiting(tables, lane)?)?;
+        self.unreceived_since = self.find_unreceived(tables)?;
+        Ok(in_lanes.into_iter().chain(self.unreceived_since).min())
     }
 
     fn min_ready_at(

@@ -90,6 +90,7 @@ impl Queue {
             if self.rules.kind.has_lanes() {
                 let entry = self.read(tables, sequence)?;
                 self.end_retry_delay(tables, sequence, &entry)?;
+                self.unreceived.note_ready(sequence, &entry);
                 self.make_ready(tables, sequence, entry.lane)?;
             } else if sequence < self.window.covered() {
                 // An entry past the window is read when the window gets there.

@@ -12,6 +12,7 @@ use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timesta
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, LeaseTerm};
+use super::unreceived::Unreceived;
 use super::{Queue, QueueRow, Rules};
 use crate::storage::keys;
 use urgent::Positions;
@@ -156,6 +157,7 @@ impl Queue {
         // An older copy can bring back entries that had left.
         self.row.totals.rewound += incoming.entries().saturating_sub(self.in_transit_count());
         self.incoming = Some(Box::new(incoming));
+        self.unreceived = Unreceived::default();
         self.end_finished_passes();
     }
 

@@ -38,6 +38,7 @@ mod settle_late;
 mod stamp;
 mod stats;
 mod time_index;
+mod unreceived;
 mod window;
 
 use std::collections::BTreeSet;
@@ -57,6 +58,7 @@ use lanes::{Lanes, Turns};
 use leases::Leases;
 use row::QueueRow;
 use time_index::{TimeIndex, TimeKey};
+use unreceived::Unreceived;
 use window::Window;
 
 pub(crate) use acked::AckedEntry;
@@ -117,8 +119,12 @@ pub(crate) struct Queue {
     delayed_behind: u64,
     /// When the longest-waiting entry became ready, as of the last batch.
     waiting_since: Option<Timestamp>,
+    /// In a queue with lanes whose head was delayed or received: the same time for the first ready
+    /// entry that was never received.
+    unreceived_since: Option<Timestamp>,
     /// Caches the acceptance time of a head entry that has always been ready.
     ready_head: Option<age::ReadyHead>,
+    unreceived: Unreceived,
     /// Whether a command of this batch may have changed the queue.
     is_touched: bool,
     /// The time under which the queue is listed in the collection's index of due work.
@@ -148,7 +154,9 @@ impl Queue {
             incoming: None,
             delayed_behind: 0,
             waiting_since: None,
+            unreceived_since: None,
             ready_head: None,
+            unreceived: Unreceived::default(),
             is_touched: false,
             listed_at: None,
         }
@@ -263,6 +271,7 @@ impl Queue {
         if !rules.reorders_failing() {
             self.failing = FailingCache::default();
         }
+        self.unreceived.forget_time();
         self.rules = rules;
     }
 
@@ -373,6 +382,7 @@ impl Queue {
         self.window = Window::new(self.row.tail);
         self.returned = BTreeSet::new();
         self.failing = FailingCache::default();
+        self.unreceived = Unreceived::default();
         self.leases = Leases::default();
         self.delays = Delays::default();
         self.lanes = Lanes::default();
@@ -391,6 +401,7 @@ impl Queue {
     /// owns the entry's payload reference.
     fn delete_row(&mut self, tables: &mut dyn Tables, sequence: u64, entry: &Entry, exit: Exit) {
         tables.remove(&keys::entry(self.id, sequence));
+        self.unreceived.note_gone(sequence);
         self.unindex_expiry(tables, sequence, entry);
         if entry.is_late {
             self.unindex_late(tables, (entry.enqueued_at, sequence));

@@ -155,6 +155,7 @@ impl Queue {
     ) {
         entry.due = None;
         self.ready_head.take_if(|head| head.sequence == sequence);
+        self.unreceived.note_gone(sequence);
         self.unindex_expiry(tables, sequence, &entry);
         entry.lease = Some(term);
         tables.put(&keys::entry(self.id, sequence), entry.encode());

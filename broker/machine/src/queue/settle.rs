@@ -154,6 +154,7 @@ impl Queue {
         // receivable.
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         self.index_expiry(tables, sequence, &entry);
+        self.unreceived.note_ready(sequence, &entry);
         self.make_ready(tables, sequence, entry.lane)?;
         self.release(tables, entry.lane, sequence)
     }

@@ -196,7 +196,7 @@ impl CatalogApi<'_> {
         Ok(counted.map(|()| sum))
     }
 
-    /// Counts one partition. Its group gives the age as of the last batch, which may be long ago,
+    /// Counts one partition. A leader of an earlier release gives the age as of its last batch,
     /// so the first ready entry is also measured by the clock of this node.
     pub(crate) async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let query = Query::Counters(queue.id);

@@ -298,3 +298,25 @@ fn time_alone_reveals_a_missing_consumer_and_a_dead_webhook() {
         [0, 1].map(|at| findings[at]["code"].clone()) == ["push_fails", "no_receivers"]
     });
 }
+
+#[test]
+fn a_queue_that_is_stuck_on_a_batch_keeps_its_age_and_blames_the_first_message() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"kind": "fifo"}));
+    let with_one_key = (0..20).map(|number| numbered(number * 16));
+    post_all(&client, "queues/q", None, with_one_key);
+    let age = || get(&client, "queues/q")["counters"]["oldest_ready_age_seconds"].as_u64();
+    eventually("the messages age", PATIENCE, || age() >= Some(4));
+
+    for _ in 0..5 {
+        let batch = receive(&client, "q", 10);
+        settle(&client, "q", "nack", &batch, json!({"delay_seconds": 0})).expect(200);
+        assert!(age() >= Some(3));
+    }
+
+    eventually("the diagnosis", PATIENCE, || {
+        let diagnosis = broker.cli("queue diagnose q").run().text();
+        diagnosis.contains("Message 1 was received 5 times")
+    });
+}

@@ -51,8 +51,18 @@ impl Queue {
         } else {
             self.ready().find(|it| it.sequence > self.taken)
         };
-        let examined = self.ready().take(1).chain(second);
-        examined.map(|it| self.ready_at(it)).min()
+        let examined = self.ready().take(1).chain(second).chain(self.unreceived());
+        examined.map(|entry| self.ready_at(entry)).min()
+    }
+
+    /// The first ready entry that was never received, if lanes can hide it behind the head.
+    fn unreceived(&self) -> Option<&Entry> {
+        let head = self.entries.first()?;
+        let head_waits = matches!(head.state, State::Ready) && head.due.is_none();
+        if head_waits || !self.config.kind.has_lanes() {
+            return None;
+        }
+        self.ready().find(|entry| entry.receive_count == 0)
     }
 
     /// The time from which the figures measure it.
@@ -68,6 +78,7 @@ impl Queue {
         let own = self.ready().filter(|it| it.lane == head.lane).take(count);
         let next = self.turns.first().copied();
         let next = self.ready().find(|it| it.lane == next);
-        own.chain(next).map(|it| self.ready_at(it)).min()
+        let examined = own.chain(next).chain(self.unreceived());
+        examined.map(|entry| self.ready_at(entry)).min()
     }
 }

@@ -1,5 +1,6 @@
 //! Finds the message of a queue that has been received most often.
 
+use std::cmp::Reverse;
 use std::iter;
 
 use futures::future::join_all;
@@ -50,7 +51,9 @@ impl Observe<'_> {
             }
         }
         let pages = join_all(reads).await.into_iter().flatten().flatten();
-        let most = pages.flatten().max_by_key(|it| it.receive_count);
+        // Of a batch that fails together, the first message is the likely cause.
+        let rank = |entry: &Peeked| (entry.receive_count, Reverse(entry.sequence));
+        let most = pages.flatten().max_by_key(rank);
         most.map_or_else(MostReceived::default, |it| MostReceived {
             sequence: it.sequence,
             receives: it.receive_count,
