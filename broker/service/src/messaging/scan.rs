@@ -62,6 +62,9 @@ pub struct ScanProgress {
     pub scanned: u64,
     /// The number of events for which the filter exceeded its work limit.
     pub undecided: u64,
+    /// The number of pushes that ran out of attempts, and that match all conditions but the reason
+    /// `rejected`.
+    pub exhausted_pushes: u64,
     /// An estimate of the number of events left.
     pub remaining: u64,
     /// `None` at the end.
@@ -153,6 +156,7 @@ impl Messaging<'_> {
         Ok(ScanProgress {
             scanned,
             undecided: 0,
+            exhausted_pushes: 0,
             remaining,
             next: parts.pop(),
         })
@@ -278,6 +282,7 @@ impl Messaging<'_> {
         Ok(ScanProgress {
             scanned,
             undecided: 0,
+            exhausted_pushes: 0,
             remaining: left,
             next: (left > 0).then_some(ScanPosition { sequence, left }),
         })

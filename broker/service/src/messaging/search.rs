@@ -5,6 +5,7 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use bytes::Bytes;
 use millrace_model::auth::access::{Action, Resource};
+use millrace_model::catalog::Catalog;
 use millrace_model::filter::{Budget, FilterConfig, Places};
 use millrace_model::log::query::{KeptEvent, Peeked};
 use millrace_model::messaging::dead_letter::DeadLetterReason;
@@ -64,12 +65,32 @@ impl LetterSelection {
         }
     }
 
-    fn selects(&self, entry: &Peeked) -> bool {
+    /// Returns whether the reason `rejected` is selected, and `entry` is a push that ran out of
+    /// attempts. Those had that reason before format 5, so a script may still mean them.
+    fn misses_exhausted_push(&self, catalog: &Catalog, entry: &Peeked) -> bool {
         let Some(letter) = &entry.dead_letter else {
             return false;
         };
+        if self.reason != Some(DeadLetterReason::Rejected)
+            || letter.death != DeadLetterReason::Receives
+        {
+            return false;
+        }
+        match catalog.queue(letter.queue) {
+            Some(source) => source.settings.config.push.is_some(),
+            // The source is deleted. A failed push always has a detail.
+            None => letter.reason.is_some(),
+        }
+    }
+
+    /// Returns whether `entry` is selected, or is an exhausted push that only its reason excludes.
+    fn examines(&self, catalog: &Catalog, entry: &Peeked) -> bool {
+        let Some(letter) = &entry.dead_letter else {
+            return false;
+        };
+        let has_reason = self.reason.is_none_or(|reason| reason == letter.death);
         self.source.as_ref().is_none_or(|it| *it == letter.name)
-            && self.reason.is_none_or(|it| it == letter.death)
+            && (has_reason || self.misses_exhausted_push(catalog, entry))
             && self
                 .detail
                 .as_ref()
@@ -270,22 +291,34 @@ impl Messaging<'_> {
     ) -> Result<ScanProgress, ServiceError> {
         let mut matcher = Matcher::new(search)?;
         let times = matcher.times.clone();
+        let catalog = self.context.log().catalog();
         let scan = QueueScan {
             queue,
             sequences: letters.map_or(Ok(0..=u64::MAX), LetterSelection::range)?,
             from: search.after,
             deadline: Instant::now() + SCAN_TIME,
             selects: &|entry| {
-                times.contains(&entry.enqueued_at) && letters.is_none_or(|it| it.selects(entry))
+                times.contains(&entry.enqueued_at)
+                    && letters.is_none_or(|letters| letters.examines(&catalog, entry))
             },
             reads_events: needs_events || search.filter.is_some(),
         };
+
+        let mut exhausted_pushes = 0;
         let progress = self
             .scan_queue(&scan, &mut |entry, event| {
-                stop_if(matcher.matches(&event) && visit(entry, &event).is_break())
+                if !matcher.matches(&event) {
+                    return ControlFlow::Continue(());
+                }
+                if letters.is_some_and(|letters| letters.misses_exhausted_push(&catalog, &entry)) {
+                    exhausted_pushes += 1;
+                    return ControlFlow::Continue(());
+                }
+                visit(entry, &event)
             })
             .await?;
         Ok(ScanProgress {
+            exhausted_pushes,
             undecided: matcher.undecided,
             ..progress
         })

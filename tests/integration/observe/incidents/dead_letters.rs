@@ -1,6 +1,6 @@
 //! Counting, selecting and explaining dead letters.
 
-use millrace_tests::{Broker, Client, assert_contains, eventually};
+use millrace_tests::{Broker, Client, Endpoint, assert_contains, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, cli, items, scan, sum};
@@ -373,4 +373,57 @@ fn explain_finds_a_rewound_message_and_doubts_between_twins() {
     post_all(&client, "topics/t", None, [numbered(2), numbered(2)]);
     eventually("the twins", PATIENCE, || ready(&client, "work") == 3);
     assert_eq!(place(2)["search_incomplete"], true);
+}
+
+#[test]
+fn a_selection_of_rejected_letters_counts_the_exhausted_pushes_that_it_leaves() {
+    let endpoint = Endpoint::answering(500);
+    let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]);
+    let client = broker.client();
+    queues(&client, "standard");
+    fail(&client, 0..1, "invalid");
+
+    let mut config = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
+    queue_with(&client, "pulled", &config);
+    post_all(&client, "queues/pulled", None, [numbered(1)]);
+    let messages = receive(&client, "pulled", 1);
+    settle(
+        &client,
+        "pulled",
+        "nack",
+        &messages,
+        json!({"reason": "busy"}),
+    )
+    .expect(200);
+    config["push"] = json!({"url": endpoint.url()});
+    queue_with(&client, "hook", &config);
+    post_all(&client, "queues/hook", None, (2..4).map(numbered));
+    eventually("the dead letters", PATIENCE, || ready(&client, "dead") == 4);
+
+    let exhausted_pushes = |route: &str, body: &Value| -> u64 {
+        let pages = scan(&client, &format!("queues/dead/{route}"), body.clone());
+        let counts = pages
+            .iter()
+            .filter_map(|page| page["exhausted_pushes"].as_u64());
+        counts.sum()
+    };
+    let mut body = json!({"dead_letter": {"reason": "rejected"}});
+    for route in [
+        "search",
+        "dead-letters/count",
+        "dead-letters/purge",
+        "dead-letters/redrive",
+    ] {
+        assert_eq!(exhausted_pushes(route, &body), 2, "{route}");
+    }
+    body["filter"] = json!({"match": {"id": ["2"]}});
+    assert_eq!(exhausted_pushes("search", &body), 1);
+    body["dead_letter"]["queue"] = json!("work");
+    assert_eq!(exhausted_pushes("search", &body), 0);
+
+    let delete = broker.cli("queue dead-letters dead --reason rejected --delete");
+    let notes = delete.run().exits(0).stderr;
+    assert_contains(&notes, "leaves 2 dead letters of pushes");
+    assert_contains(&notes, "--reason receives");
+    assert_eq!(ready(&client, "dead"), 3, "only the rejected one is gone");
 }

@@ -124,15 +124,31 @@ pub(crate) struct ScanView {
     /// Pass it as `after` to continue, even if nothing has matched. Absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
+    /// Number of dead letters that the reason `rejected` left out: pushes that ran out of attempts,
+    /// which have the reason `receives`. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exhausted_pushes: Option<u64>,
+    /// How to select those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 impl From<ScanProgress> for ScanView {
-    fn from(it: ScanProgress) -> Self {
+    fn from(progress: ScanProgress) -> Self {
+        let exhausted_pushes = Some(progress.exhausted_pushes).filter(|count| *count > 0);
+        let note = exhausted_pushes.map(|count| {
+            format!(
+                "pushes that ran out of attempts were left out ({count}): select them with the \
+                 reason `receives`"
+            )
+        });
         Self {
-            scanned: it.scanned,
-            undecided: it.undecided,
-            remaining: it.remaining,
-            next: it.next.map(|it| it.to_string()),
+            scanned: progress.scanned,
+            undecided: progress.undecided,
+            remaining: progress.remaining,
+            next: progress.next.map(|position| position.to_string()),
+            exhausted_pushes,
+            note,
         }
     }
 }

@@ -68,6 +68,8 @@ pub(crate) struct DeadLetterArgs {
 struct Counts {
     items: Vec<CauseCount>,
     last_sequence: Option<u64>,
+    #[serde(default)]
+    exhausted_pushes: u64,
 }
 
 #[derive(Deserialize)]
@@ -88,16 +90,26 @@ impl DeadLetterArgs {
     pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let mut causes = BTreeMap::<_, u64>::new();
         let mut last = None;
+        let mut exhausted_pushes = 0;
         let mut scan = self.scan("count", "counting");
         while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
             let counts: Counts = decode(&page.view())?;
             last = last.max(counts.last_sequence);
+            exhausted_pushes += counts.exhausted_pushes;
             for cause in counts.items {
                 let key = (cause.queue, cause.reason, cause.detail);
                 *causes.entry(key).or_default() += cause.count;
             }
         }
         drop(scan);
+        if exhausted_pushes > 0 {
+            failure::note(&format!(
+                "this leaves {} of pushes that ran out of attempts; select those with `--reason \
+                 receives`",
+                output::count(exhausted_pushes, "dead letter")
+            ));
+        }
+
         let total = causes.values().sum();
         if self.redrive || self.delete {
             self.confirm(total)?;
