@@ -60,7 +60,7 @@ pub use catalog::plugins::{CheckedComponent, PluginList, PluginVersions, check_v
 pub use catalog::queues::CountedQueue;
 pub use catalog::resource::{Change, NamedResource, Stored};
 pub use catalog::usage::{Subscribed, TopicUsage};
-pub use catalog::versions::{PendingTimers, VersionList};
+pub use catalog::versions::{PendingTimers, UnnumberedTimers, VersionList};
 pub use context::Context;
 pub use context::commit::CursorStatus;
 pub use context::idempotency::IdempotencyKey;

@@ -1,5 +1,7 @@
 //! Lists the versions of a subscription or admission, and releases those that no timer needs.
 
+mod unnumbered;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use crate::catalog::deployable::Deployable;
 use crate::context::part::OwnedPart;
 use crate::limits::memory::{cut, response_bytes};
 use crate::{CatalogApi, Leadership, PluginTarget, Principal, ServiceError, Supervisor, Task};
+pub use unnumbered::UnnumberedTimers;
 
 /// The maximum number of pages of timers that a request reads.
 const LISTED_PAGES_MAX: usize = 100;
@@ -53,12 +56,29 @@ pub struct PendingTimers {
     /// The number of timers that were set behind another filter or other earlier stages than the
     /// newest version has.
     pub other_input: u64,
+    /// The timers from before format 5.
+    pub unnumbered: UnnumberedTimers,
     /// Whether there were too many to count them all by version.
     pub is_partial: bool,
 }
 
 /// The number of timers for each list of versions that have set them.
-type Tally = BTreeMap<Vec<u64>, u64>;
+#[derive(Default)]
+struct Tally {
+    by_setters: BTreeMap<Vec<u64>, u64>,
+    /// The same, for only the timers that name no version themselves.
+    unnumbered: BTreeMap<Vec<u64>, u64>,
+}
+
+impl Tally {
+    fn add(&mut self, versions: &Versions, event: &Event) {
+        let setters = versions.setters(event);
+        if timer::versions(event).is_empty() {
+            *self.unnumbered.entry(setters.clone()).or_default() += 1;
+        }
+        *self.by_setters.entry(setters).or_default() += 1;
+    }
+}
 
 /// Returns the version in which a timer with these setters would fire now.
 fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
@@ -70,20 +90,25 @@ fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
 
 /// Returns the former versions that no timer of `tally` needs.
 fn unneeded(versions: &Versions, tally: &Tally) -> Vec<u64> {
-    let finishers = tally.keys().filter_map(|it| finisher(versions, it));
-    let needed = BTreeSet::from_iter(tally.keys().flatten().copied().chain(finishers));
+    let finishers = tally
+        .by_setters
+        .keys()
+        .filter_map(|it| finisher(versions, it));
+    let needed = BTreeSet::from_iter(tally.by_setters.keys().flatten().copied().chain(finishers));
     let former = versions.former_timed();
     former.filter(|it| !needed.contains(it)).collect()
 }
 
 impl PendingTimers {
-    fn of(versions: &Versions, tally: &Tally, pending: u64) -> Self {
+    fn of(subscription: &Subscription, tally: &Tally, pending: u64) -> Self {
+        let versions = &subscription.versions;
         let mut all = Self {
+            unnumbered: UnnumberedTimers::of(subscription, tally),
             pending,
             ..Self::default()
         };
         let newest = versions.deciding().last().unwrap_or(versions.in_force);
-        for (setters, count) in tally {
+        for (setters, count) in &tally.by_setters {
             if let Some(number) = finisher(versions, setters) {
                 *all.by_version.entry(number).or_default() += count;
                 all.behind += count * u64::from(versions.deciding().all(|it| it != number));
@@ -138,10 +163,17 @@ impl CatalogApi<'_> {
             .size
             .keys;
         if versions.timed.len() == 1 {
-            let tally = Tally::from([(versions.timed.clone(), pending)]);
-            return Ok(PendingTimers::of(versions, &tally, pending));
+            let mut tally = Tally::default();
+            // This is the usual state, so only one page is searched for timers without a number.
+            if pending > 0 && unnumbered::possible_origins(subscription, &versions.timed).len() > 1
+            {
+                self.tally_pending(route, subscription, None, &mut tally)
+                    .await?;
+            }
+            tally.by_setters = BTreeMap::from([(versions.timed.clone(), pending)]);
+            return Ok(PendingTimers::of(subscription, &tally, pending));
         }
-        let (mut tally, mut after) = (Tally::new(), None);
+        let (mut tally, mut after) = (Tally::default(), None);
         for _ in 0..LISTED_PAGES_MAX {
             after = self
                 .tally_pending(route, subscription, after, &mut tally)
@@ -150,8 +182,8 @@ impl CatalogApi<'_> {
                 break;
             }
         }
-        let (counted, mut sequence) = (tally.values().sum::<u64>(), None);
-        let other_input = PendingTimers::of(versions, &tally, pending).other_input;
+        let (counted, mut sequence) = (tally.by_setters.values().sum::<u64>(), None);
+        let other_input = PendingTimers::of(subscription, &tally, pending).other_input;
         for _ in 0..LISTED_PAGES_MAX / 10 {
             sequence = self
                 .tally_parked(route, subscription, sequence, &mut tally)
@@ -161,10 +193,10 @@ impl CatalogApi<'_> {
             }
         }
         Ok(PendingTimers {
-            parked: tally.values().sum::<u64>() - counted,
+            parked: tally.by_setters.values().sum::<u64>() - counted,
             other_input,
             is_partial: after.is_some() || sequence.is_some(),
-            ..PendingTimers::of(versions, &tally, pending)
+            ..PendingTimers::of(subscription, &tally, pending)
         })
     }
 
@@ -188,9 +220,7 @@ impl CatalogApi<'_> {
         let last = entries.last().map(|(key, _)| key.clone());
         for entry in entries {
             let event = Timer::from_entry(entry).event(&route.topic.name, &subscription.name);
-            *tally
-                .entry(subscription.versions.setters(&event))
-                .or_default() += 1;
+            tally.add(&subscription.versions, &event);
             tokio::task::coop::consume_budget().await;
         }
         Ok(last)
@@ -219,9 +249,7 @@ impl CatalogApi<'_> {
             let is_timer =
                 |it: &Event| timer::is_event_of(it, &route.topic.name, &subscription.name);
             if let Some(event) = Event::from_stored(text).ok().filter(is_timer) {
-                *tally
-                    .entry(subscription.versions.setters(&event))
-                    .or_default() += 1;
+                tally.add(&subscription.versions, &event);
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -238,7 +266,7 @@ impl CatalogApi<'_> {
         // timers only when one of its own fires.
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        let mut tally = Tally::new();
+        let mut tally = Tally::default();
         let is_open = |tally: &Tally| !unneeded(&subscription.versions, tally).is_empty();
         // A timer can pass its setters on to a key that was read already, so all are read twice.
         for _ in 0..2 {

@@ -1,13 +1,13 @@
 //! Timers in backtests, trials and changes of the version.
 
-use millrace_tests::eventually;
+use millrace_tests::{Broker, eventually};
 use serde_json::{Value, json};
 
 use super::{
     LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, publish, read, running, start,
     start_with, wait_for_timers,
 };
-use crate::scene::{consume, get, jq, queue, receive};
+use crate::scene::{consume, get, jq, queue, receive, subscribe, topic};
 
 #[test]
 fn a_backtest_compares_timers_and_reports_the_pending_ones() {
@@ -280,4 +280,44 @@ fn a_version_without_timers_holds_them() {
     client.update(SUBSCRIPTION, &back);
     wait_for_timers(&client, 1);
     assert!(receive(&client, "q", 1).is_empty());
+}
+
+#[test]
+fn a_deployment_warns_while_a_timer_from_before_format_5_could_skip_a_redaction() {
+    let redact = jq("del(.card?)");
+    let late = [debounce(LONG_SECONDS), redact.clone()];
+    let both = [redact.clone(), debounce(LONG_SECONDS), redact.clone()];
+    let early = [redact, debounce(LONG_SECONDS)];
+
+    for (format, is_at_risk) in [("3", true), ("5", false)] {
+        let mut broker = Broker::start_with_env(&[("MILLRACE_FORMAT_VERSION_MAX", format)]);
+        let client = broker.client();
+        topic(&client, "t");
+        queue(&client, "q");
+        subscribe(&client, "t", "s", &running(&late));
+        publish(&client, &[("a", 1)]);
+        wait_for_timers(&client, 1);
+        client.update(SUBSCRIPTION, &running(&both));
+        broker.set("MILLRACE_FORMAT_VERSION_MAX", "5");
+        let client = broker.kill_and_restart();
+
+        let warns = |command: &str| {
+            let file = json!({"subscriptions": {"t/s": running(&early)}}).to_string();
+            let finished = broker.cli(command).input(file.as_bytes()).run().exits(0);
+            finished.text().contains("could skip a redaction")
+        };
+        assert_eq!(warns("config apply - --dry-run"), is_at_risk);
+        assert_eq!(warns("config apply -"), is_at_risk);
+        assert!(!warns("plugin rollback t/s"), "version 2 has both stages");
+        assert_eq!(warns("plugin deploy --on t/s --use-version 3"), is_at_risk);
+
+        let key = &read(&client, "state?timers=true")["items"][0]["key"];
+        client.invoke(
+            &format!("{SUBSCRIPTION}/state"),
+            &json!({"cancel_timers": [key]}),
+        );
+        publish(&client, &[("b", 2)]);
+        wait_for_timers(&client, 1);
+        assert!(read(&client, "versions")["timers"]["may_skip_stages"].is_null());
+    }
 }

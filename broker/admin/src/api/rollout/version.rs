@@ -76,6 +76,13 @@ struct TimersView {
     /// Those that were set behind another filter or other earlier stages than the newest version
     /// has. New events may no longer reach them.
     other_input: u64,
+    /// Those from before format 5 that any of several versions may have set; absent if there are
+    /// none. While one version has all timers, only the first 1,000 are examined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown_version: Option<u64>,
+    /// Those of them that may skip a stage, such as a redaction, with the newest version in force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    may_skip_stages: Option<u64>,
     /// Set if there were too many to count them all by version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
@@ -117,6 +124,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     let catalog = call.service().catalog();
     let list = catalog.versions(call.principal, target::of(&call)).await?;
     let timers = &list.timers;
+    let if_any = |count: u64| (count > 0).then_some(count);
     Ok(ok(&VersionsView {
         items: list
             .versions
@@ -130,6 +138,8 @@ pub(crate) async fn list(call: Call) -> Reply {
             parked: timers.parked,
             behind: timers.behind,
             other_input: timers.other_input,
+            unknown_version: if_any(timers.unnumbered.unknown_version),
+            may_skip_stages: if_any(timers.unnumbered.may_skip_stages),
             partial: timers.is_partial,
         }),
     }))
