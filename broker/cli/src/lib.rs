@@ -28,7 +28,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub use client::{ClientArgs, job, process, response};
-pub use config::{ApplyError, ConfigVerb, StartupConfig, print_project_schema};
+pub use config::{AppliedConfig, ApplyError, ConfigVerb, StartupConfig, print_project_schema};
 pub use input::values::JsonArg;
 
 use admin::{cluster, doctor};

@@ -72,3 +72,61 @@ fn a_redo_says_that_it_delivers_during_a_pause() {
     assert!(text.contains("delivers despite the pause"), "{text}");
     assert_eq!(counter(&broker.client(), "q", "ready"), 1);
 }
+
+#[test]
+fn an_apply_names_each_pause_that_it_keeps_and_how_to_end_it() {
+    let endpoint = Endpoint::answering(200);
+    let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]);
+    let client = broker.client();
+    queue_with(&client, "hook", &json!({"push": {"url": endpoint.url()}}));
+    queue_with(&client, "declared", &json!({"paused": true}));
+    broker
+        .cli("subscription create t s --to q --create-missing")
+        .ok();
+
+    for export in ["config export", "config export --project shop"] {
+        let file = broker.cli(export).ok();
+        let apply = |flags: &str| {
+            let command = broker.cli(format!("config apply - {flags}").trim_end());
+            command.input(file.as_bytes()).run().exits(0)
+        };
+        for pause in [
+            "queue pause hook",
+            "queue pause q",
+            "subscription pause t s",
+        ] {
+            broker.cli(pause).ok();
+        }
+
+        for flags in ["--dry-run", ""] {
+            let applied = apply(flags);
+            assert_contains(&applied.stdout, "except for 3 pauses");
+            assert_contains(&applied.stderr, "subscription t/s stays paused");
+        }
+
+        let report = apply("--output json").json();
+        for pause in report["kept_pauses"].as_array().unwrap() {
+            let command = pause["command"].as_str().unwrap();
+            broker.cli(command.trim_start_matches("millrace ")).ok();
+        }
+        assert_eq!(
+            apply("--output json").json(),
+            json!({"changes": [], "done": true})
+        );
+    }
+}
+
+#[test]
+fn a_start_with_a_file_logs_the_pause_that_it_keeps() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, r#"{"queues": {"q": {}}}"#).unwrap();
+    let mut broker = Broker::start();
+    queue_with(&broker.client(), "q", &json!({"paused": true}));
+
+    broker.set("MILLRACE_APPLY", file.path().to_str().unwrap());
+    broker.kill_and_restart();
+    assert_contains(
+        &broker.log(),
+        "queue q stays paused; `millrace queue resume q`",
+    );
+}

@@ -15,6 +15,7 @@ mod fields;
 mod key;
 pub(crate) mod listing;
 mod overwrite;
+mod pause;
 mod project;
 mod rounds;
 mod startup;
@@ -32,9 +33,10 @@ pub(crate) use change::{Change, changes};
 use difference::Difference;
 pub(crate) use listing::{Resources, all, list, read_resources, settings};
 use overwrite::{Prepared, Source};
+use pause::KeptPause;
 pub(crate) use project::{ApplyArgs, PlanArgs, TestArgs};
 use rounds::Refusals;
-pub use startup::{ApplyError, StartupConfig};
+pub use startup::{AppliedConfig, ApplyError, StartupConfig};
 
 use crate::client::steps::StepCounter;
 use crate::client::{Client, ClientArgs};
@@ -68,7 +70,8 @@ The file wins over changes by hand, and versions switch at once, without a backt
 
 Resources that are not in the file are kept, unless --prune is given. Settings that the
 file omits are reset to their defaults, except `paused`, a link's `drop_oldest`,
-and the `absence` of an unchanged filter. Each trial or pause that ends is named.")]
+and the `absence` of an unchanged filter. Each trial or pause that ends is named, and so
+is each pause that stays.")]
     Apply {
         /// Which broker.
         #[command(flatten)]
@@ -153,7 +156,12 @@ async fn apply_file(
     let Prepared {
         mut changes,
         refused,
+        kept_pauses,
     } = overwrite::prepare(&mut client, &source, mode).await?;
+    for pause in &kept_pauses {
+        failure::note(&pause.to_string());
+    }
+
     if mode.is_dry_run {
         match refused {
             Ok(refused) => report(with_context(&changes, refused), "nothing was changed")?,
@@ -172,7 +180,7 @@ async fn apply_file(
         report(errors, "all other changes were applied")?;
     }
     changes.iter().for_each(note_missing_secrets);
-    print_changes(out, &changes, mode.is_dry_run)
+    print_changes(out, &changes, &kept_pauses, mode.is_dry_run)
 }
 
 async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
@@ -236,7 +244,12 @@ fn note_missing_secrets(change: &Change) {
 }
 
 /// Prints a table of the changes, followed by the changed fields of each.
-fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
+fn print_changes(
+    out: Output,
+    changes: &[Change],
+    kept_pauses: &[KeptPause],
+    dry_run: bool,
+) -> Result<()> {
     let (mut rows, mut diffs) = (Vec::new(), String::new());
     for change in changes {
         let Some(details) = &change.details else {
@@ -263,9 +276,15 @@ fn print_changes(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
     if rows.iter().any(|row| row.contains_key("account")) {
         columns.push("account");
     }
-    let response = json!({ "changes": rows, "done": !dry_run });
-    let empty_message = "no changes: the broker matches the file";
-    out.rows(&response, "changes", &columns, empty_message)?;
+
+    let mut response = json!({ "changes": rows, "done": !dry_run });
+    let mut empty_message = "no changes: the broker matches the file".to_owned();
+    if !kept_pauses.is_empty() {
+        response["kept_pauses"] = json!(kept_pauses);
+        let pauses = output::count(kept_pauses.len() as u64, "pause");
+        empty_message = format!("{empty_message}, except for {pauses}");
+    }
+    out.rows(&response, "changes", &columns, &empty_message)?;
     if out.is_json() {
         return Ok(());
     }

@@ -13,6 +13,7 @@ use super::document::Document;
 use super::dry_run::{self, Checked, DryRun, Rights};
 use super::fields::{Fields, VERSION};
 use super::key::{Key, in_account};
+use super::pause::{self, KeptPause};
 use super::project::{self, Project};
 use super::rounds::Refusals;
 use super::{Mode, difference, listing};
@@ -63,18 +64,13 @@ pub(super) struct Prepared {
     pub(super) changes: Vec<Change>,
     /// The changes that the broker would refuse, or the reason why it cannot check them.
     pub(super) refused: Result<Refusals>,
+    pub(super) kept_pauses: Vec<KeptPause>,
 }
 
 pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) -> Result<Prepared> {
     let mut prepared = match source {
         Source::Document(document) => prepare_document(client, document, mode.prunes).await?,
-        Source::Project(project) => {
-            let (changes, refused) = project::overwrite(client, project, mode).await?;
-            Prepared {
-                changes,
-                refused: Ok(refused),
-            }
-        }
+        Source::Project(project) => project::overwrite(client, project, mode).await?,
     };
     if !mode.is_dry_run {
         return Ok(prepared);
@@ -101,6 +97,7 @@ async fn prepare_document(
 ) -> Result<Prepared> {
     let read_only = ReadOnly::fetch(client).await;
     let (candidates, current) = change::plan(client, document, &read_only, prunes).await?;
+    let kept_pauses = kept_pauses(client, document, &current);
     let Checked { accepted, refused } =
         match dry_run::run(client, &candidates, Rights::Write).await? {
             DryRun::Checked(checked) => checked,
@@ -108,6 +105,7 @@ async fn prepare_document(
                 return Ok(Prepared {
                     changes: candidates,
                     refused: Err(why),
+                    kept_pauses,
                 });
             }
         };
@@ -138,7 +136,30 @@ async fn prepare_document(
     Ok(Prepared {
         refused: Ok(refused.collect()),
         changes,
+        kept_pauses,
     })
+}
+
+/// Lists the paused resources that a document has without `paused`.
+fn kept_pauses(
+    client: &Client,
+    document: &Document,
+    current: &BTreeMap<Key, Value>,
+) -> Vec<KeptPause> {
+    let mut pauses = Vec::new();
+    for (key, config) in current {
+        let section = match &key.account {
+            Some(account) => document.accounts.get(account),
+            None => Some(&document.own),
+        };
+        let wanted = section.and_then(|resources| resources.get(key.kind.as_str())?.get(&key.name));
+        if wanted.is_some_and(|wanted| !pause::is_named_in(wanted))
+            && Fields::from_config(&key.kind, config).is_paused()
+        {
+            pauses.push(KeptPause::new(client, key.clone()));
+        }
+    }
+    pauses
 }
 
 fn describe(key: &Key, before: &Value, after: &Value) -> ChangeDetails {

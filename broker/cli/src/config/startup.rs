@@ -16,6 +16,15 @@ use crate::failure::{self, Problem};
 #[derive(Debug)]
 pub struct StartupConfig(Source);
 
+/// What a [`StartupConfig`] has done, as lines for the log.
+#[derive(Debug)]
+pub struct AppliedConfig {
+    /// The changes that it made.
+    pub changes: Vec<String>,
+    /// The pauses that it kept, each with the command that ends it.
+    pub kept_pauses: Vec<String>,
+}
+
 /// Why a [`StartupConfig`] was not applied.
 #[derive(Debug)]
 pub enum ApplyError {
@@ -52,14 +61,20 @@ impl StartupConfig {
     pub fn apply<'a>(
         &'a self,
         client: &'a mut Client,
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<String>, ApplyError>> + 'a>> {
+    ) -> Pin<Box<dyn Future<Output = Result<AppliedConfig, ApplyError>> + 'a>> {
         Box::pin(async move {
-            let Prepared { changes, refused } =
-                overwrite::prepare(client, &self.0, Mode::default()).await?;
+            let Prepared {
+                changes,
+                refused,
+                kept_pauses,
+            } = overwrite::prepare(client, &self.0, Mode::default()).await?;
             check(&changes, refused.unwrap_or_default())?;
             let refused = apply::attempt(client, &changes, &|| ()).await?;
             check(&changes, refused)?;
-            Ok(changes.iter().filter_map(describe).collect())
+            Ok(AppliedConfig {
+                changes: changes.iter().filter_map(describe).collect(),
+                kept_pauses: kept_pauses.iter().map(ToString::to_string).collect(),
+            })
         })
     }
 }

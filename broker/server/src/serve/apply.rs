@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use millrace_cli::client::Client;
-use millrace_cli::{ApplyError, StartupConfig};
+use millrace_cli::{AppliedConfig, ApplyError, StartupConfig};
 use millrace_cluster::Cluster;
 use millrace_gateway::Gateway;
 use millrace_model::ReplicatedLog as _;
@@ -61,9 +61,15 @@ impl Startup {
                 sleep(POLL_INTERVAL).await;
             }
             let reason = match self.resources.apply(&mut client).await {
-                Ok(changes) => {
+                Ok(AppliedConfig {
+                    changes,
+                    kept_pauses,
+                }) => {
                     for change in &changes {
                         tracing::info!(change, "applied");
+                    }
+                    for pause in &kept_pauses {
+                        tracing::warn!("{pause}");
                     }
                     tracing::info!(%file, changes = changes.len(), "the configuration is applied");
                     return Ok(());

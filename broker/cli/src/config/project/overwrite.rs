@@ -10,7 +10,8 @@ use crate::client::Client;
 use crate::config::Mode;
 use crate::config::change::{Change, ChangeDetails, Verb};
 use crate::config::fields::VERSION;
-use crate::config::rounds::Refusals;
+use crate::config::overwrite::Prepared;
+use crate::config::pause::{self, KeptPause};
 use crate::failure::{self, Problem};
 
 /// Returns the changes that make the broker match the file, and their refusals. Except in a dry
@@ -19,7 +20,7 @@ pub(in crate::config) async fn overwrite(
     client: &mut Client,
     project: &Project,
     mode: Mode,
-) -> Result<(Vec<Change>, Refusals)> {
+) -> Result<Prepared> {
     let options = Options {
         is_for_apply: true,
         overwrites_all: true,
@@ -48,7 +49,20 @@ pub(in crate::config) async fn overwrite(
             changes.extend(to_change(item));
         }
     }
-    Ok((changes, refused))
+
+    let paused = plan.items.iter().filter(|item| keeps_pause(project, item));
+    let kept_pauses = paused.map(|item| KeptPause::new(client, item.key.clone()));
+    Ok(Prepared {
+        changes,
+        refused: Ok(refused),
+        kept_pauses: kept_pauses.collect(),
+    })
+}
+
+/// Returns whether a resource stays paused although the file does not say so.
+fn keeps_pause(project: &Project, item: &Item) -> bool {
+    let resource = project.resources.get(&item.key);
+    item.result.is_paused() && resource.is_some_and(|resource| !pause::is_named_in(&resource.body))
 }
 
 /// Returns the request of an item, or `None` if it needs no write.
