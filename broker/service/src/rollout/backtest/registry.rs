@@ -131,15 +131,15 @@ impl LocalBacktests for Backtests {
     }
 }
 
-/// Drops the oldest ended backtests beyond the limit.
+/// Drops the results beyond the limit that ended first. By their start, a slow backtest would be
+/// dropped before anyone could read it.
 fn prune(tasks: &mut Vec<BacktestTask>) {
-    let ended = tasks.iter().filter(|task| !task.is_running()).count();
-    let mut left = ended.saturating_sub(limit::BACKTESTS_KEPT_MAX);
-    tasks.retain(|task| {
-        let stays = task.is_running() || left == 0;
-        left -= usize::from(!stays);
-        stays
-    });
+    let ended = tasks.iter().filter(|task| !task.is_running());
+    let mut by_end = Vec::from_iter(ended.map(|task| (task.ended_at, task.id)));
+    by_end.sort_unstable();
+
+    let excess = &by_end[..by_end.len().saturating_sub(limit::BACKTESTS_KEPT_MAX)];
+    tasks.retain(|task| !excess.contains(&(task.ended_at, task.id)));
 }
 
 #[cfg(test)]
@@ -160,6 +160,30 @@ mod tests {
             id,
             cancelled_at,
         }
+    }
+
+    #[test]
+    fn a_slow_backtest_outlasts_the_quick_ones_that_ended_before_it() {
+        let registry = Backtests::default();
+        let begin = || {
+            let task = registry.begin(
+                2,
+                Timestamp(5),
+                Account::DEFAULT,
+                SubscriptionId(1),
+                report(),
+            );
+            task.expect("a slot is free").id
+        };
+
+        let slow = begin();
+        for _ in 0..limit::BACKTESTS_KEPT_MAX {
+            registry.end(begin(), Timestamp(6), None);
+        }
+        registry.end(slow, Timestamp(7), None);
+
+        let kept = registry.query(&of(1, None, None));
+        assert_eq!((kept[0].id, kept.len()), (slow, limit::BACKTESTS_KEPT_MAX));
     }
 
     #[test]
