@@ -7,6 +7,7 @@ mod forecast;
 pub(crate) mod impact;
 mod paths;
 pub(crate) mod preview;
+mod redo_start;
 pub(crate) mod registry;
 mod run;
 mod scratch;

@@ -4,6 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
 use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_model::Name;
+use millrace_model::jobs::cursor::Start;
 use millrace_service::{PluginTarget, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -33,6 +34,11 @@ pub(crate) struct Impact {
     /// The number of partition keys in the latest 200 events, if a canary may miss them all.
     #[serde(skip_serializing_if = "Option::is_none")]
     few_keys: Option<usize>,
+    /// The first retained event since the subscription's version started, and since the topic's
+    /// admission or other subscriptions last changed. Absent if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    redo_from: Option<Start>,
     /// The permissions that a deployment of the new version would have to accept.
     added_permissions: Vec<String>,
     /// The id of the backtest that has started, among those of the subscription or admission.
@@ -62,6 +68,7 @@ impl ImpactRequest {
             events_last_hour: found.events_last_hour,
             stateful: found.is_stateful,
             few_keys: found.few_keys,
+            redo_from: found.redo_from,
             added_permissions: found.added_permissions,
             backtest: started.map(|(task, _)| task.id),
             since: started.and_then(|(_, since)| since.map(rfc3339::text)),

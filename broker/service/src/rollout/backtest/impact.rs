@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
+use millrace_model::jobs::cursor::Start;
 use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::backtest::{Backtest, BacktestTask};
 use millrace_model::{Catalog, Event, Timestamp};
@@ -32,6 +33,8 @@ pub struct Impact {
     pub is_stateful: bool,
     /// The number of partition keys in the latest events, if they are too few for a canary.
     pub few_keys: Option<usize>,
+    /// The first event that the current version handled under the topic's current routing.
+    pub redo_from: Option<Start>,
     /// The permissions that a deployment of the planned version would have to accept.
     pub added_permissions: Vec<String>,
     /// The backtest that has started, and when its first event was accepted.
@@ -61,14 +64,17 @@ impl Rollout<'_> {
         let backtest = self.backtest_planned(principal, current, planned, &proposed, last);
         let backtest = backtest.await;
         // Only a caller who may backtest may learn something about the events.
-        let few_keys = match &backtest {
-            Ok((task, _)) => self.few_keys(&topic, task.report.to_sequence).await,
-            Err(_) => None,
-        };
+        let mut few_keys = None;
+        let mut redo_from = None;
+        if let Ok((task, _)) = &backtest {
+            few_keys = self.few_keys(&topic, task.report.to_sequence).await;
+            redo_from = self.redo_start(target).await;
+        }
         Ok(Impact {
             events_last_hour,
             is_stateful,
             few_keys,
+            redo_from,
             added_permissions,
             backtest,
         })
