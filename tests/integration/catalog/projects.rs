@@ -2,9 +2,12 @@
 
 mod bad_files;
 mod export;
+mod handovers;
 mod impact;
+mod included;
 mod overwriting;
 mod prediction;
+mod redo_advice;
 mod rights;
 mod rollouts;
 mod safety;

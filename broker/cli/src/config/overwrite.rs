@@ -8,14 +8,14 @@ use anyhow::Result;
 use millrace_trust::text;
 use serde_json::Value;
 
-use super::change::{self, Change, ChangeDetails, Verb};
+use super::change::{self, ChangeDetails, Verb};
 use super::document::Document;
 use super::dry_run::{self, Checked, DryRun, Rights};
 use super::fields::{Fields, VERSION};
 use super::key::{Key, in_account};
 use super::pause::{self, KeptPause};
+use super::prepared::Prepared;
 use super::project::{self, Project};
-use super::rounds::Refusals;
 use super::{Mode, difference, listing};
 use crate::client::Client;
 use crate::failure::Usage;
@@ -57,14 +57,6 @@ impl Source {
             Document::parse(&text).map_err(to_usage_error)?,
         ))
     }
-}
-
-/// The changes that a file makes.
-pub(super) struct Prepared {
-    pub(super) changes: Vec<Change>,
-    /// The changes that the broker would refuse, or the reason why it cannot check them.
-    pub(super) refused: Result<Refusals>,
-    pub(super) kept_pauses: Vec<KeptPause>,
 }
 
 pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) -> Result<Prepared> {

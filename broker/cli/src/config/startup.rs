@@ -6,7 +6,8 @@ use std::pin::Pin;
 use anyhow::{Result, anyhow};
 
 use super::change::Change;
-use super::overwrite::{self, Prepared, Source};
+use super::overwrite::{self, Source};
+use super::prepared::Prepared;
 use super::rounds::Refusals;
 use super::{Mode, apply};
 use crate::client::Client;

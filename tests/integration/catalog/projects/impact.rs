@@ -1,5 +1,7 @@
 //! What a plan says about recent events.
 
+use std::io::{BufRead as _, BufReader};
+
 use millrace_tests::{assert_contains, assert_contains_all, cli, eventually, scene::shipped};
 use serde_json::json;
 
@@ -165,4 +167,32 @@ fn pending_timers_are_counted_when_their_version_changes() {
     for line in ["plan", "config apply millrace.yaml --dry-run"] {
         assert_contains(&project.run(line).ok(), "it has 1 pending timer");
     }
+}
+
+#[test]
+fn an_apply_waits_for_its_backtest_while_the_node_is_busy() {
+    let (broker, project) = Checkout::applied(&shop("1000"));
+    let client = broker.client();
+    for _ in 0..3 {
+        publish_orders(&client, totals(0..1_000));
+    }
+
+    // Each event uses all its fuel, so these run until they are cancelled.
+    let backtests = format!("{}/backtests", super::BY_SIZE);
+    let config = json!({"expression": "last(range(1e9))"});
+    let slow = json!({"plugin": {"name": "jq", "version": "1.1.0", "config": config}});
+    let tasks = Vec::from_iter((0..4).map(|_| client.post(&backtests, &slow).with(202).json()));
+
+    project.edit(&shop("(.card | tonumber)"));
+    let mut apply = project.command("apply").spawn();
+    let mut errors = BufReader::new(apply.stderr.take().unwrap()).lines();
+    assert_contains(&errors.next().unwrap().unwrap(), "waiting to backtest");
+
+    for task in tasks {
+        let path = format!("{backtests}/{}", task["id"]);
+        client.delete(&path).expect(200);
+    }
+    let verdict = String::from_iter(errors.map(Result::unwrap));
+    assert_contains(&verdict, "3000 of 3000 events would fail");
+    assert_eq!(apply.wait().unwrap().code(), Some(3));
 }

@@ -124,7 +124,7 @@ impl Replaced {
 
     /// The exit code of `plan` and `apply`: 3 while the file's version is rolled back.
     fn exit_code(&self, file: &Resources, broker: &Resources) -> i32 {
-        let mut all = self.0.iter();
+        let mut all = self.0.iter().filter(|((id, _), _)| file.contains_key(id));
         let is_rolled_back =
             all.any(|((id, field), at)| broker[id][field] == *at && file[id][field] != *at);
         if is_rolled_back { 3 } else { 0 }
@@ -232,9 +232,17 @@ fn a_plan_predicts_exactly_what_is_applied() {
         let conflicting = expected(states, &replaced, &BTreeSet::new())
             .err()
             .unwrap_or_default();
-        let after = expected(states, &replaced, &conflicting).unwrap();
+        let planned = expected(states, &replaced, &conflicting).unwrap();
+
+        // While a version of the file is rolled back, nothing is deleted.
+        let mut after = before.clone();
+        after.extend(planned.clone());
         replaced.note(&before, &after);
         let code = replaced.exit_code(&wanted, &after);
+        if code == 0 {
+            after.clone_from(&planned);
+        }
+
         let mut apply = "apply".to_owned();
         let plan = if conflicting.is_empty() {
             project.json("plan", code)
@@ -248,18 +256,21 @@ fn a_plan_predicts_exactly_what_is_applied() {
         let applied = project.json(&apply, code);
         assert_eq!(read(&client), after, "round {round}: {applied:#}");
         for report in [&plan, &applied].into_iter().filter(|it| !it.is_null()) {
-            assert_eq!(predicted(report), changes(&before, &after), "round {round}");
+            assert_eq!(
+                predicted(report),
+                changes(&before, &planned),
+                "round {round}"
+            );
         }
         let has_drift = code == 0 && after != wanted;
         let again = project.json("plan --check", if has_drift { 5 } else { code });
-        assert_eq!(
-            (&again["changes"], &again["adopted"]),
-            (&json!([]), &json!([])),
-            "round {round}"
-        );
+        let postponed = changes(&after, &planned);
+        assert_eq!(predicted(&again), postponed, "round {round}");
+        assert_eq!(again["changes"].as_array().unwrap().len(), postponed.len());
+        assert_eq!(again["adopted"], json!([]), "round {round}");
         conflicts += conflicting.len();
         drifts += usize::from(after != wanted);
-        last.clone_from(&wanted);
+        last.extend(wanted.clone());
     }
     assert!(conflicts > 0 && drifts > 0, "the seed is too tame");
 }

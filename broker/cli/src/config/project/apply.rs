@@ -1,24 +1,26 @@
-//! Carries out a plan: writes the settings, starts and follows the rollouts, and then deletes.
+//! Carries out a plan: writes the settings, starts and follows the rollouts, and deletes once
+//! all of them are promoted.
 //!
 //! Each write is conditional on the entity tag that the plan has seen, and also stores the
 //! project's record of what was applied. An apply can stop anywhere, and a repeat completes it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, stderr, stdin};
-use std::time::Duration;
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use hyper::Method;
 use serde_json::{Value, json};
 
 use super::follow::{self, State, TrackedRollout};
-use super::item::{Action, Exit, Item, Plan, Upload};
+use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, Upload, sequence};
 use super::loss;
 use super::report::abridged;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
-use crate::config::key::in_account;
+use crate::config::key::{Key, in_account};
 use crate::failure;
 use crate::input::stages::timers;
 use crate::output::{self, Output};
@@ -87,7 +89,11 @@ pub(super) struct Run<'r> {
     done: Vec<String>,
     /// The resources that still need a write.
     remaining: BTreeSet<String>,
+    /// The entity tags that this apply's writes have returned, which a deployment must match.
+    tags: BTreeMap<&'r Key, String>,
     rollouts: Vec<TrackedRollout<'r>>,
+    /// The part of `--wait` that is used up.
+    waited: Duration,
     /// The reasons why the broker does not match the file at the end.
     unfinished_reasons: Vec<String>,
     /// The most severe exit code among those reasons.
@@ -107,12 +113,15 @@ pub(super) struct ApplyOptions {
 impl<'r> Run<'r> {
     pub(super) fn new(plan: &'r Plan, out: Output) -> Self {
         let changed = plan.items.iter().filter(|it| it.action != Action::Keep);
+        let on_trial = plan.items.iter().filter(|item| item.merge.is_on_trial());
         Self {
             plan,
             out,
             done: Vec::new(),
             remaining: changed.map(|it| it.key.id()).collect(),
-            rollouts: Vec::new(),
+            tags: BTreeMap::new(),
+            rollouts: on_trial.filter_map(TrackedRollout::new).collect(),
+            waited: Duration::ZERO,
             unfinished_reasons: Vec::new(),
             exit: None,
         }
@@ -146,64 +155,146 @@ impl<'r> Run<'r> {
 
     async fn all_steps(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
         self.write_all(client, options).await?;
-        let out = self.out;
-        let show = |it: &TrackedRollout<'_>| {
-            print_progress(out, &format!("{}: {}", it.item.key, it.status))
-        };
-        follow::follow(client, &mut self.rollouts, options.wait, show).await?;
+        self.follow(client, 0..self.rollouts.len(), options).await?;
         self.check_rollouts(client).await;
+
+        // Until the file's versions are in force, events may still need what the file removes.
+        let may_delete = self.exit.is_none();
         let items = self.plan.items.iter();
-        for item in items.filter(|it| it.action == Action::Delete) {
-            self.delete(client, item, options).await?;
+        for item in items.filter(|item| item.action == Action::Delete) {
+            if may_delete {
+                self.delete(client, item, options).await?;
+            } else {
+                let why = "an apply deletes it once all rollouts are promoted";
+                self.note_unfinished(
+                    Exit::Running,
+                    format!("{} is not deleted yet: {why}", item.key),
+                );
+            }
         }
         Ok(())
     }
 
-    /// Writes the settings, and then starts the rollouts, which may need them.
+    /// Writes the settings and starts the rollouts, except where a prerequisite does not hold.
     async fn write_all(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
-        // The entity tag of each item after its `PUT`, which its deployment must match.
-        let mut tags = Vec::new();
-        for item in &self.plan.items {
-            let mut tag = item.current.as_ref().map(|it| it.tag.clone());
-            if let Some(change) = item.put_change()
-                && let Some(write) = &item.put
-            {
-                // Every account has built-in alarms, which the plan does not list.
-                let creation_condition = if item.key.kind == "alarms" {
-                    Condition::Any
-                } else {
-                    Condition::Absent
-                };
-                let condition = tag.take().map_or(creation_condition, Condition::Version);
-                let change = change.recording(write.record.header());
-                let response = change.send(client, &condition).await;
-                tag = response.map_err(|it| change.failed(it))?.etag;
-                match item.action {
-                    Action::Create => self.note_done(item, "created")?,
-                    Action::Change if item.deployment.is_none() => {
-                        self.note_done(item, "changed")?;
+        let mut postponed = BTreeSet::new();
+        for (index, phase) in sequence(&self.plan.items) {
+            let item = &self.plan.items[index];
+            match phase {
+                Phase::Put => match self.await_prerequisites(client, item, options).await? {
+                    None => self.put(client, item).await?,
+                    Some(awaited) => {
+                        let why = format!("it needs the file's version of {awaited} in force");
+                        let reason = format!("{} is not applied yet: {why}", item.key);
+                        self.note_unfinished(Exit::Running, reason);
+                        postponed.insert(index);
                     }
-                    _ => {}
+                },
+                Phase::Deployment if !postponed.contains(&index) => {
+                    self.deploy(client, item, options).await?;
+                }
+                Phase::Deployment | Phase::Deletion => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows the trials that an item depends on. Returns a resource for which it still waits.
+    async fn await_prerequisites(
+        &mut self,
+        client: &mut Client,
+        item: &'r Item,
+        options: &ApplyOptions,
+    ) -> Result<Option<&'r Key>> {
+        let mut earlier_keys = item.prerequisites.iter().map(Prerequisite::key);
+        if let Some(unwritten) = earlier_keys.find(|key| self.remaining.contains(&key.id())) {
+            return Ok(Some(unwritten));
+        }
+
+        for awaited in item.prerequisites.iter().filter_map(Prerequisite::awaited) {
+            let mut items = self.plan.items.iter();
+            if items.any(|other| other.merge.is_rolled_back() && other.key == *awaited) {
+                return Ok(Some(awaited));
+            }
+
+            let mut started = self.rollouts.iter().map(|rollout| rollout.item);
+            if let Some(index) =
+                started.position(|other| other.key == *awaited && other.has_trial())
+            {
+                self.follow(client, index..index + 1, options).await?;
+                if self.rollouts[index].state != State::Promoted {
+                    return Ok(Some(awaited));
                 }
             }
-            tags.push(tag);
         }
-        for (item, tag) in self.plan.items.iter().zip(tags) {
-            if let Some(write) = &item.deployment
-                && let Some(tag) = tag
-            {
-                let mut body = write.body.clone();
-                let default_reason = format!("project {}", write.record.project);
-                body["reason"] = json!(options.reason.as_ref().unwrap_or(&default_reason));
-                let change =
-                    Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
-                let response = change.send(client, &Condition::Version(tag)).await;
-                response.map_err(|it| change.failed(it))?;
-                self.note_done(item, "deployed")?;
-            }
-            if item.strategy.is_some() || item.merge.is_on_trial() {
-                self.rollouts.extend(TrackedRollout::new(item));
-            }
+        Ok(None)
+    }
+
+    /// Follows some of the rollouts, for what is left of the wait.
+    async fn follow(
+        &mut self,
+        client: &mut Client,
+        indexes: Range<usize>,
+        options: &ApplyOptions,
+    ) -> Result<()> {
+        let out = self.out;
+        let show = |rollout: &TrackedRollout<'_>| {
+            print_progress(out, &format!("{}: {}", rollout.item.key, rollout.status))
+        };
+
+        let began = Instant::now();
+        let wait = options.wait.saturating_sub(self.waited);
+        follow::follow(client, &mut self.rollouts[indexes], wait, show).await?;
+        self.waited += began.elapsed();
+        Ok(())
+    }
+
+    async fn put(&mut self, client: &mut Client, item: &'r Item) -> Result<()> {
+        let (Some(change), Some(write)) = (item.put_change(), &item.put) else {
+            return Ok(());
+        };
+        let condition = match &item.current {
+            Some(current) => Condition::Version(current.tag.clone()),
+            // Every account has built-in alarms, which the plan does not list.
+            None if item.key.kind == "alarms" => Condition::Any,
+            None => Condition::Absent,
+        };
+
+        let change = change.recording(write.record.header());
+        let response = change.send(client, &condition).await;
+        if let Some(tag) = response.map_err(|error| change.failed(error))?.etag {
+            self.tags.insert(&item.key, tag);
+        }
+
+        match item.action {
+            Action::Create => self.note_done(item, "created"),
+            Action::Change if item.deployment.is_none() => self.note_done(item, "changed"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Starts the rollout of a changed version, unless its `PUT` has switched it, and tracks it.
+    async fn deploy(
+        &mut self,
+        client: &mut Client,
+        item: &'r Item,
+        options: &ApplyOptions,
+    ) -> Result<()> {
+        if let (Some(write), Some(current)) = (&item.deployment, &item.current) {
+            let mut body = write.body.clone();
+            let default_reason = format!("project {}", write.record.project);
+            body["reason"] = json!(options.reason.as_ref().unwrap_or(&default_reason));
+
+            let tag = self.tags.get(&item.key).unwrap_or(&current.tag).clone();
+            let change =
+                Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
+            let response = change.send(client, &Condition::Version(tag)).await;
+            response.map_err(|error| change.failed(error))?;
+            self.note_done(item, "deployed")?;
+        }
+
+        if item.strategy.is_some() {
+            self.rollouts.extend(TrackedRollout::new(item));
         }
         Ok(())
     }

@@ -129,8 +129,9 @@ impl PlanArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Makes the changes that `plan` lists. A changed version is rolled out as a guarded canary if it has
-enough traffic. Pauses, trials and other changes by hand are kept and reported. Only the project's
-own resources are deleted. The command can be interrupted, and a repeat finishes it.
+enough traffic, and its events meet no other change. Pauses, trials and other changes by hand are
+kept and reported. Only the project's own resources are deleted, once all rollouts are promoted.
+The command can be interrupted, and a repeat finishes it.
 
 Exit codes: 0 done, 1 an error or a refusal, 2 the file is invalid, 3 a conflict, an exceeded guard,
 an unconfirmed deletion or a rollback, 4 a rollout is still running.

@@ -1,6 +1,7 @@
 //! Reads a project file, and checks all that can be checked without a broker.
 
 mod cases;
+mod included;
 mod references;
 mod secrets;
 mod shorthand;
@@ -19,6 +20,7 @@ use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, kinds};
 use crate::failure::Usage;
 pub(super) use cases::{Case, Input, Message};
+pub(super) use included::Included;
 use references::{Directory, Variables};
 use secrets::Secrets;
 pub(super) use shorthand::Component;
@@ -65,6 +67,7 @@ pub(super) struct Resource {
     /// The body of its `PUT`, without secrets.
     pub(super) body: Value,
     pub(super) secrets: Secrets,
+    pub(super) included: Included,
     pub(super) components: Vec<Component>,
     pub(super) rollout: Rollout,
     /// The YAML entry, for locating the broker's errors in the file.
@@ -182,6 +185,12 @@ impl Project {
             result.map_err(|error| to_usage_error(&self.file, &error))?;
         }
         Ok(())
+    }
+
+    /// Returns each resource with the body of its `PUT`.
+    pub(super) fn bodies(&self) -> impl Iterator<Item = (&Key, &Value)> {
+        let resources = self.resources.iter();
+        resources.map(|(key, resource)| (key, &resource.body))
     }
 
     /// Formats a position as `FILE:LINE:COLUMN`.
@@ -312,8 +321,10 @@ impl Reader<'_> {
             let message = "a project file has no trials: change the version, and `apply` tries it";
             return Err(trial.at.error(message));
         }
+        let body = self.expander.body(kind, node)?;
         Ok(Resource {
-            body: self.expander.body(kind, node)?,
+            included: Included::new(&entry.value, &body, directory)?,
+            body,
             secrets,
             components: std::mem::take(&mut self.expander.used_components),
             rollout,

@@ -7,7 +7,6 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::impact::Impact;
 use super::item::Item;
 use super::record::{Record, digest};
 use crate::client::Client;
@@ -119,16 +118,14 @@ impl<'i> TrackedRollout<'i> {
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
-    /// Describes a promotion, and suggests a redo if the backtest found changed results.
+    /// Describes a promotion, and suggests a redo if the plan has found a safe one.
     fn promoted_status(&self, client: &Client) -> String {
-        let counts = self.item.impact.as_ref().and_then(Impact::counts);
-        let supports_redo = !self.target.is_admission() && !self.item.is_stateful;
-        let Some(counts) = counts.filter(|it| supports_redo && it.changed > 0) else {
+        let Some(from) = &self.item.redo_from else {
             return "the new version handles all events".to_owned();
         };
         let redo = format!(
-            "plugin redo --on {} --from {} --waiting-only",
-            self.target, counts.from_sequence
+            "plugin redo --on {} --from {from} --waiting-only",
+            self.target
         );
         format!(
             "the new version handles all events\n  To correct the earlier ones that still \

@@ -31,12 +31,37 @@ pub(super) struct VersionFacts {
     pub(super) added_permissions: Vec<String>,
     /// The number of recent partition keys, if they are too few for a canary.
     pub(super) few_keys: Option<usize>,
+    /// Where a redo may start. Brokers of release 0.4.0 do not tell.
+    redo_from: Option<RedoStart>,
     /// The id of the backtest that the dry run has started.
     backtest: Option<u64>,
     /// The time of the backtest's first event.
     since: Option<String>,
     /// The reason why no backtest was started.
     problem: Option<Problem>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum RedoStart {
+    Sequence(u64),
+    Time(String),
+}
+
+impl VersionFacts {
+    /// Returns why the backtest has not started, if a later attempt may succeed.
+    pub(super) fn busy_reason(&self) -> Option<&str> {
+        let problem = self.problem.as_ref()?;
+        (problem.status == 429 || problem.status >= 500).then_some(problem.detail.as_str())
+    }
+
+    /// Returns the start of a redo, as `--from` takes it.
+    pub(super) fn redo_from(&self) -> Option<String> {
+        Some(match self.redo_from.as_ref()? {
+            RedoStart::Sequence(sequence) => sequence.to_string(),
+            RedoStart::Time(time) => time.clone(),
+        })
+    }
 }
 
 fn yes() -> bool {
@@ -48,7 +73,14 @@ fn yes() -> bool {
 #[serde(untagged)]
 pub(super) enum Impact {
     Checked(Box<Counts>),
-    NotChecked { not_checked: String },
+    /// There is nothing to backtest, or the caller may not.
+    NotChecked {
+        not_checked: String,
+    },
+    /// The backtest should have run, but did not start or finish.
+    Unfinished {
+        not_checked: String,
+    },
 }
 
 /// The number of events with each result in a backtest.
@@ -59,7 +91,7 @@ pub(super) struct Counts {
     timers: u64,
     /// The time and sequence of the first event.
     since: Option<String>,
-    pub(super) from_sequence: u64,
+    from_sequence: u64,
     /// Whether the events have passed an admission that the change replaces.
     #[serde(skip)]
     pub(super) is_after_admission: bool,
@@ -198,6 +230,10 @@ impl Impact {
         vocabulary: &Vocabulary,
     ) -> Result<Self> {
         let no_events = || format!("topic {} has no retained events", target.topic);
+        if let Some(reason) = facts.busy_reason() {
+            let not_checked = reason.to_owned();
+            return Ok(Self::Unfinished { not_checked });
+        }
         let Some(id) = facts.backtest else {
             return Ok(Self::not_checked(match &facts.problem {
                 Some(problem) if problem.code == "event_not_kept" => no_events(),
@@ -218,8 +254,8 @@ impl Impact {
         if state != TaskState::Done {
             let code = obstacle.and_then(|it| it.code);
             let code = code.as_deref().unwrap_or("cancelled");
-            let why = format!("the backtest did not finish ({code})");
-            return Ok(Self::not_checked(why));
+            let not_checked = format!("the backtest did not finish ({code})");
+            return Ok(Self::Unfinished { not_checked });
         }
         let Backtest { report } = decode(&task)?;
         let counts = Counts::new(report, facts.since.clone(), vocabulary);
@@ -232,7 +268,7 @@ impl Impact {
     pub(super) fn counts(&self) -> Option<&Counts> {
         match self {
             Self::Checked(counts) => Some(counts),
-            Self::NotChecked { .. } => None,
+            Self::NotChecked { .. } | Self::Unfinished { .. } => None,
         }
     }
 
@@ -240,7 +276,7 @@ impl Impact {
     pub(super) fn lines(&self, is_topic: bool) -> (String, Vec<String>) {
         match self {
             Self::Checked(counts) => (counts.heading(), counts.effects(is_topic)),
-            Self::NotChecked { not_checked } => (
+            Self::NotChecked { not_checked } | Self::Unfinished { not_checked } => (
                 format!("impact not checked: {}", one_line(not_checked)),
                 Vec::new(),
             ),
@@ -282,6 +318,18 @@ impl Counts {
             other_edits: report.edited.other_paths,
             failures: failures.collect(),
         }
+    }
+
+    /// Returns whether some events would reach more destinations than before.
+    pub(super) fn gains_events(&self) -> bool {
+        let mut moves = self.moves.iter();
+        moves.any(|moved| moved.to.len() > moved.from.len())
+    }
+
+    /// Returns whether some events would reach fewer destinations than before.
+    pub(super) fn loses_events(&self) -> bool {
+        let mut moves = self.moves.iter();
+        moves.any(|moved| moved.to.len() < moved.from.len())
     }
 
     fn heading(&self) -> String {

@@ -1,11 +1,12 @@
 //! The data of a plan, which is the result of comparing a project with a broker.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::file::Component;
+use super::file::{Component, Included};
 use super::impact::Impact;
 use super::loss::Loss;
 use super::merge::Merge;
@@ -123,6 +124,31 @@ impl Action {
     }
 }
 
+/// What must hold before an item is written.
+#[derive(Debug)]
+pub(super) enum Prerequisite {
+    /// This resource, which lies on the same path, is written.
+    Written(Key),
+    /// The file's version of this resource is in force, for example to take events over.
+    InForce(Key),
+}
+
+impl Prerequisite {
+    pub(super) fn key(&self) -> &Key {
+        match self {
+            Self::Written(key) | Self::InForce(key) => key,
+        }
+    }
+
+    /// Returns the resource, if its trial must end first.
+    pub(super) fn awaited(&self) -> Option<&Key> {
+        match self {
+            Self::Written(_) => None,
+            Self::InForce(key) => Some(key),
+        }
+    }
+}
+
 /// A resource that needs a write, or that the plan reports.
 #[derive(Debug)]
 pub(super) struct Item {
@@ -142,8 +168,11 @@ pub(super) struct Item {
     pub(super) deployment: Option<Write>,
     pub(super) impact: Option<Impact>,
     pub(super) strategy: Option<Strategy>,
-    /// Whether the old or the new version keeps state.
-    pub(super) is_stateful: bool,
+    pub(super) prerequisites: Vec<Prerequisite>,
+    /// The `--from` of a redo that corrects earlier events, if one would be right.
+    pub(super) redo_from: Option<String>,
+    /// What the plan must not show of the fields.
+    pub(super) included: Included,
     pub(super) loss: Option<Loss>,
     pub(super) notes: Vec<String>,
     pub(super) blockers: Vec<Blocker>,
@@ -164,7 +193,9 @@ impl Item {
             deployment: None,
             impact: None,
             strategy: None,
-            is_stateful: false,
+            prerequisites: Vec::new(),
+            redo_from: None,
+            included: Included::default(),
             loss: None,
             notes: Vec::new(),
             blockers: Vec::new(),
@@ -192,6 +223,16 @@ impl Item {
         !self.merge.drifted.is_empty() || self.merge.is_rolled_back()
     }
 
+    /// Returns whether the file's version is or will be on trial, instead of in force at once.
+    pub(super) fn has_trial(&self) -> bool {
+        self.merge.is_on_trial() || self.strategy.as_ref().is_some_and(Strategy::is_trial)
+    }
+
+    /// Returns whether the deletions of the plan have to wait for this item's version.
+    pub(super) fn delays_deletions(&self) -> bool {
+        self.has_trial() || self.merge.is_rolled_back()
+    }
+
     /// Builds the item's `PUT`, without the record.
     pub(super) fn put_change(&self) -> Option<Change> {
         let body = self.put.as_ref()?.body.clone();
@@ -208,6 +249,36 @@ impl Item {
         let body = self.deployment.as_ref()?.body.clone();
         Some(Change::new(&self.key, Verb::Deploy(body)))
     }
+}
+
+/// The kinds of requests in an apply.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Phase {
+    Put,
+    Deployment,
+    Deletion,
+}
+
+/// Lists the requests that the items may have, by their indexes and in the order of an apply. A
+/// deployment follows all settings, which it may need, unless it is ordered with other changes.
+pub(super) fn sequence(items: &[Item]) -> Vec<(usize, Phase)> {
+    let prerequisites = items.iter().flat_map(|item| &item.prerequisites);
+    let awaited = BTreeSet::from_iter(prerequisites.map(Prerequisite::key));
+
+    let mut requests = Vec::new();
+    let mut last_requests = Vec::new();
+    for (index, item) in items.iter().enumerate() {
+        if item.action == Action::Delete {
+            last_requests.push((index, Phase::Deletion));
+        } else if awaited.contains(&item.key) || !item.prerequisites.is_empty() {
+            requests.extend([(index, Phase::Put), (index, Phase::Deployment)]);
+        } else {
+            requests.push((index, Phase::Put));
+            last_requests.push((index, Phase::Deployment));
+        }
+    }
+    requests.extend(last_requests);
+    requests
 }
 
 /// A component that the broker lacks.

@@ -10,8 +10,8 @@ use crate::client::Client;
 use crate::config::Mode;
 use crate::config::change::{Change, ChangeDetails, Verb};
 use crate::config::fields::VERSION;
-use crate::config::overwrite::Prepared;
 use crate::config::pause::{self, KeptPause};
+use crate::config::prepared::Prepared;
 use crate::failure::{self, Problem};
 
 /// Returns the changes that make the broker match the file, and their refusals. Except in a dry

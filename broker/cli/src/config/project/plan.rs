@@ -3,14 +3,20 @@
 //! 1. [`state`] reads the broker.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
 //! 3. [`compare`] decides what to write.
-//! 4. [`together`] relates the changes to each other. [`review`] backtests the changed versions,
-//!    chooses their rollouts, and finds losses.
-//! 5. A second dry run checks the actual writes, and gives their order.
+//! 4. [`together`] and [`routing`] relate the changes to each other. [`review`] backtests the
+//!    changed versions, chooses their rollouts, and finds losses.
+//! 5. [`order`] sorts the routing changes.
+//! 6. A second dry run checks the actual writes, and postpones those that need another one.
 
 mod compare;
+mod handover;
+mod order;
 mod review;
+mod routing;
+mod selection;
 mod state;
 mod together;
+mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +24,7 @@ use anyhow::{Result, bail};
 use serde_json::Value;
 
 use super::file::{Component, Project, Resource};
-use super::item::{Action, Blocker, Exit, Item, Plan, Upload};
+use super::item::{Action, Blocker, Exit, Item, Phase, Plan, Upload, sequence};
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
@@ -27,6 +33,9 @@ use crate::config::key::Key;
 use crate::failure::{self, Problem};
 use crate::input::stages;
 use state::BrokerState;
+
+const NOT_ATOMIC: &str = "The writes are not atomic: an event that arrives between them can get \
+                          a mixture of the old and the new routing.";
 
 /// The rules of a plan.
 #[derive(Clone, Debug, Default)]
@@ -60,16 +69,24 @@ pub(super) async fn make(
         state: BrokerState::read(client, project).await?,
     };
     let mut items = planner.compare_all(client).await?;
+    let mut notes = Vec::new();
     if !options.overwrites_all {
         together::block_on_upstream(&mut items, project);
         together::note_renames(&mut items);
-        planner.review(client, &mut items).await?;
+
+        let routing = planner.routing(&items);
+        planner.review(client, &mut items, &routing).await?;
+        if routing.can_mix() {
+            notes.push(NOT_ATOMIC.to_owned());
+        }
+        order::arrange(&mut items, &routing);
+        together::note_postponed_deletions(&mut items);
     }
     items.iter_mut().for_each(|it| planner.add_writes(it));
     let mut plan = Plan {
         items,
         uploads: Vec::new(),
-        notes: Vec::new(),
+        notes,
     };
     // An invalid or refused resource would only make the writes that depend on it fail too.
     let has_refusal = matches!(plan.blocked(), Some(Exit::InvalidFile | Exit::Refused));
@@ -244,6 +261,15 @@ impl Planner<'_> {
         let causes = problem.errors.iter().map(|it| it.detail.as_str());
         let mut details = vec![problem.detail.as_str()];
         details.extend(causes.filter(|it| !problem.detail.contains(it)));
+        let details = details.join("; ");
+
+        // The plugin's reason can quote a key. `config apply` and `test` post no plan.
+        let mut quoted_file = None;
+        if !self.options.overwrites_all
+            && let Some(resource) = self.project.resources.get(key)
+        {
+            quoted_file = resource.included.quoted_in(&details);
+        }
         Blocker {
             exit: if problem.status == 400 {
                 Exit::InvalidFile
@@ -257,7 +283,11 @@ impl Planner<'_> {
                 "impure_plugin" => "the plugin keeps state between events".to_owned(),
                 // An apply never cascades.
                 "in_use" => problem.detail.replace(", or use cascade=true", " first"),
-                _ => details.join("; "),
+                "plugin_refused_config" if let Some(file) = quoted_file => format!(
+                    "the plugin refuses its configuration, for a reason that may quote {file}: \
+                     `millrace config apply --dry-run` with the project file shows it"
+                ),
+                _ => details,
             },
             at: self.project.locate(key, pointer.map_or("", String::as_str)),
         }
@@ -267,12 +297,10 @@ impl Planner<'_> {
     async fn check_writes(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
         // `owners[i]` is the item and the phase of `changes[i]`.
         let (mut changes, mut owners) = (Vec::new(), Vec::new());
-        for phase in [Phase::Put, Phase::Deployment, Phase::Deletion] {
-            for (index, item) in items.iter().enumerate() {
-                if let Some(change) = self.request(item, phase) {
-                    changes.push(change);
-                    owners.push((index, phase));
-                }
+        for (index, phase) in sequence(items) {
+            if let Some(change) = self.request(&items[index], phase) {
+                changes.push(change);
+                owners.push((index, phase));
             }
         }
         let rights = if self.options.is_for_apply {
@@ -291,12 +319,12 @@ impl Planner<'_> {
         }
         let mut order = BTreeMap::new();
         for (position, change) in accepted.iter().enumerate() {
-            let (owner, Phase::Put) = owners[change.index] else {
-                continue;
-            };
+            let (owner, phase) = owners[change.index];
             let item = &mut items[owner];
-            order.insert(item.key.clone(), position);
-            if self.options.is_for_apply {
+            if phase != Phase::Deletion {
+                order.entry(item.key.clone()).or_insert(position);
+            }
+            if phase == Phase::Put && self.options.is_for_apply {
                 compare::note_secrets(item, change.changed);
             }
         }
@@ -327,12 +355,4 @@ impl Planner<'_> {
             _ => None,
         }
     }
-}
-
-/// The steps of an apply, in their order.
-#[derive(Clone, Copy, PartialEq)]
-enum Phase {
-    Put,
-    Deployment,
-    Deletion,
 }

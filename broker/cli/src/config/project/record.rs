@@ -13,6 +13,7 @@ use crate::config::fields::Fields;
 const SOURCE: &str = "_source";
 const PREVIOUS: &str = "_previous";
 const ENVIRONMENT: &str = "_environment";
+const INCLUDED: &str = "_included";
 
 /// Digests by field. An absent field has none.
 pub(super) type Digests = BTreeMap<String, String>;
@@ -28,6 +29,23 @@ pub(super) struct Record {
     pub(super) previous: Option<String>,
     /// The environment of the last write, encoded by [`Record::encode_name`].
     pub(super) environment: Option<String>,
+    /// Where any apply has put the content of a file into a plugin's configuration.
+    pub(super) included: Places,
+}
+
+/// The places in plugins' configurations that a plan hides. Each has one bit, so that any number
+/// fits into a record. Two can share a bit, which only hides more.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Places(pub(super) u128);
+
+impl Places {
+    pub(super) fn of(place: &str) -> Self {
+        Self(1 << (Sha256::digest(place)[0] % 128))
+    }
+
+    pub(super) fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
 }
 
 pub(super) fn digest(value: &Value) -> String {
@@ -59,7 +77,9 @@ impl Record {
             digests: Digests,
         }
         let Stored { name, mut digests } = Stored::deserialize(response.get("project")?).ok()?;
+        let included = digests.remove(INCLUDED).unwrap_or_default();
         Some(Self {
+            included: Places(u128::from_str_radix(&included, 16).unwrap_or_default()),
             project: name,
             source: digests.remove(SOURCE),
             previous: digests.remove(PREVIOUS),
@@ -100,6 +120,16 @@ impl Record {
                 let _ = write!(header, "; {name}={value}");
             }
         }
+        if self.included != Places::default() {
+            let _ = write!(header, "; {INCLUDED}={:x}", self.included.0);
+        }
         header
+    }
+
+    /// Returns whether this stored record makes it unnecessary to write `wanted`.
+    pub(super) fn covers(&self, wanted: &Self) -> bool {
+        self.project == wanted.project
+            && self.fields == wanted.fields
+            && self.included == wanted.included
     }
 }

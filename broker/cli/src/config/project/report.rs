@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::file::Project;
 use super::impact::Impact;
-use super::item::{Action, Item, Plan};
+use super::item::{Action, Item, Plan, Prerequisite};
 use super::loss::Loss;
 use super::merge::VersionState;
 use crate::config::difference::{self, Difference};
 use crate::config::fields::VERSION;
+use crate::config::key::Key;
 use crate::config::listing::TOPICS;
 use crate::output::{self, Output, count, one_line};
 
@@ -211,7 +212,8 @@ fn manual_changes(item: &Item, fields: &[String]) -> Vec<Difference> {
             .values
             .get(field)
             .filter(|it| Some(*it) != broker);
-        difference::in_field(&item.key.kind, field, file, broker)
+        let [file, broker] = [file, broker].map(|side| Some(item.included.mask(side?)));
+        difference::in_field(&item.key.kind, field, file.as_ref(), broker.as_ref())
     };
     fields.iter().flat_map(compare_field).collect()
 }
@@ -259,6 +261,12 @@ fn lines(item: &Item) -> Vec<String> {
     }
     if let Some(strategy) = &item.strategy {
         lines.push(format!("rollout: {}", one_line(&strategy.text)));
+    }
+    let awaited = item.prerequisites.iter().filter_map(Prerequisite::awaited);
+    let awaited = Vec::from_iter(awaited.map(ToString::to_string));
+    if !awaited.is_empty() {
+        let awaited = abridged(&awaited);
+        lines.push(format!("waits for {awaited}"));
     }
     for note in &item.notes {
         lines.push(format!("note: {}", one_line(note)));
@@ -330,6 +338,7 @@ fn json(item: &Item) -> Value {
         Some(current) if has_manual_changes => current.updated_at.as_ref(),
         _ => None,
     };
+    let awaited = item.prerequisites.iter().filter_map(Prerequisite::awaited);
     let mut json = json!({
         "change": item.action.word(),
         "kind": item.key.kind,
@@ -343,6 +352,7 @@ fn json(item: &Item) -> Value {
         "version": version_state,
         "impact": item.impact,
         "rollout": item.strategy,
+        "waits_for": Vec::from_iter(awaited.map(Key::id)),
         "destroys": item.loss,
         "notes": item.notes,
         "errors": item.blockers,

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::file::Rollout;
 use super::impact::{Counts, VersionFacts};
+use crate::config::key::Key;
 use crate::output::count;
 
 /// With fewer matching events in the last hour, a guard would wait for days.
@@ -41,6 +42,8 @@ pub(super) struct Situation<'s> {
     /// A simultaneous change that rules out a trial: a setting of [`COUPLED`], or new
     /// subscriptions or links that rely on the new version.
     pub(super) coupled: Option<&'s str>,
+    /// Another routing change of the plan that the same events can meet.
+    pub(super) related: Option<&'s Key>,
 }
 
 impl Situation<'_> {
@@ -58,6 +61,8 @@ impl Situation<'_> {
             Some("the version takes over the state or the timers".to_owned())
         } else if self.is_paused {
             Some("a guard gets no events during the pause".to_owned())
+        } else if let Some(related) = self.related {
+            Some(format!("the same events can meet the change of {related}"))
         } else if events < TRIAL_EVENTS_MIN {
             Some(format!(
                 "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
@@ -145,6 +150,24 @@ impl Strategy {
         })
     }
 
+    /// Returns whether the version can be rolled back, or needs time, before it is in force.
+    pub(super) fn is_trial(&self) -> bool {
+        let mut options = self.options.iter().flatten();
+        options.any(|(name, value)| match name.as_str() {
+            "mode" => value != "switch",
+            "state" => value == "migrate",
+            other => other == "guard",
+        })
+    }
+
+    pub(super) fn is_shadow(&self) -> bool {
+        let mode = self
+            .options
+            .as_ref()
+            .and_then(|options| options.get("mode"));
+        mode.is_some_and(|mode| mode == "shadow")
+    }
+
     pub(super) fn resets_state(&self) -> bool {
         let state = self.options.as_ref().and_then(|it| it.get("state"));
         state.is_some_and(|it| it == "reset")
@@ -229,6 +252,7 @@ mod tests {
             counts: None,
             is_paused: false,
             coupled: None,
+            related: None,
         };
         let rollout = Rollout::Options(options.as_object().cloned().unwrap_or_default());
         json!(Strategy::choose(&rollout, &situation).options)

@@ -59,8 +59,9 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     let run_cases = async {
         for (environment, project) in environments {
             let project = keep_routing(project);
-            let (creations, refused) = overwrite(&mut client, &project, Mode::default()).await?;
-            fail_on_refusal(&creations, refused)?;
+            let prepared = overwrite(&mut client, &project, Mode::default()).await?;
+            let creations = prepared.changes;
+            fail_on_refusal(&creations, prepared.refused?)?;
             for case in &project.tests {
                 let mut outcome = run_case(&mut client, &project, &creations, case).await?;
                 outcome.environment.clone_from(&environment);

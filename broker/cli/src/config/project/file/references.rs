@@ -115,7 +115,9 @@ impl Directory {
             return content.map_err(|why| path.at.error(why));
         }
         if argument(node, ENV).is_some() {
-            let message = "`$env` is only for secrets, which are never shown: use `$var` here";
+            let message = "`$env` is only for secrets, and whoever may read this resource can read \
+                           this field: use `$var`, or `$file`, whose text in a plugin's \
+                           configuration stays out of plans";
             return Err(node.at.error(message));
         }
         if argument(node, VAR).is_some() {

@@ -44,7 +44,10 @@ impl Planner<'_> {
     /// Returns whether neither the file nor the broker has changed a resource since the last apply.
     pub(super) fn is_in_sync(&self, key: &Key, resource: &Resource) -> bool {
         let is_as_applied = |current: &StoredResource| {
-            let matches_fields = |record: &Record| record.fields == digests(&current.fields);
+            let matches_fields = |record: &Record| {
+                record.fields == digests(&current.fields)
+                    && record.included.contains(resource.included.places)
+            };
             current.fields.trial.is_none() && current.record.as_ref().is_some_and(matches_fields)
         };
         self.has_same_source(key, resource)
@@ -57,7 +60,12 @@ impl Planner<'_> {
         let current = self.state.resources.get(key);
         let own_record = current.and_then(|it| self.record(it));
         let mut item = Item::new(key, Action::Create, current.cloned());
+        item.included = resource.included.clone();
+        if let Some(record) = current.and_then(|stored| stored.record.as_ref()) {
+            item.included.places.0 |= record.included.0;
+        }
         item.record = Record {
+            included: item.included.places,
             project: self.project.name.clone(),
             fields: match (&wanted, own_record) {
                 (Some(wanted), _) => digests(wanted),
@@ -72,7 +80,7 @@ impl Planner<'_> {
             .or_else(|| Some(current?.fields.clone()))
             .unwrap_or_default();
         let Some(current) = current else {
-            let declared = resource.declared(&key.kind);
+            let declared = item.included.mask_fields(&resource.declared(&key.kind));
             item.differences = difference::between(&key.kind, &Fields::default(), &declared);
             item.result = item.wanted.clone();
             return item;
@@ -209,7 +217,7 @@ impl Planner<'_> {
             needs_put = settings != current.fields;
         } else if let Some(current) = &item.current {
             let stored_record = self.record(current);
-            needs_put |= stored_record.is_none_or(|it| it.fields != record.fields);
+            needs_put |= stored_record.is_none_or(|stored| !stored.covers(&record));
         }
         let mut body = settings.body(&item.key.kind);
         let before = item.current.as_ref().map_or(&settings, |it| &it.fields);
@@ -263,14 +271,15 @@ fn derive_result(item: &mut Item, current: &StoredResource) {
     if result != current.fields || !item.blockers.is_empty() {
         item.action = Action::Change;
     }
-    item.differences = difference::between(&item.key.kind, &current.fields, &result);
+    let [before, after] = [&current.fields, &result].map(|side| item.included.mask_fields(side));
+    item.differences = difference::between(&item.key.kind, &before, &after);
     // If only the trial ends, show how its version differs from the one that stays.
     if item.merge.ends_trial
         && !item.merge.writes(VERSION)
-        && let Some(trial) = current.fields.trial_version()
+        && let Some(trial) = before.trial_version()
     {
         let differences =
-            difference::in_field(&item.key.kind, VERSION, Some(&trial), result.version());
+            difference::in_field(&item.key.kind, VERSION, Some(&trial), after.version());
         item.differences.extend(differences);
     }
     item.result = result;
@@ -297,8 +306,7 @@ pub(super) fn note_secrets(item: &mut Item, is_changed: bool) {
     let (Action::Keep, Some(current)) = (item.action, &item.current) else {
         return;
     };
-    let is_recorded =
-        |it: &Record| (&it.project, &it.fields) == (&item.record.project, &item.record.fields);
+    let is_recorded = |stored: &Record| stored.covers(&item.record);
     if is_changed {
         item.action = Action::Change;
         item.notes.push(SECRETS_CHANGE.to_owned());

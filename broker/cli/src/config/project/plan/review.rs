@@ -1,23 +1,28 @@
 //! Reviews the changes of a plan against the broker's data. A *backtest* runs a changed version on
 //! retained events, and its result decides how the version is rolled out.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Planner;
-use super::together::Upstream;
+use super::routing::Routing;
+use super::together::topic_of_new_reader;
+use super::upstream::{Upstream, destinations};
 use crate::client::Client;
 use crate::client::response::decode;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run;
 use crate::config::fields::{Fields, VERSION};
-use crate::config::key::in_account;
+use crate::config::key::{Key, in_account};
 use crate::config::listing::{ACCOUNTS, TOPICS};
 use crate::config::project::file::{Resource, Rollout};
 use crate::config::project::impact::{Impact, VersionFacts, Vocabulary};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::loss;
 use crate::config::project::strategy::{self, COUPLED, Situation, Strategy};
+use crate::failure;
 use crate::input::stages::{self, timers};
 use crate::input::values::Subscription;
 
@@ -27,10 +32,19 @@ const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_mes
 /// The kinds that a version can need as its destinations.
 const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
 
+/// How long, and how often, a backtest is retried while the node is busy.
+const BUSY_WAIT_MAX: Duration = Duration::from_secs(600);
+const BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 impl Planner<'_> {
     /// Backtests the changed versions, chooses their rollouts, and finds the data that would be
     /// lost.
-    pub(super) async fn review(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
+    pub(super) async fn review(
+        &self,
+        client: &mut Client,
+        items: &mut [Item],
+        routing: &Routing,
+    ) -> Result<()> {
         let is_destination = |it: &&Item| {
             it.action == Action::Create
                 && it.blockers.is_empty()
@@ -44,8 +58,14 @@ impl Planner<'_> {
         });
         let creations = Vec::from_iter(new_destinations);
         let vocabulary = self.vocabulary(items);
-        let upstream_of_new_readers = Upstream::new(self.project).needed_by(&*items);
-        for item in items.iter_mut().filter(|it| it.blockers.is_empty()) {
+        let read_topics = items.iter().filter_map(topic_of_new_reader);
+        let upstream_of_new_readers = Upstream::new(self.project.bodies()).of(read_topics);
+        let keys = Vec::from_iter(items.iter().map(|item| item.key.clone()));
+
+        for (index, item) in items.iter_mut().enumerate() {
+            if !item.blockers.is_empty() {
+                continue;
+            }
             let Some(current) = item.current.clone() else {
                 continue;
             };
@@ -58,8 +78,17 @@ impl Planner<'_> {
                 let backtest =
                     self.backtest(client, item, &target, resource, &creations, &vocabulary);
                 let facts = backtest.await?;
-                let has_new_readers = upstream_of_new_readers.contains(&item.key);
-                choose_rollout(item, &resource.rollout, &facts, has_new_readers);
+                if let Some(change) = routing.of_item(index) {
+                    let has_new_readers = upstream_of_new_readers.contains(&item.key);
+                    let related = routing.met_with(change).find(|other| other.is_written);
+                    let related = related.map(|other| &keys[other.item]);
+                    choose_rollout(item, &resource.rollout, &facts, has_new_readers, related);
+
+                    let is_alone = routing.connected(change).next().is_none();
+                    if is_alone && !facts.stateful && can_redo(item, &current.fields) {
+                        item.redo_from = facts.redo_from();
+                    }
+                }
                 add_caveats(client, item, &target, &current.fields).await;
             }
             let cause = match item.action {
@@ -79,10 +108,15 @@ impl Planner<'_> {
     /// Collects the words of the file and of the versions that it replaces, since the plan shows
     /// both.
     fn vocabulary(&self, items: &[Item]) -> Vocabulary {
-        let replaced = items.iter().filter(|it| it.merge.writes(VERSION));
-        let replaced = replaced.filter_map(|it| it.current.as_ref()?.fields.version());
-        let bodies = self.project.resources.values().map(|it| &it.body);
-        Vocabulary::from_settings(bodies.chain(replaced))
+        let mut shown = Vec::new();
+        for resource in self.project.resources.values() {
+            shown.push(resource.included.mask(&resource.body));
+        }
+        for item in items.iter().filter(|item| item.merge.writes(VERSION)) {
+            let replaced = item.current.iter().map(|stored| stored.fields.get(VERSION));
+            shown.extend(replaced.map(|version| item.included.mask(version)));
+        }
+        Vocabulary::from_settings(shown.iter())
     }
 
     /// Sets the impact of an item. `creations` add the resources that its version may need.
@@ -109,14 +143,13 @@ impl Planner<'_> {
         if !target.is_admission() {
             request["subscription"] = json!(target.name);
         }
-        let facts: VersionFacts =
-            match dry_run::impact(client, creations, &change, &request).await? {
-                Ok(response) => decode(&response)?,
-                Err(refusal) => {
-                    item.blockers.push(self.refusal(&item.key, &refusal));
-                    return Ok(VersionFacts::default());
-                }
-            };
+        let facts = match start_backtest(client, creations, &change, &request).await? {
+            Ok(facts) => facts,
+            Err(refusal) => {
+                item.blockers.push(self.refusal(&item.key, &refusal));
+                return Ok(VersionFacts::default());
+            }
+        };
         let wait = async |client: &mut Client| {
             Impact::wait_for_backtest(client, target, &facts, vocabulary).await
         };
@@ -125,8 +158,62 @@ impl Planner<'_> {
     }
 }
 
+/// Starts the backtest of `change`, and retries while the node is busy. The inner error is the
+/// refusal of `change`.
+async fn start_backtest(
+    client: &mut Client,
+    creations: &[Change],
+    change: &Change,
+    request: &Value,
+) -> Result<Result<VersionFacts>> {
+    let began = Instant::now();
+    let mut is_announced = false;
+    loop {
+        let facts: VersionFacts = match dry_run::impact(client, creations, change, request).await? {
+            Ok(response) => decode(&response)?,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let reason = match facts.busy_reason() {
+            Some(reason) if began.elapsed() < BUSY_WAIT_MAX => reason,
+            _ => return Ok(Ok(facts)),
+        };
+
+        if !is_announced {
+            failure::note(&format!("waiting to backtest {}: {reason}", change.key()));
+            is_announced = true;
+        }
+        tokio::time::sleep(BUSY_RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns whether a redo would give earlier events the result of the item's new version. A redo
+/// skips the filter, and corrects only the queues of its own account.
+fn can_redo(item: &Item, current: &Fields) -> bool {
+    let counts = item.impact.as_ref().and_then(Impact::counts);
+    let changes_results = counts.is_some_and(|counts| counts.changed > 0);
+    let changes_only_version = !COUPLED.iter().any(|field| item.merge.writes(field));
+
+    let new_version = item.result.get(VERSION);
+    let trial_version = current.trial_version();
+    let mut versions = [current.get(VERSION), new_version]
+        .into_iter()
+        .chain(&trial_version);
+    let is_own_queue = |to: &Value| to["queue"].as_str().is_some_and(|name| !name.contains(':'));
+    let are_comparable = versions.all(|version| {
+        version["filter"] == new_version["filter"] && destinations(version).all(is_own_queue)
+    });
+
+    changes_results && changes_only_version && are_comparable
+}
+
 /// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
-fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_new_readers: bool) {
+fn choose_rollout(
+    item: &mut Item,
+    rollout: &Rollout,
+    facts: &VersionFacts,
+    has_new_readers: bool,
+    related: Option<&Key>,
+) {
     if !item.merge.writes(VERSION) || !item.blockers.is_empty() {
         return;
     }
@@ -141,12 +228,22 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
         counts,
         is_paused: item.result.is_paused(),
         coupled: coupled.as_deref(),
+        related,
     };
     let mut strategy = Strategy::choose(rollout, &situation);
     if !facts.is_known {
         "chosen once the broker has the component".clone_into(&mut strategy.text);
     }
     item.notes.extend(strategy.long_wait(&situation));
+    if let Some(related) = related
+        && strategy.is_trial()
+        && !strategy.is_shadow()
+    {
+        item.notes.push(format!(
+            "its trial runs apart from the change of {related}, so events can meet one without the \
+             other; to undo both, revert the file"
+        ));
+    }
     let guard_failure = counts.and_then(|it| strategy::exceeded_guard(rollout, it));
     let changes_state = matches!(rollout, Rollout::Options(it) if strategy::changes_state(it));
     if changes_state && let Some(field) = situation.coupled {
@@ -158,6 +255,11 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
     if let Some(detail) = guard_failure {
         item.block(Exit::Unsafe, "guard_exceeded", detail);
     }
+    let is_unfinished = matches!(item.impact, Some(Impact::Unfinished { .. }));
+    if is_unfinished && !matches!(rollout, Rollout::Switch) {
+        let detail = "its backtest has no result: repeat the command, or set `rollout: switch`";
+        item.block(Exit::Refused, "backtest_unfinished", detail.to_owned());
+    }
     let permissions = strategy::unaccepted(rollout, facts);
     if !permissions.is_empty() {
         let detail = format!(
@@ -167,7 +269,7 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &VersionFacts, has_
         );
         item.block(Exit::Unsafe, "consent_needed", detail);
     }
-    (item.strategy, item.is_stateful) = (Some(strategy), facts.stateful);
+    item.strategy = Some(strategy);
 }
 
 /// Notes what a backtest cannot show.
