@@ -101,10 +101,13 @@ fn the_machine_links_the_model_and_nothing_that_acts() {
 
 #[test]
 fn the_command_line_and_the_load_generator_know_the_broker_by_http_alone() {
-    // `trust` knows nothing of the broker: it encrypts connections.
+    // `trust` and `platform` know nothing of the broker: they wrap TLS and system calls.
     for (folder, linked) in [
         ("cli", &["millrace-trust"][..]),
-        ("bench", &["millrace-cli", "millrace-trust"]),
+        (
+            "bench",
+            &["millrace-platform", "millrace-cli", "millrace-trust"],
+        ),
     ] {
         let manifest = repository().join(format!("broker/{folder}/Cargo.toml"));
         let text = fs::read_to_string(manifest).expect("there");
@@ -114,11 +117,24 @@ fn the_command_line_and_the_load_generator_know_the_broker_by_http_alone() {
     }
 }
 
+/// Blank lines and comments do not count, so that nobody saves on them.
+fn code_lines(source: &str) -> usize {
+    let lines = source.lines().map(str::trim);
+    lines
+        .filter(|line| !line.is_empty() && !line.starts_with("//"))
+        .count()
+}
+
+#[test]
+fn only_code_counts_towards_the_length_of_a_file() {
+    assert_eq!(code_lines("//! A\n\nfn a() { // B\n    // C\n    \n}\n"), 2);
+}
+
 #[test]
 fn no_source_file_is_too_long() {
     let long: Vec<String> = sources(".rs")
         .filter_map(|file| {
-            let lines = fs::read_to_string(&file).expect("text").lines().count();
+            let lines = code_lines(&fs::read_to_string(&file).expect("text"));
             (lines > FILE_LINES_MAX).then(|| format!("{}: {lines} lines", relative(&file)))
         })
         .collect();

@@ -1,9 +1,6 @@
-//! Reads a server's CPU time and memory from `/proc` or from its metrics.
-
-use std::fs;
+//! Reads a server's CPU time and memory from the system or from its metrics.
 
 use anyhow::{Context, Result};
-use rustix::param::{clock_ticks_per_second, page_size};
 
 use crate::credentials;
 use millrace_cli::client::Endpoint;
@@ -11,7 +8,7 @@ use millrace_cli::client::Endpoint;
 /// The source of a server's resource usage.
 #[derive(Debug, Clone)]
 pub(crate) enum Probe {
-    /// The `/proc` entry of the local process with this id.
+    /// The local process with this id.
     Process(u32),
     /// The `/metrics` of a broker at this URL.
     Metrics(String),
@@ -50,36 +47,11 @@ pub(crate) fn call_us_per_event(metrics: &str, label: &str) -> Option<f64> {
     Some(1e6 * seconds / events)
 }
 
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "ticks and pages stay far below 2^52"
-)]
 fn read_process(id: u32) -> Result<Usage> {
-    let stat = fs::read_to_string(format!("/proc/{id}/stat")).context("the server has exited")?;
-    let Stat { ticks, pages } = parse_stat(&stat).context("unexpected format of /proc/…/stat")?;
+    let usage = millrace_platform::usage(id).context("the server has exited")?;
     Ok(Usage {
-        cpu_seconds: Some(ticks as f64 / clock_ticks_per_second() as f64),
-        rss_bytes: Some(pages as f64 * page_size() as f64),
-    })
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    /// User and system CPU time, in clock ticks.
-    ticks: u64,
-    /// Resident memory, in pages.
-    pages: u64,
-}
-
-/// Parses fields 14, 15 and 24 of proc_pid_stat(5). The name in field 2 may contain spaces, so
-/// counting starts after its closing parenthesis.
-fn parse_stat(stat: &str) -> Option<Stat> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-    Some(Stat {
-        ticks: field(14)? + field(15)?,
-        pages: field(24)?,
+        cpu_seconds: Some(usage.cpu_time.as_secs_f64()),
+        rss_bytes: Some(usage.resident_bytes as f64),
     })
 }
 
@@ -109,18 +81,6 @@ mod tests {
             "{usage:?}"
         );
         assert!(usage.cpu_seconds.is_some(), "{usage:?}");
-    }
-
-    #[test]
-    fn a_name_with_blanks_and_brackets_is_skipped() {
-        let stat = "7 (a) b) S 1 1 1 0 -1 4194560 1 2 3 4 150 50 0 0 20 0 1 0 100 4096 321 18446744073709551615";
-        assert_eq!(
-            parse_stat(stat),
-            Some(Stat {
-                ticks: 200,
-                pages: 321
-            })
-        );
     }
 
     #[test]

@@ -2,16 +2,22 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// The limit that macOS grants every process.
+const OPEN_MAX: u64 = 10_240;
+
 /// Raises the limit of this process and of those that it starts to what the system allows, and
 /// gives it. Shells commonly begin with 1,024, which a few clients use up.
 pub(crate) fn raise_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
-        current: limit.maximum,
+        // macOS reports no hard limit, but refuses an unlimited soft one.
+        current: limit
+            .maximum
+            .or(limit.current.map(|files| files.max(OPEN_MAX))),
         maximum: limit.maximum,
     };
     let now = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
+        Ok(()) => raised.current,
         Err(_) => limit.current,
     };
     now.and_then(|files| usize::try_from(files).ok())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, Setting};
 use serde_json::json;
 
 use crate::scene::{drain, padded, publish, queue, shipped, subscribe, topic, upload_version};
@@ -40,6 +40,7 @@ fn compilations(client: &Client) -> u64 {
 }
 
 #[test]
+#[ignore = "needs time for 22 compilations; run by tests/run integration"]
 fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_again() {
     let mut broker = Broker::start();
     many_versions(&broker.client());
@@ -61,6 +62,7 @@ fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_ag
 fn compiles_before_it_is_ready(broker: &mut Broker) {
     broker.kill();
     std::fs::remove_dir_all(broker.data().join("compiled")).expect("it is there");
+    broker.skip_plugin_cache();
     broker.spawn();
     broker.try_listen().expect("it starts");
     let client = broker.client();
@@ -81,6 +83,7 @@ fn compiles_before_it_is_ready(broker: &mut Broker) {
 }
 
 #[test]
+#[ignore = "needs time for 64 MiB; run by tests/run integration"]
 fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart() {
     let mut broker = Broker::start();
     let client = broker.client();
@@ -116,7 +119,16 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
 
 #[test]
 fn a_change_waits_for_every_node_to_compile_its_plugin_or_says_that_it_gave_up() {
-    let mut cluster = Cluster::start(3);
+    // Each node must compile for itself.
+    let caches = tempfile::tempdir().expect("a folder");
+    let mut setting = Setting::default();
+    for node in 1..=3 {
+        let folder = caches.path().join(node.to_string()).display().to_string();
+        let variable = ("MILLRACE_COMPILED_PLUGINS".to_owned(), folder);
+        setting.environment.insert(node, vec![variable]);
+    }
+
+    let mut cluster = Cluster::start_on(3, setting);
     let client = cluster.client(1);
     topic(&client, "t");
     queue(&client, "q");

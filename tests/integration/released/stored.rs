@@ -1,8 +1,8 @@
 //! The data directory and the backup of each release open without loss, and their resources work.
 
-use std::fs;
 use std::path::Path;
 
+use millrace_model::FormatVersion;
 use millrace_tests::{Broker, Session, differences};
 use serde_json::{Value, json};
 
@@ -31,22 +31,21 @@ fn the_data_and_the_backup_of_a_release_work_at_its_format_and_at_the_newest() {
     });
 }
 
-/// One after the other, so that the plugins are compiled once.
 fn verify_in_every_way(release: &Path) {
-    let mut previous: Option<Fixture> = None;
+    // Holding the newest format changes nothing.
+    let formats: &[Format] = if manifest(release)["format_version"] == FormatVersion::MAX.0 {
+        &[Format::Raised]
+    } else {
+        &[Format::Held, Format::Raised]
+    };
     for is_restored in [false, true] {
-        for format in [Format::Held, Format::Raised] {
+        for &format in formats {
             println!("{release:?}: {format:?}, from the backup: {is_restored}");
             let fixture = Fixture::unpack(release);
             if is_restored {
                 fixture.restore("data", "backup", OPENED);
             }
-            if let Some(previous) = &previous {
-                let cache = "data/compiled";
-                fs::rename(previous.path(cache), fixture.path(cache)).unwrap();
-            }
             verify(release, &fixture, format, is_restored);
-            previous = Some(fixture);
         }
     }
 }

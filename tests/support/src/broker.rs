@@ -14,7 +14,7 @@ use crate::cli::{Cli, cli};
 use crate::client::Client;
 use crate::intercept::Installed;
 use crate::wait::Wait;
-use crate::{environment, mount, plugin_cache, shuffle};
+use crate::{environment, mount, shuffle};
 
 /// The data groups of a new broker. A test can also pass `--groups` or set `MILLRACE_GROUPS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,7 +156,6 @@ impl Broker {
     /// reports real figures.
     pub fn keep_data_in(&mut self, data: PathBuf) {
         self.data = data;
-        self.shares_plugins = false;
     }
 
     /// Chooses the groups of the first start.
@@ -164,8 +163,7 @@ impl Broker {
         self.groups = groups;
     }
 
-    /// The broker creates its data directory and compiles every plugin itself. Call it before the
-    /// first start.
+    /// The broker compiles every plugin itself, from its next start on.
     pub fn skip_plugin_cache(&mut self) {
         self.shares_plugins = false;
     }
@@ -223,9 +221,6 @@ impl Broker {
         self.log_from = log.metadata().expect("its size").len() as usize;
         let errors = log.try_clone().expect("a file handle can be doubled");
         self.shuffle = None;
-        if self.shares_plugins && !self.data.exists() {
-            plugin_cache::prepare(&self.data);
-        }
         let process = self
             .command()
             .stdout(log)
@@ -241,6 +236,9 @@ impl Broker {
         words.push(self.data.clone().into());
         words.extend(self.flags.iter().map(OsString::from));
         let mut command = environment::command(&words[0]);
+        if !self.shares_plugins {
+            command.env_remove(environment::COMPILED_PLUGINS);
+        }
         if mount::is_on_test_disk(&self.data) {
             command.env_remove(environment::IDEAL_DISK);
         }
@@ -314,9 +312,6 @@ impl Broker {
             let answer = client.call("GET", "/readyz", &[], None).ok()?;
             (answer.status == 200).then_some(())
         })?;
-        if self.shares_plugins {
-            plugin_cache::supply(&self.data);
-        }
         // A test that chooses its groups also chooses where its resources are.
         if self.may_shuffle && self.groups == Groups::Balanced && self.setting("groups").is_none() {
             self.shuffle = shuffle::start(&self.url, self.setting("operator-tokens"));
@@ -457,9 +452,6 @@ impl Drop for Broker {
         if let Some(mut process) = self.process.take() {
             let _ = process.kill();
             let _ = process.wait();
-        }
-        if self.shares_plugins {
-            plugin_cache::collect(&self.data);
         }
         let log = self.log_since(0);
         if std::thread::panicking() {

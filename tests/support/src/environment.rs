@@ -2,12 +2,16 @@
 
 use std::env;
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::process::Command;
 
 const VARIABLES: &str = include_str!("../variables");
 
 /// Makes a broker report an empty, fast and persistent disk. [`command`] sets it.
 pub const IDEAL_DISK: &str = "MILLRACE_TEST_IDEAL_DISK";
+
+/// Names the folder in which brokers share compiled plugins. [`command`] sets it.
+pub(crate) const COMPILED_PLUGINS: &str = "MILLRACE_COMPILED_PLUGINS";
 
 /// A command that sees neither the settings nor the saved profiles of the host. Tests start every
 /// process with this, or with [`Cli`](crate::Cli).
@@ -20,7 +24,19 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
             None => command.envs(env::var_os(line).map(|value| (line, value))),
         };
     }
+
+    // Compiling a plugin costs more than most tests do. `millrace test` finds the same folder.
+    let cache = cache_directory();
+    command.env(COMPILED_PLUGINS, cache.join("millrace/compiled"));
+    command.env("XDG_CACHE_HOME", cache);
     command
+}
+
+/// `target/tmp`, for the test binary in `target/PROFILE/deps`.
+fn cache_directory() -> PathBuf {
+    let test = env::current_exe().expect("a process knows its own binary");
+    let profile = test.ancestors().nth(2).expect("two folders above a test");
+    profile.with_file_name("tmp")
 }
 
 /// The host's variables without the settings of Millrace, for compilers and package managers.

@@ -28,7 +28,6 @@ mod machine;
 mod mail_server;
 mod memory;
 mod mount;
-mod plugin_cache;
 pub mod raw;
 pub mod scene;
 mod script;

@@ -16,6 +16,7 @@ mod http_response;
 pub mod job;
 mod local;
 mod payload;
+pub mod plugin_cache;
 pub mod process;
 pub(crate) mod profile;
 pub mod response;

@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::Client;
+use super::{Client, plugin_cache};
 
 /// The text that precedes the URL in the line that a server prints when it is ready.
 const READY: &str = "listening on ";
@@ -42,21 +42,18 @@ impl Process {
     /// # Errors
     /// When the broker exits, or is not ready in time.
     pub async fn broker(data: &Path) -> Result<Self> {
-        Self::broker_with(data, &[]).await
+        Self::spawn(serve_command(data)?).await
     }
 
-    /// Like [`Process::broker`], with further flags of `serve`.
-    pub(crate) async fn broker_with(data: &Path, flags: &[&str]) -> Result<Self> {
-        let flags = Vec::from_iter(flags.iter().map(OsStr::new));
-        let free_port = OsStr::new("127.0.0.1:0");
-        let ports = [
-            "--listen".as_ref(),
-            free_port,
-            "--peer-listen".as_ref(),
-            free_port,
-        ];
-        let data = ["--data".as_ref(), data.as_os_str()];
-        Self::start(&[&["serve".as_ref()], &ports[..], &data, &flags].concat()).await
+    /// Starts a broker for a user's tests, which keeps compiled plugins for the next run. It has one
+    /// group, so a delivery is visible as soon as its publish has returned.
+    pub(crate) async fn test_broker(data: &Path) -> Result<Self> {
+        let mut command = serve_command(data)?;
+        command.args(["--groups", "1"]);
+        if let Some(folder) = plugin_cache::folder() {
+            command.env(plugin_cache::VARIABLE, folder);
+        }
+        Self::spawn(command).await
     }
 
     /// Starts this executable with `arguments`, and waits until it prints its URL.
@@ -64,10 +61,13 @@ impl Process {
     /// # Errors
     /// As [`Process::broker`].
     pub async fn start(arguments: &[&OsStr]) -> Result<Self> {
-        let mut child = command()?
-            .args(arguments)
-            .spawn()
-            .context("cannot start a temporary server")?;
+        let mut command = command()?;
+        command.args(arguments);
+        Self::spawn(command).await
+    }
+
+    async fn spawn(mut command: Command) -> Result<Self> {
+        let mut child = command.spawn().context("cannot start a temporary server")?;
         let last_lines = Arc::new(Mutex::new(VecDeque::new()));
         let (url_sender, mut urls) = mpsc::unbounded_channel();
         if let Some(stdout) = child.stdout.take() {
@@ -173,6 +173,14 @@ fn command() -> Result<Command> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true);
+    Ok(command)
+}
+
+/// Prepares to run a broker on free ports.
+fn serve_command(data: &Path) -> Result<Command> {
+    let mut command = command()?;
+    command.arg("serve").arg("--data").arg(data);
+    command.args(["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
     Ok(command)
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use rustix::net::{Shutdown, shutdown};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -85,8 +84,7 @@ impl Acceptor {
     /// Closes the listening socket, and joins the thread.
     pub(crate) fn stop(self) {
         self.slots.close();
-        // This makes the thread's blocking `accept` fail.
-        if let Err(error) = shutdown(&*self.listener, Shutdown::Both) {
+        if let Err(error) = millrace_platform::interrupt_accept(&self.listener) {
             tracing::debug!(%error, "the listening socket was already closed");
         }
         if self.thread.join().is_err() {

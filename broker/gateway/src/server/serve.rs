@@ -11,7 +11,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use millrace_model::{BoxFuture, repolling};
-use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -261,8 +260,6 @@ fn configure(stream: std::net::TcpStream, unread_max: Duration) -> io::Result<Tc
     // The options fail only if the client is already gone, which the first read detects. Responses
     // are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    // Closes the connection if sent bytes stay unacknowledged, or the client's window stays zero.
-    let ms = u32::try_from(unread_max.as_millis()).unwrap_or(u32::MAX);
-    let _ = set_tcp_user_timeout(&stream, ms);
+    let _ = millrace_platform::close_when_stalled(&stream, unread_max);
     TcpStream::from_std(stream)
 }

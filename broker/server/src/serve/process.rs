@@ -1,25 +1,20 @@
 //! What the process takes of the machine: for `/metrics`, and for the other nodes.
 
 use std::fmt;
-use std::fs;
 
 use millrace_model::observe::report::Usage;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use rustix::param::page_size;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
-
-/// Open files of this process, by Linux's own account.
-const FILES: &str = "/proc/self/fd";
 
 /// What this process takes now. What the system does not tell is 0.
 pub(super) fn usage() -> Usage {
     Usage {
         cpu_micros: cpu_micros(),
         memory_bytes: resident_bytes().unwrap_or(0),
-        open_files: open_files().unwrap_or(0),
+        open_files: millrace_platform::open_files().unwrap_or(0),
         open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(0),
         ..Usage::default()
     }
@@ -32,17 +27,7 @@ fn cpu_micros() -> u64 {
 }
 
 fn resident_bytes() -> Option<u64> {
-    let statm = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * page_size() as u64)
-}
-
-fn open_files() -> Option<u64> {
-    // Since Linux 6.2 the size of the folder is their number; before, it is 0.
-    match fs::metadata(FILES).ok()?.len() {
-        0 => Some(fs::read_dir(FILES).ok()?.count() as u64),
-        count => Some(count),
-    }
+    Some(millrace_platform::usage(std::process::id())?.resident_bytes)
 }
 
 /// The process metrics under their customary Prometheus names, read at each scrape.

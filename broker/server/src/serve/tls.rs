@@ -43,9 +43,8 @@ fn own(data: &Path, listens: SocketAddr) -> anyhow::Result<(PathBuf, PathBuf)> {
     if certificate.exists() && key.exists() {
         return Ok((certificate, key));
     }
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host = host.trim();
-    let mut names: Vec<_> = ["localhost", "127.0.0.1", "::1", host]
+    let host = millrace_platform::host_name().unwrap_or_default();
+    let mut names: Vec<_> = ["localhost", "127.0.0.1", "::1", &host]
         .map(str::to_owned)
         .into();
     if !listens.ip().is_loopback() && !listens.ip().is_unspecified() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use millrace_cli::client::plugin_cache;
 use millrace_cli::failure::Usage;
 use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_compat::{CompatAdapter, Settings};
@@ -183,9 +184,11 @@ fn sandbox(
     (log, scores): (Arc<LogRing>, Arc<ScoreBoard>),
 ) -> anyhow::Result<Host> {
     let compilation = Compilation {
-        program: PathBuf::from("/proc/self/exe"),
+        program: millrace_platform::own_executable()?,
         arguments: vec![COMPILE_PLUGIN.to_owned()],
         folder: config.data.join("compiled"),
+        shared_folder: std::env::var_os(plugin_cache::VARIABLE).map(PathBuf::from),
+        cores: crate::runtime::cores(),
     };
     let components = Arc::new(Catalog(ledger));
     let limits = Limits {

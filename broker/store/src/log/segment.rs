@@ -4,7 +4,7 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, OFlags};
+use rustix::fs::FallocateFlags;
 
 use crate::disk::{self, File, OpenOptions};
 #[cfg(not(simulation))]
@@ -255,7 +255,7 @@ impl<'a> Zeros<'a> {
     fn new(file: &'a File, path: &Path) -> Self {
         let mut options = OpenOptions::new();
         options.write(true);
-        options.custom_flags(OFlags::DIRECT.bits().cast_signed());
+        options.custom_flags(millrace_platform::DIRECT_IO_FLAGS);
         Self {
             file,
             direct: options.open(path).ok(),

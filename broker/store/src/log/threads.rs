@@ -60,7 +60,7 @@ impl Drop for FailOnPanic {
 fn raise_priority() {
     /// Niceness is -20 to 19.
     const NICENESS_CHANGE: i32 = -15;
-    if let Err(error) = rustix::process::nice(NICENESS_CHANGE) {
+    if let Err(error) = millrace_platform::change_thread_priority(NICENESS_CHANGE) {
         tracing::debug!(%error, "cannot raise the log writer's priority");
     }
 }

@@ -61,7 +61,7 @@ fn lower_priority() {
     /// Five steps of niceness reduce the scheduling weight to a third. On a busy machine, that
     /// leaves a quarter of a core, which is what the tables need at the broker's full write rate.
     const NICENESS_CHANGE: i32 = 5;
-    if let Err(error) = rustix::process::nice(NICENESS_CHANGE) {
+    if let Err(error) = millrace_platform::change_thread_priority(NICENESS_CHANGE) {
         tracing::debug!(%error, "cannot lower the table writer's priority");
     }
 }

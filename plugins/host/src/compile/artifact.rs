@@ -14,7 +14,7 @@
 //!
 //! The tag is not in the replicated tables, because compiled components differ by node and engine.
 //! It would be no safer there: the tables are in the same data directory, with the same
-//! permissions.
+//! permissions. The user's cache (`shared`) follows the same three rules.
 #![allow(unsafe_code)]
 
 use wasmtime::Engine;
@@ -47,15 +47,21 @@ impl Seal {
         name: &str,
         file: &[u8],
     ) -> Option<wasmtime::Result<Component>> {
+        let artifact = self.verify(name, file)?;
+        // SAFETY: the tag proves that this node's compiler wrote these bytes for this engine; see
+        // the module documentation.
+        Some(unsafe { Component::deserialize(engine, artifact) })
+    }
+
+    /// Returns the compiler's output in the bytes of the file `name`, if their tag is right.
+    pub(crate) fn verify<'f>(&self, name: &str, file: &'f [u8]) -> Option<&'f [u8]> {
         let (artifact, tag) = file.split_at(file.len().checked_sub(TAG_BYTES)?);
         let tag: [u8; TAG_BYTES] = tag.try_into().ok()?;
         // This comparison runs in constant time.
         if self.hash(name, artifact) != blake3::Hash::from_bytes(tag) {
             return None;
         }
-        // SAFETY: the tag proves that this node's compiler wrote these bytes for this engine; see
-        // the module documentation.
-        Some(unsafe { Component::deserialize(engine, artifact) })
+        Some(artifact)
     }
 
     fn hash(&self, name: &str, artifact: &[u8]) -> blake3::Hash {

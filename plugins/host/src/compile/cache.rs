@@ -19,13 +19,13 @@ use crate::compile::artifact::{Seal, TAG_BYTES};
 use crate::limits::Limits;
 
 /// The file with the secret of the tags.
-const SECRET: &str = "secret";
+pub(super) const SECRET: &str = "secret";
 
 /// Extension of files that are being written.
 const PART: &str = "part";
 
 /// Extension of files with compiled components.
-const COMPILED: &str = "cwasm";
+pub(super) const COMPILED: &str = "cwasm";
 
 /// The folder of compiled components, bounded in bytes.
 pub(crate) struct Cache {
@@ -223,7 +223,8 @@ impl Cache {
         self.folder.join(self.name(digest))
     }
 
-    fn name(&self, digest: &str) -> String {
+    /// The name of the file, which also identifies the engine.
+    pub(crate) fn name(&self, digest: &str) -> String {
         let digest = digest.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
         format!("{digest}{}", self.ending())
     }
@@ -251,7 +252,7 @@ fn make_private(folder: &Path) -> io::Result<()> {
 }
 
 /// Reads the secret in `path`, or creates it. A new secret only causes recompilation.
-fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
+pub(super) fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
     let known = read(path, blake3::KEY_LEN as u64).ok();
     if let Some(secret) = known.and_then(|bytes| bytes.try_into().ok()) {
         return Ok(secret);
@@ -269,7 +270,7 @@ fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
 }
 
 /// Reads a file. Fails if it belongs to another user or is larger than `bytes_max`.
-fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let nofollow = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
     let mut file = OpenOptions::new()
         .read(true)
@@ -285,7 +286,7 @@ fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn delete(path: &Path) {
+pub(super) fn delete(path: &Path) {
     match fs::remove_file(path) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

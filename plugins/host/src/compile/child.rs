@@ -18,6 +18,12 @@ use crate::runtime::engine;
 /// would get a seventieth, while requests wait for it.
 const NICENESS: i32 = 5;
 
+/// The factor by which a step of niceness reduces a thread's share of a busy core.
+const NICENESS_FACTOR: f64 = 1.25;
+
+/// The usual stack of a main thread.
+const STACK_BYTES: usize = 8 << 20;
+
 /// Reads a compile request and a component from standard input, compiles the component, and returns
 /// the exit code. It is internal: only the host starts `millrace compile-plugin` (see
 /// [`crate::Compilation`]).
@@ -40,9 +46,10 @@ fn report(code: u8, why: &str) -> u8 {
 fn work() -> io::Result<Result<(), String>> {
     let request = read_request()?;
     let (has_component, wait) = mpsc::channel();
-    // The thread's stack is allocated before memory is limited, so that only compiling can hit the
-    // limit.
+    // The threads' stacks are allocated before memory is limited, so that only compiling can hit
+    // the limit.
     std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
+    start_threads(request.threads)?;
     restrain(&request)?;
     let component = component()?;
     has_component.send(()).map_err(io::Error::other)?;
@@ -102,34 +109,31 @@ fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
     std::process::exit(code::FAILED.into());
 }
 
-/// Sets hard resource limits for this process, and lowers its priority.
+/// Starts the compiler's threads. They use idle cores fully, but together take about as much from a
+/// busy broker as one thread at [`NICENESS`] would.
+fn start_threads(threads: usize) -> io::Result<()> {
+    let further_steps = (threads as f64).log(NICENESS_FACTOR).round() as i32;
+    nice(NICENESS + further_steps)?;
+
+    let pool = rayon_core::ThreadPoolBuilder::new()
+        .num_threads(threads)
+        .stack_size(STACK_BYTES);
+    pool.build_global().map_err(io::Error::other)
+}
+
+/// Sets hard resource limits for this process.
 fn restrain(request: &CompileRequest) -> io::Result<()> {
-    let limit = |resource, most| {
-        let both = Rlimit {
-            current: Some(most),
-            maximum: Some(most),
-        };
-        setrlimit(resource, both)
+    let no_dumps = Rlimit {
+        current: Some(0),
+        maximum: Some(0),
     };
-    limit(Resource::Core, 0)?;
+    setrlimit(Resource::Core, no_dumps)?;
+
     // The soft limit sends SIGXCPU. The hard one sends SIGKILL, which looks like a lack of memory.
     let seconds = Rlimit {
         current: Some(request.seconds_max),
         maximum: Some(request.seconds_max + 1),
     };
     setrlimit(Resource::Cpu, seconds)?;
-    limit(Resource::Data, data_bytes()? + request.memory_bytes_max)?;
-    nice(NICENESS)?;
-    // When the machine has no memory left, the kernel kills this process before the broker. A
-    // container may be killed as a whole, so the request also respects the limit of the cgroup.
-    std::fs::write("/proc/self/oom_score_adj", "1000")
-}
-
-/// The private writable memory that this process already has, in bytes.
-fn data_bytes() -> io::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.map(|kib| kib * 1024)
-        .ok_or_else(|| io::Error::other("/proc/self/status has no VmData"))
+    millrace_platform::limit_memory(request.memory_bytes_max)
 }

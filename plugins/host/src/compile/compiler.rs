@@ -2,6 +2,7 @@
 //! wait for it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::compile::loaded::Loaded;
 use crate::compile::priority::CompileQueue;
 use crate::compile::process::{Compilation, CompilerProcess, ProcessError};
 use crate::compile::shape::Shape;
+use crate::compile::shared::SharedCache;
 use crate::observe::stats::CompilerStats;
 use crate::runtime::compiled::Compiled;
 use crate::runtime::sandbox::Sandbox;
@@ -39,6 +41,7 @@ pub(crate) struct Compiler {
     components: Arc<dyn Components>,
     process: CompilerProcess,
     cache: Arc<Cache>,
+    shared: Option<Arc<SharedCache>>,
     loaded: Loaded,
     jobs: Jobs,
     /// Limits the shape check to one upload at a time.
@@ -64,6 +67,7 @@ impl Compiler {
         Ok(Self {
             process: CompilerProcess::new(compilation, sandbox.form.clone(), limits),
             cache: Arc::new(Cache::open(&compilation.folder, &sandbox.engine, limits)?),
+            shared: compilation.shared_folder.as_deref().and_then(open_shared),
             loaded: Loaded::new(limits.compiled_max),
             jobs: Jobs::default(),
             reading: Semaphore::new(1),
@@ -293,7 +297,7 @@ impl Compiler {
         let _turn = lane.turn(matches!(source, Source::Upload { .. })).await;
         let component = self.component(digest, source).await?;
         let part = self.cache.part();
-        if let Err(error) = self.process.compile(&component, &part, time).await {
+        if let Err(error) = self.fetch_or_compile(digest, &component, &part, time).await {
             // The process may have left a partial file.
             let _ = tokio::fs::remove_file(&part).await;
             return Ok(Err(error));
@@ -303,6 +307,34 @@ impl Compiler {
         Ok(taken.map_err(|error| {
             ProcessError::Failed(format!("failed to store the compiled component: {error}"))
         }))
+    }
+
+    /// Writes the compiled component to `output`, from the shared cache if that has it.
+    async fn fetch_or_compile(
+        &self,
+        digest: &str,
+        component: &[u8],
+        output: &Path,
+        time: Duration,
+    ) -> Result<(), ProcessError> {
+        let Some(shared) = &self.shared else {
+            return self.process.compile(component, output, time).await;
+        };
+        let name = self.cache.name(digest);
+        let _lock = shared.lock(&name).await;
+
+        let owned = || (Arc::clone(shared), name.clone(), output.to_owned());
+        let (cache, entry, path) = owned();
+        if let Ok(Ok(())) = run_blocking(move || cache.fetch(&entry, &path)).await {
+            return Ok(());
+        }
+
+        self.process.compile(component, output, time).await?;
+        let (cache, entry, path) = owned();
+        if let Ok(Err(error)) = run_blocking(move || cache.store(&entry, &path)).await {
+            tracing::debug!(%error, "failed to share a compiled component");
+        }
+        Ok(())
     }
 
     async fn component(&self, digest: &str, source: &Source) -> Result<Bytes, CompileError> {
@@ -316,6 +348,16 @@ impl Compiler {
         } else {
             let why = format!("the stored component does not match the digest {digest}");
             Err(CompileError::Unavailable(why))
+        }
+    }
+}
+
+fn open_shared(folder: &Path) -> Option<Arc<SharedCache>> {
+    match SharedCache::open(folder) {
+        Ok(cache) => Some(Arc::new(cache)),
+        Err(error) => {
+            tracing::info!(folder = %folder.display(), %error, "compiled plugins are not shared");
+            None
         }
     }
 }

@@ -17,3 +17,4 @@ pub(crate) mod priority;
 pub(crate) mod process;
 pub(crate) mod request;
 pub(crate) mod shape;
+pub(crate) mod shared;

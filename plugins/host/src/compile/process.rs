@@ -29,16 +29,22 @@ const ELAPSED_MAX: Duration = Duration::from_secs(3600);
 /// Shortest interval between two readings of a compiler's processor time.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The most threads of a compiler. Each needs memory for the function that it compiles.
+const THREADS_MAX: usize = 8;
+
 /// The compiler settings of this node.
 #[derive(Clone, Debug)]
 pub struct Compilation {
-    /// A program that calls [`crate::compile_plugin`] and exits with the returned code. On Linux,
-    /// `/proc/self/exe` is the running program, even after its file was replaced.
+    /// A program that calls [`crate::compile_plugin`] and exits with the returned code.
     pub program: PathBuf,
     /// The arguments that make the program do so.
     pub arguments: Vec<String>,
     /// The folder for compiled components. The host creates it, and owns all of its contents.
     pub folder: PathBuf,
+    /// A folder in which the temporary brokers of one user share compiled components.
+    pub shared_folder: Option<PathBuf>,
+    /// The number of cores that a compilation may use while they are idle.
+    pub cores: usize,
 }
 
 /// Why nothing was compiled.
@@ -52,11 +58,25 @@ pub(crate) enum ProcessError {
     Failed(String),
 }
 
+/// The exit status and error output of a compiler.
+struct Ended {
+    status: ExitStatus,
+    message: String,
+}
+
+impl Ended {
+    /// Rust prints this text when an allocation fails, and then aborts.
+    fn lacked_memory(&self) -> bool {
+        self.status.code().is_none() && self.message.contains("memory allocation of")
+    }
+}
+
 /// The program, engine settings and limits of compiler processes.
 pub(crate) struct CompilerProcess {
     program: PathBuf,
     arguments: Vec<String>,
     form: Form,
+    threads: usize,
     memory_bytes_max: u64,
     artifact_bytes_max: u64,
     cgroup: Option<Cgroup>,
@@ -71,6 +91,7 @@ impl CompilerProcess {
             program: compilation.program.clone(),
             arguments: compilation.arguments.clone(),
             form,
+            threads: compilation.cores.clamp(1, THREADS_MAX),
             memory_bytes_max: limits.compile_memory_bytes_max,
             artifact_bytes_max: limits.artifact_bytes_max,
             cgroup: Cgroup::own(),
@@ -123,24 +144,42 @@ impl CompilerProcess {
         if budget < COMPILER_BYTES_MIN {
             return Err(self.out_of_memory(budget));
         }
-        let request = CompileRequest {
+        let mut request = CompileRequest {
             form: self.form.clone(),
             output: output.to_owned(),
             output_bytes_max: self.artifact_bytes_max,
             memory_bytes_max: budget,
             seconds_max: time.as_secs().max(1),
+            threads: self.threads,
         };
+
+        // One thread needs less memory, and a component's validity must not depend on the cores.
+        let mut ended = self.attempt(&request, component, time).await?;
+        if request.threads > 1 && ended.lacked_memory() {
+            request.threads = 1;
+            ended = self.attempt(&request, component, time).await?;
+        }
+        self.judge(ended, budget)
+    }
+
+    /// Runs one process to its end.
+    async fn attempt(
+        &self,
+        request: &CompileRequest,
+        component: &[u8],
+        time: Duration,
+    ) -> Result<Ended, ProcessError> {
         let mut child = self.spawn()?;
         let id = child.id();
         let ended = tokio::select! {
-            ended = run(&mut child, &request, component) => Ok(ended),
+            ended = run(&mut child, request, component) => Ok(ended),
             () = has_computed(id, time) => Err(ProcessError::TimedOut),
             () = tokio::time::sleep(ELAPSED_MAX) => Err(ProcessError::Failed(
                 "the compiler got too little processor time: is the machine overloaded?".into(),
             )),
         };
         match ended {
-            Ok(Ok((status, message))) => self.judge(status, message, budget),
+            Ok(Ok((status, message))) => Ok(Ended { status, message }),
             Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
             Err(error) => {
                 // Dropping would kill it too, but this waits until its memory is free.
@@ -165,7 +204,12 @@ impl CompilerProcess {
             .map_err(|error| ProcessError::Failed(format!("failed to start the compiler: {error}")))
     }
 
-    fn judge(&self, status: ExitStatus, message: String, budget: u64) -> Result<(), ProcessError> {
+    fn judge(&self, ended: Ended, budget: u64) -> Result<(), ProcessError> {
+        if ended.lacked_memory() {
+            return Err(self.out_of_memory(budget));
+        }
+
+        let Ended { status, message } = ended;
         if status.code() == Some(code::DONE.into()) {
             return Ok(());
         }
@@ -174,10 +218,6 @@ impl CompilerProcess {
         }
         if status.code().is_some() {
             return Err(ProcessError::Failed(format!("compiler error: {message}")));
-        }
-        // Rust prints this text when an allocation fails, and then aborts.
-        if message.contains("memory allocation of") {
-            return Err(self.out_of_memory(budget));
         }
         match status.signal() {
             Some(signal) if signal == rustix::process::Signal::XCPU.as_raw() => {
@@ -206,12 +246,7 @@ async fn has_computed(id: Option<u32>, time: Duration) {
 }
 
 fn processor_time(id: u32) -> Option<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
-    // `utime` and `stime` are the 12th and 13th field after the name, which may contain spaces.
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let mut next = || fields.next()?.parse::<u64>().ok();
-    let ms = (next()? + next()?) * 1000 / rustix::param::clock_ticks_per_second();
-    Some(Duration::from_millis(ms))
+    Some(millrace_platform::usage(id)?.cpu_time)
 }
 
 /// Sends the request, and waits for the process. Returns its exit status and error output.
@@ -265,6 +300,8 @@ mod tests {
             program: top.path().join("no compiler"),
             arguments: Vec::new(),
             folder: top.path().to_owned(),
+            shared_folder: None,
+            cores: 1,
         };
         let form = serde_json::from_str("{}").unwrap();
         let mut process = CompilerProcess::new(&compilation, form, &Limits::default());

@@ -24,6 +24,8 @@ pub(crate) struct CompileRequest {
     pub(crate) memory_bytes_max: u64,
     /// Processor time that compiling may take.
     pub(crate) seconds_max: u64,
+    /// The number of threads that compile, at least 1.
+    pub(crate) threads: usize,
 }
 
 /// The exit codes of the compiler process.

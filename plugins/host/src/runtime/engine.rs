@@ -44,12 +44,12 @@ pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
     let form = Form {
         reservation: Some(limits.memory_bytes_max as u64),
     };
-    Ok((compiling(&form)?, form))
+    Ok((Engine::new(&base(&form))?, form))
 }
 
-/// An engine without a pool, which compiles for all engines of this form.
+/// An engine without a pool, which compiles on rayon's threads for all engines of this form.
 pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
-    Engine::new(&base(form))
+    Engine::new(base(form).parallel_compilation(true))
 }
 
 /// Links the host interfaces of plugins: `log`, `state` and `timers`.
@@ -66,6 +66,7 @@ fn base(form: &Form) -> Config {
     config
         .epoch_interruption(true)
         .consume_fuel(true)
+        .parallel_compilation(false)
         .concurrency_support(false);
     // The same batch gives the same result on every machine.
     config

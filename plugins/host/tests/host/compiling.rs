@@ -101,7 +101,7 @@ async fn delivered(world: &World) -> usize {
 
 #[tokio::test]
 async fn a_restart_does_not_compile_again() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     assert_eq!(world.compiled_and_loaded(), (2, 2));
     world.restart();
@@ -112,7 +112,7 @@ async fn a_restart_does_not_compile_again() {
 
 #[tokio::test]
 async fn more_stored_versions_than_may_wait_run_after_a_restart() {
-    let mut world = World::with(Limits {
+    let mut world = World::alone(Limits {
         compile_waiting_max: 1,
         ..limits()
     });
@@ -125,7 +125,7 @@ async fn more_stored_versions_than_may_wait_run_after_a_restart() {
 
 #[tokio::test]
 async fn a_flipped_byte_in_the_cache_is_compiled_anew() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 1).await;
     let file = files(&world).remove(0);
     let whole = fs::read(&file).unwrap();
@@ -151,7 +151,7 @@ async fn a_flipped_byte_in_the_cache_is_compiled_anew() {
 
 #[tokio::test]
 async fn a_file_in_the_place_of_another_is_compiled_anew() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     let files = files(&world);
     fs::copy(&files[0], &files[1]).unwrap();
@@ -162,7 +162,7 @@ async fn a_file_in_the_place_of_another_is_compiled_anew() {
 
 #[tokio::test]
 async fn files_of_another_node_are_compiled_anew() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 1).await;
     fs::write(world.compilation.folder.join("secret"), [7; 32]).unwrap();
     world.restart();
@@ -172,7 +172,7 @@ async fn files_of_another_node_are_compiled_anew() {
 
 #[tokio::test]
 async fn compiled_components_belong_to_the_broker_alone() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 1).await;
     let mode = |path: &std::path::Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let folder = world.compilation.folder.clone();
@@ -228,7 +228,7 @@ async fn a_plugin_that_compiles_for_longer_than_a_plan_waits_is_there_later() {
 
 #[tokio::test]
 async fn what_is_bound_is_loading_until_it_is_prepared() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     world.push("loose", variant(9)).await;
     forget_compiled(&world);
@@ -256,7 +256,7 @@ async fn what_is_bound_is_loading_until_it_is_prepared() {
 
 #[tokio::test]
 async fn a_version_that_no_longer_compiles_keeps_no_node_from_being_ready() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     forget_compiled(&world);
     world.compilation.program = "/bin/sh".into();
@@ -283,7 +283,7 @@ fn forget(world: &mut World, plugin: &str) {
 
 #[tokio::test]
 async fn files_of_deleted_versions_go() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     world.push("loose", variant(9)).await;
     assert!(!world.host.prepare(&world.catalog, true).await);
@@ -303,7 +303,7 @@ async fn files_of_deleted_versions_go() {
 
 #[tokio::test]
 async fn the_folder_is_bounded_and_bound_versions_stay() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     versions(&mut world, 1).await;
     world.host.prepare(&world.catalog, true).await;
     let bound = files(&world).remove(0);
@@ -319,7 +319,7 @@ async fn the_folder_is_bounded_and_bound_versions_stay() {
 
 #[tokio::test]
 async fn compiling_ahead_ends_although_the_folder_cannot_hold_all_versions() {
-    let mut world = World::new();
+    let mut world = World::alone(limits());
     for number in 0..3 {
         world.push(&format!("p{number}"), variant(number)).await;
     }
@@ -334,7 +334,7 @@ async fn compiling_ahead_ends_although_the_folder_cannot_hold_all_versions() {
 
 #[tokio::test]
 async fn an_upload_that_is_no_plugin_leaves_no_file() {
-    let world = World::new();
+    let world = World::alone(limits());
     let refused = world.host.inspect(fixture("trap_in_describe").into()).await;
     assert!(
         matches!(refused, Err(InvalidComponent::Invalid(_))),
@@ -447,6 +447,28 @@ async fn a_component_that_takes_all_memory_is_refused_and_holds_up_no_small_one(
 
     let grown = peak_mib() - before;
     assert!(grown < 200, "the host itself grew by {grown} MiB");
+}
+
+#[tokio::test]
+async fn a_parallel_compilation_that_lacks_memory_is_repeated_with_one_thread() {
+    // Each process records the start of its request, and aborts like a failed allocation.
+    let requests = tempfile::NamedTempFile::new().unwrap();
+    let command = format!(
+        "head -c 500 >>'{}'; echo memory allocation of 1 bytes failed >&2; kill -s USR1 $$",
+        requests.path().display()
+    );
+    let world = World::compiling_after(limits(), &command);
+
+    let refused = world.host.inspect(fixture("moody").into()).await;
+    assert!(matches!(refused, Err(InvalidComponent::Invalid(_))));
+
+    let requests = fs::read(&requests).unwrap();
+    let requests = String::from_utf8_lossy(&requests);
+    let threads = requests
+        .split("\"threads\":")
+        .skip(1)
+        .map(|rest| &rest[..1]);
+    assert_eq!(Vec::from_iter(threads), ["2", "1"]);
 }
 
 #[tokio::test]

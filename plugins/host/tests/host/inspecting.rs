@@ -146,7 +146,7 @@ async fn loops_in_describe_do_not_hold_up_the_thread() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_uploads_at_once_are_compiled_in_turn_or_told_to_come_back() {
-    let world = World::with(Limits {
+    let world = World::alone(Limits {
         compile_waiting_max: 1,
         instances_max: 32,
         ..Limits::default()

@@ -63,6 +63,8 @@ fn compilation(folder: &Path) -> Compilation {
         program: std::env::current_exe().unwrap(),
         arguments: arguments.map(str::to_owned).to_vec(),
         folder: folder.join("compiled"),
+        shared_folder: None,
+        cores: 2,
     }
 }
 
@@ -88,7 +90,17 @@ impl World {
         })
     }
 
+    /// A world that shares compiled components with other tests.
     pub(crate) fn with(limits: Limits) -> Self {
+        let folder = TempDir::new().unwrap();
+        let mut compilation = compilation(folder.path());
+        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("millrace/compiled");
+        compilation.shared_folder = Some(cache);
+        Self::compiling(limits, folder, compilation)
+    }
+
+    /// A world that compiles every component itself.
+    pub(crate) fn alone(limits: Limits) -> Self {
         let folder = TempDir::new().unwrap();
         let compilation = compilation(folder.path());
         Self::compiling(limits, folder, compilation)

@@ -63,7 +63,6 @@ fn a_malformed_or_missing_file_is_refused_before_data_is_created() {
     let missing = format!("{}.missing", path(&file));
     for (name, cause) in [(path(&file), "line 2"), (missing.as_str(), "No such file")] {
         let mut broker = applying(name);
-        broker.skip_plugin_cache();
         assert!(broker.try_restart().is_err());
         let log = broker.log();
         assert!(log.contains(name) && log.contains(cause), "{log}");

@@ -1,6 +1,9 @@
 //! `millrace test`.
 
-use millrace_tests::{Finished, assert_contains_all, cli};
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use millrace_tests::{Finished, assert_contains, assert_contains_all, cli};
 
 use super::Checkout;
 
@@ -74,4 +77,46 @@ fn a_failure_shows_the_expected_and_the_actual_messages() {
         "0 passed, 3 failed",
     ];
     assert_contains_all(&failed, &expected);
+}
+
+#[test]
+fn compiled_plugins_are_reused_unless_they_are_damaged_or_others_can_write_them() {
+    let file = "project: p\ntopics: {t: {}}\nqueues: {q: {}}\nsubscriptions:
+  t/s: {plugin: {name: field-redactor, version: 1.0.0, config: {rules: []}}, to: {queue: q}}";
+    let project = Checkout::new("", file);
+    let home = project.dir.path();
+    let test = || {
+        cli("test")
+            .dir(home)
+            .env("XDG_CACHE_HOME", home)
+            .run()
+            .exits(0)
+    };
+    let folder = home.join("millrace/compiled");
+
+    test();
+    let mut files = fs::read_dir(&folder)
+        .unwrap()
+        .map(|file| file.unwrap().path());
+    let entry = files
+        .find(|path| path.extension() == Some("cwasm".as_ref()))
+        .unwrap();
+    let intact = fs::read(&entry).unwrap();
+
+    // A compilation would replace the file, and so end this second name for it.
+    let link = home.join("link");
+    fs::hard_link(&entry, &link).unwrap();
+    test();
+    let mut damaged = intact.clone();
+    damaged[intact.len() / 2] ^= 1;
+    fs::write(&link, &damaged).unwrap();
+    assert!(fs::read(&entry).unwrap() == damaged, "it was not reused");
+
+    test();
+    assert!(fs::read(&entry).unwrap() == intact, "it was not repaired");
+
+    fs::remove_file(&entry).unwrap();
+    fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
+    assert_contains(&test().stderr, "other users can write");
+    assert!(!entry.exists());
 }

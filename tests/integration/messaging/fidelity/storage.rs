@@ -31,7 +31,6 @@ fn assert_private(path: &Path) {
 #[test]
 fn data_backups_and_restored_data_are_private() {
     let mut broker = Broker::with_flags(&[]);
-    broker.skip_plugin_cache();
     broker.run_in(USUAL_UMASK.map(str::to_owned).into());
     broker.restart();
     queue(&broker.client(), "q");

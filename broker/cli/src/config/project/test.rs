@@ -51,8 +51,7 @@ struct Outcome {
 pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Output) -> Result<()> {
     let data = TempDir::with_prefix("millrace-test-")
         .context("cannot create a temporary data directory")?;
-    // In one group, a delivery is visible as soon as its publish has returned.
-    let broker = Process::broker_with(data.path(), &["--groups", "1"]).await?;
+    let broker = Process::test_broker(data.path()).await?;
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
     let mut outcomes = Vec::new();

@@ -424,6 +424,11 @@ fn threads() -> Vec<(String, i64)> {
 #[cfg(target_os = "linux")]
 fn table_writers_run_at_a_lower_priority() {
     let own = rustix::process::nice(0).unwrap();
+    let steps = if millrace_platform::HAS_THREAD_PRIORITIES {
+        5
+    } else {
+        0
+    };
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let _open = open(dir.path(), lazy());
     for name in ["tables", "fjall:worker"] {
@@ -435,7 +440,7 @@ fn table_writers_run_at_a_lower_priority() {
                 .filter(|(thread, _)| thread == name)
                 .peekable();
             matching.peek().is_some()
-                && matching.all(|(_, nice)| (i64::from(own) + 5).min(19) == *nice)
+                && matching.all(|(_, nice)| (i64::from(own) + steps).min(19) == *nice)
         });
     }
     assert_eq!(rustix::process::nice(0).unwrap(), own, "and only those");
