@@ -1,4 +1,5 @@
-# Every step of tests/steps, in its default and its long form, as parallel jobs.
+# Every step of tests/steps, in its default and its long form, as parallel jobs. Also other hosts,
+# and the security advisories.
 name: Nightly
 
 on:
@@ -47,9 +48,41 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(matrix.share, 'terraform') || contains(matrix.share, 'jq-cases')
+        if: contains(matrix.share, 'terraform') || contains(matrix.share, 'jq-cases') || contains(matrix.share, 'macos')
       - uses: Swatinem/rust-cache@v2
         with:
           shared-key: nightly
       - run: xargs tests/run <<<"$SHARE"
         shell: bash
+
+  # On macOS the other tests need Linux's /proc and loopback addresses.
+  other-hosts:
+    runs-on: ${{ matrix.host }}
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - host: ubuntu-24.04-arm
+            tests: --no-fail-fast
+          - host: macos-15
+            tests: --test binary --test integration the_readme_example_runs
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo test --locked ${{ matrix.tests }}
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo install cargo-deny --version 0.19.0 --locked --debug
+      - run: cargo deny check advisories
