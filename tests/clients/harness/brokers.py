@@ -1,6 +1,6 @@
 """Brokers that a scenario can kill, freeze and restart.
 
-Those of `tests/support/launcher.py` have no log, no token, and no port that outlasts them.
+Those of `tests/measure/launcher.py` have no log, no token, and no port that outlasts them.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Starts brokers on free loopback ports and calls them, for the measuring scripts in `tests`."""
+"""Starts brokers on free loopback ports and calls them, for the measuring scripts."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from pathlib import Path
 from subprocess import DEVNULL, Popen, check_output
 from typing import Any
 
-from . import delay
+import delay
 
 HOST = "127.0.0.1"
 
@@ -22,7 +22,7 @@ HOST = "127.0.0.1"
 def environment() -> dict[str, str]:
     """That of the file `variables`, except that measured brokers see the real cores and disk."""
     found = {}
-    for line in Path(__file__).with_name("variables").read_text().splitlines():
+    for line in (Path(__file__).parents[1] / "support/variables").read_text().splitlines():
         name, is_set, value = line.partition("=")
         if not name.startswith(("#", "MILLRACE_TEST_")) and (is_set or name in os.environ):
             found[name] = value if is_set else os.environ[name]
