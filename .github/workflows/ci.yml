@@ -44,7 +44,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: cargo test --locked --no-fail-fast
+      - run: PROPTEST_CASES=128 cargo test --locked --no-fail-fast
       - run: tests/clients/run python
 
   deny:

@@ -102,8 +102,18 @@ async fn bodies_that_are_not_what_they_say_are_malformed() {
 
 #[tokio::test]
 async fn a_small_body_that_becomes_a_large_one_is_too_large() {
+    assert_expansion_is_refused(12).await;
+}
+
+#[tokio::test]
+#[ignore = "needs time to compress 200 MiB; run by tests/run unit"]
+async fn a_small_body_that_becomes_a_huge_one_is_too_large() {
+    assert_expansion_is_refused(200).await;
+}
+
+async fn assert_expansion_is_refused(mib: usize) {
     let node = Node::new().with_orders().await;
-    let much = vec![b'0'; 200 * 1024 * 1024];
+    let much = vec![b'0'; mib * 1024 * 1024];
     for (encoding, bomb) in [("gzip", gzip(&much)), ("zstd", zstd(&much))] {
         assert!(bomb.len() < 1024 * 1024, "{encoding} {}", bomb.len());
         let answer = publish(&node, encoding, bomb.clone()).await.with(413);

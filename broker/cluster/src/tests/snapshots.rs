@@ -101,6 +101,7 @@ async fn transfer(from: &Snapshot, to: &ApplyLane) -> Snapshot {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs time for its rows; run by tests/run unit"]
 async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_same() {
     let (from, to) = (
         millrace_tests::fast_temp_dir().unwrap(),

@@ -270,6 +270,7 @@ fn a_queue_leases_a_bounded_number_of_entries() {
 }
 
 #[test]
+#[ignore = "needs time for its keys; run by tests/run unit"]
 fn a_hundred_thousand_keys_with_one_message_each_leave_nothing_behind() {
     const KEYS: u64 = 100_000;
     let mut group = group(&QueueConfig {
@@ -306,6 +307,7 @@ fn a_hundred_thousand_keys_with_one_message_each_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "needs time to fill the list; run by tests/run unit"]
 fn a_parked_list_holds_a_bounded_number_of_events() {
     let mut group = group(&QueueConfig::default());
     let park = |subscription| Park {
