@@ -147,9 +147,10 @@ fn an_exchange_between_expressions_is_refused_as_a_trial() {
         )
     };
     let (broker, project) = Checkout::applied(&file(0, 1));
-    publish_orders(&broker.client(), totals(0..2));
-
     project.edit(&file(1, 0));
+    assert_contains(&project.run("plan").exits(3).stderr, "exchanges events");
+
+    publish_orders(&broker.client(), totals(0..2));
     assert_contains(&project.run("plan").exits(3).stderr, "exchanges events");
 }
 
@@ -186,6 +187,10 @@ subscriptions: {{other/s: {{to: {{queue: {queue}}}, {CANARY}}}, {reader}}}"
     let partner = "orders/partner: {to: {queue: a}}";
     let (broker, project) = Checkout::applied(&file("admission: {jq: 'del(.card)'}", partner, "a"));
     let client = broker.client();
+
+    // It cannot wait for its own trial.
+    project.edit(&file(CANARY, "", "a"));
+    assert_contains(&project.run("apply").exits(3).stderr, "may end a redaction");
 
     project.edit(&file("", "", "b"));
     project.run("apply --wait 0").exits(4);

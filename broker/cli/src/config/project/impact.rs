@@ -332,6 +332,11 @@ impl Counts {
         moves.any(|moved| moved.to.len() < moved.from.len())
     }
 
+    /// Returns whether some events would have a field that they lacked.
+    pub(super) fn adds_fields(&self) -> bool {
+        self.edits.iter().any(|edit| edit.op == "add")
+    }
+
     fn heading(&self) -> String {
         let mut heading = format!("impact on {}", count(self.events - self.timers, "event"));
         if self.timers > 0 {

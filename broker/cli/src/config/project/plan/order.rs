@@ -11,7 +11,7 @@ use super::handover::{Balance, Evidence};
 use super::routing::{Routing, RoutingChange};
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
-use crate::config::project::impact::Impact;
+use crate::config::project::impact::{Counts, Impact};
 use crate::config::project::item::{Action, Exit, Item, Prerequisite};
 use crate::config::project::strategy::Strategy;
 
@@ -48,7 +48,8 @@ struct Handover {
     evidence: Evidence,
     /// Whether as much speaks for the opposite direction.
     is_mutual: bool,
-    /// Whether the filters name the events, or the backtest of changed plugins shows some.
+    /// Whether the filters name the events, the backtest of changed plugins shows some, or both
+    /// expressions select other events.
     is_evident: bool,
 }
 
@@ -121,9 +122,24 @@ fn protect_deleted_readers(
             if precedence.require(trial, feeder) {
                 let key = items[trial].key.clone();
                 items[feeder].prerequisites.push(Prerequisite::InForce(key));
+            } else if may_end_redaction(&items[feeder], readers[&items[feeder].key]) {
+                let detail = format!(
+                    "it may end a redaction, while the trial of {} postpones a deletion downstream: \
+                     make that deletion in an earlier apply",
+                    items[trial].key
+                );
+                items[feeder].block(Exit::Unsafe, "conflicting_settings", detail);
+                break;
             }
         }
     }
+}
+
+/// Returns whether readers would get events that pass fewer plugins, or that have more fields.
+fn may_end_redaction(item: &Item, change: &RoutingChange) -> bool {
+    let counts = item.impact.as_ref().and_then(Impact::counts);
+    let is_shadow = item.strategy.as_ref().is_some_and(Strategy::is_shadow);
+    !is_shadow && (change.removes_stages() || counts.is_some_and(Counts::adds_fields))
 }
 
 /// Returns the pairs of items of which one feeds the other, each in the order of its writes.
@@ -182,7 +198,8 @@ fn handovers(
                     evidence,
                     is_mutual: evidence == opposite,
                     is_evident: evidence == Evidence::Named
-                        || (evidence == Evidence::Shown && giver.replaces_stages()),
+                        || (evidence == Evidence::Shown && giver.replaces_stages())
+                        || (giver.changes_selects() && taker.changes_selects()),
                 });
             }
         }
@@ -200,8 +217,7 @@ fn report_exchange(items: &mut [Item], handover: &Handover) {
     let has_trial = items[handover.taker].has_trial() || items[handover.giver].has_trial();
     let giver = &mut items[handover.giver];
     if has_trial && handover.is_evident {
-        let detail =
-            format!("it exchanges events with {taker}, so a trial would lose some: {REMEDY}");
+        let detail = format!("if it exchanges events with {taker}, a trial loses some: {REMEDY}");
         giver.block(Exit::Unsafe, "conflicting_settings", detail);
     } else if !giver.notes.iter().any(|note| note.ends_with(REMEDY)) {
         giver.notes.push(format!(

@@ -143,11 +143,28 @@ impl RoutingChange {
 
     /// Returns whether the change removes or alters plugins that have handled events so far.
     pub(super) fn replaces_stages(&self) -> bool {
-        let (Some(before), Some(after)) = (&self.before, &self.after) else {
-            return false;
-        };
-        let old_stages = stages::listed_in(&before.version);
-        self.is_written && !old_stages.is_empty() && old_stages != stages::listed_in(&after.version)
+        let [before, after] = self.stages();
+        self.is_written && !before.is_empty() && before != after
+    }
+
+    /// Returns whether the change leaves fewer plugins than there were.
+    pub(super) fn removes_stages(&self) -> bool {
+        let [before, after] = self.stages();
+        after.len() < before.len()
+    }
+
+    /// Returns whether a `select` of jq reads differently afterwards.
+    pub(super) fn changes_selects(&self) -> bool {
+        let [before, after] = self.stages().map(selects);
+        before != after
+    }
+
+    /// Returns the plugins before and after the change.
+    fn stages(&self) -> [&[Value]; 2] {
+        [&self.before, &self.after].map(|side| match side {
+            Some(side) => stages::listed_in(&side.version),
+            None => &[],
+        })
     }
 
     fn selections(&self) -> impl Iterator<Item = &Selection> {
@@ -170,6 +187,27 @@ impl Side {
             version,
         }
     }
+}
+
+/// Returns the text of each `select` in the stages' expressions, up to its closing parenthesis.
+fn selects(stages: &[Value]) -> Vec<&str> {
+    let mut conditions = Vec::new();
+    for stage in stages {
+        let expression = stage["config"]["expression"].as_str().unwrap_or_default();
+        for rest in expression.split("select(").skip(1) {
+            let mut depth = 1;
+            let end = rest.find(|character| {
+                match character {
+                    '(' => depth += 1,
+                    ')' => depth -= 1,
+                    _ => {}
+                }
+                depth == 0
+            });
+            conditions.push(&rest[..end.unwrap_or(rest.len())]);
+        }
+    }
+    conditions
 }
 
 /// Returns the topic whose events a topic, subscription or outbound link handles.
