@@ -163,8 +163,13 @@ impl Rollout<'_> {
             }
             for stored in page.items.drain(..).rev() {
                 preview.examined += 1;
-                preview.items.extend(self.preview_event(run, stored).await?);
-                if preview.items.len() == EVENTS_MAX || Instant::now() >= deadline {
+                match self.preview_event(run, stored).await? {
+                    Some(item) => preview.items.push(item),
+                    // Only the search is timed: a busy node still shows the events that match.
+                    None if Instant::now() >= deadline => return Ok(preview),
+                    None => {}
+                }
+                if preview.items.len() == EVENTS_MAX {
                     return Ok(preview);
                 }
             }
