@@ -23,6 +23,9 @@ def environment() -> dict[str, str]:
     """That of the file `variables`, except that measured brokers see the real cores and disk."""
     found = {}
     for line in (Path(__file__).parents[1] / "support/variables").read_text().splitlines():
+        # They also compile their own plugins.
+        if "{target}" in line:
+            continue
         name, is_set, value = line.partition("=")
         if not name.startswith(("#", "MILLRACE_TEST_")) and (is_set or name in os.environ):
             found[name] = value if is_set else os.environ[name]

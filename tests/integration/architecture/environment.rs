@@ -8,11 +8,12 @@ use regex::Regex;
 use super::{relative, sources};
 
 /// The product's code that starts processes, the harness, and other workspaces.
-const MAY_START_PROCESSES: [&str; 8] = [
+const MAY_START_PROCESSES: [&str; 9] = [
     "broker/cli/src/input/credentials.rs",
     "broker/cli/src/authoring/cargo.rs",
     "broker/cli/src/authoring/project.rs",
     "broker/cli/src/client/process.rs",
+    "broker/platform/src/portable.rs",
     "plugins/guests/",
     "plugins/host/src/compile/process.rs",
     "tests/rivals/",
@@ -55,7 +56,9 @@ fn tests_parse_command_lines_without_variables() {
 
 #[test]
 fn a_process_gets_only_the_listed_variables() {
-    let list = include_str!("../../support/variables");
+    let executable = std::env::current_exe().unwrap();
+    let target = executable.ancestors().nth(3).unwrap().to_str().unwrap();
+    let list = include_str!("../../support/variables").replace("{target}", target);
     let printed = Cli::program("env").ok();
     for variable in printed.lines() {
         let name = variable.split('=').next().expect("a name");

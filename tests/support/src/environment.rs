@@ -2,7 +2,6 @@
 
 use std::env;
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
 use std::process::Command;
 
 const VARIABLES: &str = include_str!("../variables");
@@ -18,25 +17,22 @@ pub(crate) const COMPILED_PLUGINS: &str = "MILLRACE_COMPILED_PLUGINS";
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_clear();
+
+    let target = target_folder();
     for line in VARIABLES.lines().filter(|it| !it.starts_with('#')) {
         match line.split_once('=') {
-            Some((name, value)) => command.env(name, value),
+            Some((name, value)) => command.env(name, value.replace("{target}", &target)),
             None => command.envs(env::var_os(line).map(|value| (line, value))),
         };
     }
-
-    // Compiling a plugin costs more than most tests do. `millrace test` finds the same folder.
-    let cache = cache_directory();
-    command.env(COMPILED_PLUGINS, cache.join("millrace/compiled"));
-    command.env("XDG_CACHE_HOME", cache);
     command
 }
 
-/// `target/tmp`, for the test binary in `target/PROFILE/deps`.
-fn cache_directory() -> PathBuf {
+/// The folder `target`, for the test binary in `target/PROFILE/deps`.
+fn target_folder() -> String {
     let test = env::current_exe().expect("a process knows its own binary");
-    let profile = test.ancestors().nth(2).expect("two folders above a test");
-    profile.with_file_name("tmp")
+    let target = test.ancestors().nth(3).expect("three folders above a test");
+    target.display().to_string()
 }
 
 /// The host's variables without the settings of Millrace, for compilers and package managers.
