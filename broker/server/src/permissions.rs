@@ -7,6 +7,9 @@ use std::path::Path;
 use rustix::fs::Mode;
 use rustix::process::umask;
 
+/// The mode bit that lets other users enter a directory.
+const OTHERS_MAY_ENTER: u32 = 0o001;
+
 /// Makes everything that this process creates from now on accessible to its owner only. The umask
 /// also covers the files that libraries create.
 pub(crate) fn restrict_new_files() {
@@ -17,7 +20,7 @@ pub(crate) fn restrict_new_files() {
 /// alone, because the operator may have chosen them.
 pub(crate) fn warn_if_public(data: &Path) {
     let is_public = |directory: &Path| {
-        fs::metadata(directory).is_ok_and(|it| it.permissions().mode() & Mode::XOTH.bits() != 0)
+        fs::metadata(directory).is_ok_and(|it| it.permissions().mode() & OTHERS_MAY_ENTER != 0)
     };
     let log = fs::canonicalize(data.join("log"));
     if log.is_ok_and(|log| log.ancestors().all(is_public)) {
