@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use millrace_tests::Session;
 use serde_json::json;
 
-/// Fixed, because a stored client secret is valid only for its token URL.
+/// The address is constant, because a stored client secret is valid only for its token URL.
 const ADDRESS: &str = "127.251.0.2:7442";
 
 /// The header for `shop:client-secret`.

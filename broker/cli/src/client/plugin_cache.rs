@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 
 use crate::failure;
 
-/// The variable that gives a broker the folder. It is not a setting, and may change in any release.
+/// The internal environment variable that passes the cache folder to a temporary broker.
 pub const VARIABLE: &str = "MILLRACE_COMPILED_PLUGINS";
 
 /// Returns the folder in the user's cache directory, or notes why it cannot be used.
@@ -29,7 +29,7 @@ pub(super) fn folder() -> Option<PathBuf> {
     Some(folder)
 }
 
-/// Fails if another user can write to the folder or replace it. Compiled code runs unchecked.
+/// Fails if another user can write to the folder or replace it, and so plant native code there.
 fn check_private(folder: &Path) -> Result<()> {
     const GROUP_WRITES: u32 = 0o020;
     const OTHERS_WRITE: u32 = 0o002;

@@ -31,7 +31,7 @@ pub(super) struct VersionFacts {
     pub(super) added_permissions: Vec<String>,
     /// The number of recent partition keys, if they are too few for a canary.
     pub(super) few_keys: Option<usize>,
-    /// Where a redo may start. Brokers of release 0.4.0 do not tell.
+    /// Where a redo may start. Brokers of release 0.4.0 omit this field.
     redo_from: Option<RedoStart>,
     /// The id of the backtest that the dry run has started.
     backtest: Option<u64>,
@@ -332,7 +332,7 @@ impl Counts {
         moves.any(|moved| moved.to.len() < moved.from.len())
     }
 
-    /// Returns whether some events would have a field that they lacked.
+    /// Returns whether the new version adds a field to any event.
     pub(super) fn adds_fields(&self) -> bool {
         self.edits.iter().any(|edit| edit.op == "add")
     }

@@ -223,7 +223,7 @@ impl Item {
         !self.merge.drifted.is_empty() || self.merge.is_rolled_back()
     }
 
-    /// Returns whether the file's version is or will be on trial, instead of in force at once.
+    /// Returns whether the file's version has a running or planned trial, such as a canary.
     pub(super) fn has_trial(&self) -> bool {
         self.merge.is_on_trial() || self.strategy.as_ref().is_some_and(Strategy::is_trial)
     }

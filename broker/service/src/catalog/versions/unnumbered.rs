@@ -1,4 +1,4 @@
-//! Judges the timers from before format 5, which do not name the version that set them.
+//! Checks whether timers from before format 5, which have no version number, could skip a stage.
 //!
 //! They all count as set by the last version before the switch. If an earlier one has set them, a
 //! later change can fire them without a stage that every version has, such as a redaction.

@@ -13,7 +13,7 @@ pub(super) enum Evidence {
     None,
     /// Nothing rules it out.
     Possible,
-    /// One of the two changes is known to do its part.
+    /// Either the gain or the loss is confirmed, but not both.
     Partial,
     /// The filters or backtests show the gain, the loss, or for two changes both.
     Shown,

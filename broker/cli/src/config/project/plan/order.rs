@@ -15,7 +15,7 @@ use crate::config::project::impact::{Counts, Impact};
 use crate::config::project::item::{Action, Exit, Item, Prerequisite};
 use crate::config::project::strategy::Strategy;
 
-/// For the index of each item, the items that must be written before it. It has no cycle.
+/// An acyclic dependency graph. Entry `i` lists the items that must be written before item `i`.
 struct Precedence(Vec<BTreeSet<usize>>);
 
 impl Precedence {
@@ -46,7 +46,7 @@ struct Handover {
     taker: usize,
     giver: usize,
     evidence: Evidence,
-    /// Whether as much speaks for the opposite direction.
+    /// Whether the evidence for the opposite direction is equally strong.
     is_mutual: bool,
     /// Whether the filters name the events, the backtest of changed plugins shows some, or both
     /// expressions select other events.

@@ -153,7 +153,7 @@ impl RoutingChange {
         after.len() < before.len()
     }
 
-    /// Returns whether a `select` of jq reads differently afterwards.
+    /// Returns whether the change edits the condition of a jq `select`.
     pub(super) fn changes_selects(&self) -> bool {
         let [before, after] = self.stages().map(selects);
         before != after
