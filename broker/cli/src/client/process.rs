@@ -45,8 +45,8 @@ impl Process {
         Self::spawn(serve_command(data)?).await
     }
 
-    /// Starts a broker for a user's tests, which keeps compiled plugins for the next run. It has one
-    /// group, so a delivery is visible as soon as its publish has returned.
+    /// Starts a broker for a user's tests, which keeps compiled plugins for the next run. It has
+    /// one group, so a delivery is visible as soon as its publish has returned.
     pub(crate) async fn test_broker(data: &Path) -> Result<Self> {
         let mut command = serve_command(data)?;
         command.args(["--groups", "1"]);

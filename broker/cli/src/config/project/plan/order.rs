@@ -124,8 +124,8 @@ fn protect_deleted_readers(
                 items[feeder].prerequisites.push(Prerequisite::InForce(key));
             } else if may_end_redaction(&items[feeder], readers[&items[feeder].key]) {
                 let detail = format!(
-                    "it may end a redaction, while the trial of {} postpones a deletion downstream: \
-                     make that deletion in an earlier apply",
+                    "it may end a redaction, while the trial of {} postpones a deletion \
+                     downstream: make that deletion in an earlier apply",
                     items[trial].key
                 );
                 items[feeder].block(Exit::Unsafe, "conflicting_settings", detail);

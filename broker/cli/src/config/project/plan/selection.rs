@@ -50,7 +50,7 @@ impl Selection {
         })
     }
 
-    /// Returns whether no event passes both filters, because they list other texts for an attribute.
+    /// Returns whether no event passes both filters, because an attribute has disjoint values.
     pub(super) fn excludes(&self, other: &Self) -> bool {
         self.conditions.iter().any(|(path, alternatives)| {
             let Some(others) = other.conditions.get(path) else {
