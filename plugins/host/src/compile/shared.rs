@@ -16,7 +16,7 @@ use crate::compile::cache::{COMPILED, SECRET, delete, read, secret};
 const BYTES_MAX: u64 = 512 << 20;
 
 /// How long to wait for another process that compiles the same component. It may be suspended.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct SharedCache {
