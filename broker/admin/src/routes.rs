@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use millrace_gateway::http::metrics::FORMATS;
 use millrace_gateway::http::page::Page;
-use millrace_gateway::http::query::{COUNTED_PAGE, PAGE};
+use millrace_gateway::http::query::{PAGE, SUBSCRIPTION_PAGE};
 use millrace_gateway::http::route::{READ_ERRORS, Route, WRITE_ERRORS, delete, get, post, put};
 use millrace_gateway::http::router::Router;
 use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
@@ -50,6 +50,9 @@ use crate::api::observe::push_attempts::{self, PushAttempts};
 use crate::api::observe::search::{self, FoundEvents, FoundMessages, QueueSearch, TopicSearch};
 use crate::api::observe::webhook_refusals::{self, WebhookRefusals};
 use crate::api::rollout::backtest::{self, BacktestView};
+use crate::api::rollout::change::open::OpenChangeBody;
+use crate::api::rollout::change::view::ChangeView;
+use crate::api::rollout::change::{self, ChangeReason};
 use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
 use crate::api::rollout::preview::{self, PreviewView};
 use crate::api::rollout::redo::{self, ConsumedView, RedoBody, RedoView};
@@ -70,6 +73,8 @@ const MEMBERS: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503];
 const REMOVE: &[u16] = &[400, 404, 409, 429, 500, 503];
 /// Refusals of a check of a component.
 const CHECK: &[u16] = &[400, 408, 413, 415, 422, 429, 500, 503];
+/// Refusals of a read that needs a format feature.
+const GATED_READ: &[u16] = &[400, 404, 409, 429, 500, 503];
 /// Refusals of a dry run as a whole.
 const DRY_RUN: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503];
 /// Refusals of readiness.
@@ -83,8 +88,8 @@ fn table() -> Vec<Route> {
         post("/v1/topics/{topic}/search", "search_topic", search::topic).takes::<TopicSearch>(false).returns::<FoundEvents<'_>>(200).errors(WRITE_ERRORS),
         get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).returns::<EventView<'_>>(200).errors(READ_ERRORS),
 
-        get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
-        get("/v1/subscriptions", "list_all_subscriptions", subscription::list).query(COUNTED_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
+        get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(SUBSCRIPTION_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
+        get("/v1/subscriptions", "list_all_subscriptions", subscription::list).query(SUBSCRIPTION_PAGE).returns::<Page<SubscriptionView<'_>>>(200).errors(READ),
         get("/v1/topics/{topic}/subscriptions/{subscription}", "get_subscription", subscription::show).versioned().returns::<SubscriptionView<'_>>(200).errors(READ),
         put("/v1/topics/{topic}/subscriptions/{subscription}", "put_subscription", subscription::put).versioned().takes::<SubscriptionConfig>(true).returns::<SubscriptionView<'_>>(200).returns::<SubscriptionView<'_>>(201).errors(CHANGE),
         delete("/v1/topics/{topic}/subscriptions/{subscription}", "delete_subscription", subscription::delete).versioned().returns_nothing(204).errors(DELETE),
@@ -145,6 +150,19 @@ fn subscribing() -> Vec<Route> {
         get("/v1/topics/{topic}/subscriptions/{subscription}/redo", "get_redo", redo::show).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
         get("/v1/topics/{topic}/subscriptions/{subscription}/redo/consumed", "list_redo_consumed", redo::consumed).query(redo::CONSUMED).returns::<Page<ConsumedView<'_>>>(200).errors(READ_ERRORS),
         delete("/v1/topics/{topic}/subscriptions/{subscription}/redo", "stop_redo", redo::stop).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
+    ]
+}
+
+/// Changes of routing.
+#[rustfmt::skip]
+fn changing() -> Vec<Route> {
+    vec![
+        get("/v1/changes", "list_routing_changes", change::list).query(change::LIST).returns::<Page<ChangeView<'_>>>(200).errors(GATED_READ),
+        post("/v1/changes", "open_change", |call| change::open::open(call, router())).takes::<OpenChangeBody<'_>>(true).returns::<ChangeView<'_>>(201).errors(CHANGE),
+        get("/v1/changes/{change}", "get_change", change::show).returns::<ChangeView<'_>>(200).errors(READ),
+        post("/v1/changes/{change}/promote", "promote_change", change::promote).takes::<ChangeReason>(false).returns::<ChangeView<'_>>(200).errors(CHANGE),
+        post("/v1/changes/{change}/rollback", "roll_back_change", change::roll_back).takes::<ChangeReason>(false).returns::<ChangeView<'_>>(200).errors(CHANGE),
+        post("/v1/changes/{change}/close", "close_change", change::close).returns::<ChangeView<'_>>(200).errors(CHANGE),
     ]
 }
 
@@ -243,6 +261,7 @@ pub(crate) fn all() -> &'static [Route] {
             table(),
             subscribing(),
             admission(),
+            changing(),
             watching(),
             operating(),
             Vec::from_iter(

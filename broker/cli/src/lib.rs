@@ -67,6 +67,12 @@ pub enum Command {
     Apply(config::ApplyArgs),
     /// Run the tests of a project file, without a running broker
     Test(config::TestArgs),
+    /// List the changes of routing, or show one
+    Changes(config::ChangesArgs),
+    /// End the trial of a change, and give all events its new routing
+    Promote(config::EndChangeArgs),
+    /// Restore the routing from before a change, on trial or promoted
+    Rollback(config::EndChangeArgs),
     /// Manage topics, which events are published to
     Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),
     /// Manage queues, which hold events for consumers
@@ -153,6 +159,9 @@ impl Command {
             Self::Plan(args) => args.run().await,
             Self::Apply(args) => args.run().await,
             Self::Test(args) => args.run().await,
+            Self::Changes(args) => args.run().await,
+            Self::Promote(args) => args.promote().await,
+            Self::Rollback(args) => args.roll_back().await,
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,
             Self::Subscription(args) => args.run().await,

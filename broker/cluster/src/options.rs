@@ -13,6 +13,7 @@ use millrace_model::observe::report::{Expiry, Usage};
 use millrace_model::observe::webhook_refusals::WebhookRefusals;
 use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::backtest::LocalBacktests;
+use millrace_model::rollout::change::ChangeScores;
 use millrace_model::rollout::score::Scores;
 use millrace_transport::Encryption;
 
@@ -73,6 +74,8 @@ pub struct ClusterOptions {
     pub push_status: Arc<PushStatus>,
     /// The webhook deliveries that this node has refused, readable by all nodes.
     pub webhook_refusals: Arc<WebhookRefusals>,
+    /// The scores of the changes on trial, as this node has counted them.
+    pub change_scores: Arc<ChangeScores>,
     /// The backtests of this node, readable by all nodes.
     pub backtests: Option<Arc<dyn LocalBacktests>>,
     /// The plugin host, which is created after the cluster and refers to it.
@@ -123,6 +126,7 @@ impl ClusterOptions {
             usage: Usage::default,
             push_status: Arc::default(),
             webhook_refusals: Arc::default(),
+            change_scores: Arc::default(),
             backtests: None,
             plugins: Arc::default(),
             spill: millrace_store::spill::SpillOptions::default(),

@@ -19,6 +19,7 @@ pub(crate) const ALL: Span<'_> = Span {
     prefix: "",
     after: "",
     limit: u32::MAX - 1,
+    with_dormant: false,
 };
 
 type Lookup<T> = Result<Arc<T>, ServiceError>;

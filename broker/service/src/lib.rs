@@ -108,6 +108,8 @@ pub use rollout::Rollout;
 pub use rollout::backtest::impact::Impact;
 pub use rollout::backtest::preview::{Preview, PreviewOutput, PreviewResult, PreviewedEvent};
 pub use rollout::backtest::registry::Backtests;
+pub use rollout::changes::ChangeStatus;
+pub use rollout::changes::open::{ChangeRequest, RequestedMember};
 pub use rollout::deployments::{Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, Ending};
 pub use rollout::redo::{ConsumedEvent, ConsumedPage, RedoRequest, RedoStatus};
 pub use rollout::trial::TrialResult;

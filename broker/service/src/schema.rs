@@ -34,9 +34,16 @@ static CHECKS: LazyLock<Lane> = LazyLock::new(Lane::default);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Schemas(Arc<RwLock<Cache>>);
 
+/// A topic, and whether its schema is that of the other side of a change.
+type CacheKey = (TopicId, bool);
+
+fn cache_key(topic: &Topic) -> CacheKey {
+    (topic.id, topic.is_other_side)
+}
+
 #[derive(Debug, Default)]
 struct Cache {
-    compiled: BTreeMap<TopicId, (Revision, Arc<Schema>)>,
+    compiled: BTreeMap<CacheKey, (Revision, Arc<Schema>)>,
     /// The memory of all of them, in bytes.
     memory: usize,
 }
@@ -72,7 +79,7 @@ impl Schemas {
 
     fn known(&self, topic: &Topic) -> Option<Arc<Schema>> {
         let cache = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let (version, schema) = cache.compiled.get(&topic.id)?;
+        let (version, schema) = cache.compiled.get(&cache_key(topic))?;
         (*version == topic.settings.version).then(|| Arc::clone(schema))
     }
 
@@ -95,7 +102,7 @@ impl Schemas {
         if cache.compiled.len() >= catalog.topics.len() {
             let topics = catalog.topics.values();
             let live: BTreeSet<_> = topics.map(|route| route.topic.id).collect();
-            cache.compiled.retain(|id, _| live.contains(id));
+            cache.compiled.retain(|(id, _), _| live.contains(id));
             cache.memory = cache.compiled.values().map(|(_, it)| it.memory).sum();
         }
     }
@@ -105,7 +112,7 @@ impl Cache {
     /// Adds a schema, and returns those that it displaces, to be freed outside of the lock. The
     /// largest go first, so that large schemas never push out small ones.
     fn insert(&mut self, topic: &Topic, schema: Arc<Schema>) -> Vec<Arc<Schema>> {
-        let mut evicted: Vec<_> = self.remove(topic.id).into_iter().collect();
+        let mut evicted: Vec<_> = self.remove(cache_key(topic)).into_iter().collect();
         self.memory += schema.memory;
         while self.memory > limit::SCHEMA_CACHE_BYTES_MAX {
             let largest = self.compiled.iter().max_by_key(|(_, (_, it))| it.memory);
@@ -113,12 +120,12 @@ impl Cache {
             evicted.extend(self.remove(id));
         }
         self.compiled
-            .insert(topic.id, (topic.settings.version, schema));
+            .insert(cache_key(topic), (topic.settings.version, schema));
         evicted
     }
 
-    fn remove(&mut self, topic: TopicId) -> Option<Arc<Schema>> {
-        let (_, schema) = self.compiled.remove(&topic)?;
+    fn remove(&mut self, key: CacheKey) -> Option<Arc<Schema>> {
+        let (_, schema) = self.compiled.remove(&key)?;
         self.memory -= schema.memory;
         Some(schema)
     }

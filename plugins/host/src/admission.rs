@@ -31,6 +31,7 @@ pub(crate) async fn run(
     rules: Option<Arc<dyn TopicRules>>,
 ) -> Result<Vec<Admitted>, PlanError> {
     let route = routes.get(shared, &request.route, &request.catalog).await?;
+    let route = route.on_side(request.side);
     let events: Vec<&Event> = request.events.iter().collect();
     let Some(admission) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());

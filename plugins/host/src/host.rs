@@ -9,6 +9,7 @@ use millrace_model::config::plugin::{PluginVersion, Wishes};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::ports::LocalPlugins;
+use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
@@ -232,6 +233,10 @@ impl Router for Host {
     fn note_refused(&self, topic: TopicId, events: u64) {
         let tallies = &self.shared.scores.tallies;
         tallies.arrivals(topic).refused(events);
+    }
+
+    fn count(&self, trace: &Trace) {
+        self.shared.scores.tallies.count(trace);
     }
 
     fn loading(&self, catalog: &Catalog) -> Vec<String> {

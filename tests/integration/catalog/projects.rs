@@ -1,6 +1,7 @@
 //! Project files: `plan`, `apply` and `test`, and the older commands that read them.
 
 mod bad_files;
+mod changes;
 mod export;
 mod handovers;
 mod impact;
@@ -57,7 +58,16 @@ impl Checkout {
 
     /// A new broker with the file applied.
     fn applied(file: &str) -> (Broker, Self) {
-        let broker = Broker::start();
+        Self::applied_to(Broker::start(), file)
+    }
+
+    /// The same at the last format without changes, where an apply is a series of writes.
+    fn applied_at_format_5(file: &str) -> (Broker, Self) {
+        let broker = Broker::start_with_env(&[("MILLRACE_FORMAT_VERSION_MAX", "5")]);
+        Self::applied_to(broker, file)
+    }
+
+    fn applied_to(broker: Broker, file: &str) -> (Broker, Self) {
         let checkout = Self::new(broker.url(), file);
         checkout.run("apply").ok();
         (broker, checkout)

@@ -102,7 +102,7 @@ fn path_parameter(name: &str) -> Parameter {
     let schema = match name {
         "version" => text().pattern(Some("^[A-Za-z0-9._+-]{1,64}$")).into(),
         "deployment" => text().pattern(Some("^(latest|[1-9][0-9]{0,8})$")).into(),
-        "sequence" => integer(0, SEQUENCE_MAX).into(),
+        "sequence" | "change" => integer(0, SEQUENCE_MAX).into(),
         "node" => integer(1, millrace_service::NODE_MAX).into(),
         "account" => account_number().into(),
         "collaborator" => text()

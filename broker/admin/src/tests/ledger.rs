@@ -16,6 +16,7 @@ use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::Figures;
 use millrace_model::observe::webhook_refusals::WebhookRefusals;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
+use millrace_model::rollout::change::ChangeScores;
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
     Answer, Batch, BoxFuture, Catalog, Command, FormatVersion, GroupId, Outcome, PayloadRef,
@@ -73,6 +74,7 @@ pub(super) struct MemoryLedger {
     behind: Mutex<Option<Arc<Catalog>>>,
     pub(super) backtests: Arc<Backtests>,
     webhook_refusals: WebhookRefusals,
+    change_scores: ChangeScores,
 }
 
 impl MemoryLedger {
@@ -92,6 +94,7 @@ impl MemoryLedger {
             holds: Mutex::new(false),
             behind: Mutex::new(None),
             backtests: Arc::default(),
+            change_scores: ChangeScores::default(),
             webhook_refusals: WebhookRefusals::default(),
         })
     }

@@ -160,6 +160,13 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("move_queue", &["cluster:move_queue cluster"]),
     ("take_backup", &["cluster:backup cluster"]),
     ("dry_run", &[]),
+    ("open_change", &["subscription:delete subscription/orders/none"]),
+    // These need rights on the members of a change, and hide it from those who lack them.
+    ("list_routing_changes", &[]),
+    ("get_change", &[]),
+    ("promote_change", &[]),
+    ("roll_back_change", &[]),
+    ("close_change", &[]),
     ("get_front_page", &[]),
     ("live", &[]),
     ("ready", &[]),

@@ -10,7 +10,8 @@ use super::rig::{Answer, Node};
 use crate::routes;
 
 /// What everybody may ask.
-const OPEN: [&str; 16] = [
+const OPEN: [&str; 17] = [
+    "list_routing_changes",
     "convert_policy",
     "dry_run",
     "list_series",
@@ -79,6 +80,10 @@ const BODIES: &[(&str, &str)] = &[
     ("import_messages", r#"{"origin": "o", "items": []}"#),
     ("import_parked", r#"{"origin": "o", "items": []}"#),
     ("dry_run", r#"{"requests": []}"#),
+    (
+        "open_change",
+        r#"{"members": [{"topic": "orders", "subscription": "none", "config": null}]}"#,
+    ),
     ("rewind", r#"{"sequence": 5}"#),
     ("prepare", r#"{"messages": []}"#),
     (
@@ -176,6 +181,7 @@ pub(super) fn path(route: &Route) -> String {
         ("{alarm}", "a"),
         ("{notifier}", "n"),
         ("{silence}", "x"),
+        ("{change}", "1"),
         ("{sequence}", "1"),
         ("{deployment}", "latest"),
         ("{key}", "1"),
@@ -226,6 +232,9 @@ async fn a_user_without_policies_gets_nothing_from_any_route() {
     others.retain(|(id, code)| {
         let expected = match *id {
             "receive_webhook" => "invalid_signature",
+            "get_change" | "promote_change" | "roll_back_change" | "close_change" => {
+                "change_not_found"
+            }
             _ if OPEN.contains(id) => "",
             _ => "forbidden",
         };

@@ -137,6 +137,10 @@ impl Omissions {
         }
         for kind in [SUBSCRIPTIONS, "topics"] {
             for (name, config) in resources.get_mut(kind).into_iter().flatten() {
+                if trial::is_in_change(config) {
+                    add("the changes on trial, and has the old routing of", name);
+                    continue;
+                }
                 let Some(open_trial) = Trial::from_config(config) else {
                     continue;
                 };

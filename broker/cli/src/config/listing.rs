@@ -68,9 +68,21 @@ pub(crate) async fn read_resources(
     client: &mut Client,
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
 ) -> Result<Resources> {
+    read_listed(client, is_optional, false).await
+}
+
+/// As [`read_resources`], optionally with dormant topics and subscriptions, which needs format 6.
+pub(super) async fn read_listed(
+    client: &mut Client,
+    is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
+    with_dormant: bool,
+) -> Result<Resources> {
+    let dormant = with_dormant.then_some(true);
     let mut resources = Resources::new();
     for kind in KINDS {
-        let configs = match list(client, &Endpoint::of(["v1", kind])).await {
+        let endpoint =
+            Endpoint::of(["v1", kind]).query("dormant", dormant.filter(|_| kind == TOPICS));
+        let configs = match list(client, &endpoint).await {
             // Older brokers have no links, and older policies do not allow listing them.
             Err(error) if kind == "links" && failure::has_code(&error, "not_found") => {
                 BTreeMap::new()
@@ -89,7 +101,7 @@ pub(crate) async fn read_resources(
         let resources = resources.entry(kind.to_owned()).or_default();
         resources.retain(|_, resource| resource["version"] != 0);
     }
-    let subscriptions = subscriptions(client, &resources[TOPICS]).await?;
+    let subscriptions = subscriptions(client, &resources[TOPICS], dormant).await?;
     resources.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
     for (kind, owner_kind) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
@@ -116,12 +128,13 @@ pub(super) fn selected_account(client: &Client) -> Option<String> {
 async fn subscriptions(
     client: &mut Client,
     topics: &BTreeMap<String, Value>,
+    dormant: Option<bool>,
 ) -> Result<BTreeMap<String, Value>> {
     let mut subscriptions = BTreeMap::new();
     if topics.is_empty() {
         return Ok(subscriptions);
     }
-    let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]));
+    let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]).query("dormant", dormant));
     loop {
         let items = match pages.next(client).await {
             Ok(Some(items)) => items,
@@ -139,7 +152,7 @@ async fn subscriptions(
     }
     // Fall back to one listing for each topic.
     for topic in topics.keys() {
-        let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]);
+        let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]).query("dormant", dormant);
         let configs = list(client, &endpoint).await?.into_iter();
         subscriptions.extend(configs.map(|(name, config)| (format!("{topic}/{name}"), config)));
     }
@@ -160,6 +173,9 @@ pub(crate) fn settings(mut resources: Resources, read_only: &ReadOnly) -> Resour
 pub(super) fn settings_of(kind: &str, response: &Value, read_only: &ReadOnly) -> Value {
     let mut fields = read_only.settings(&path_of(kind), response);
     fields.retain(|field, value| !is_shown_default(field, value));
+    if crate::input::trial::is_in_change(response) {
+        fields.retain(|field, _| field != "canary" && field != "admission_canary");
+    }
     // Responses have only the names of these secrets. Without the member, a `PUT` keeps them.
     let secrets = match kind {
         "queues" => Some(("push", "headers")),

@@ -5,6 +5,7 @@
 //! with that record, `plan` turns the result into requests, and `apply` sends them.
 
 mod apply;
+mod changes;
 mod command;
 pub(super) mod export;
 mod file;
@@ -20,8 +21,10 @@ mod report;
 pub(super) mod schema;
 mod strategy;
 mod test;
+mod unit;
 mod yaml;
 
+pub(crate) use changes::{ChangesArgs, EndChangeArgs};
 pub(crate) use command::{ApplyArgs, PlanArgs, TestArgs};
 pub(super) use file::{Project, check_name};
 pub(super) use overwrite::overwrite;

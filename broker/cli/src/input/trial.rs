@@ -34,6 +34,12 @@ impl Trial {
     }
 }
 
+/// Returns whether a response shows a member of a change on trial. Its canary is only one part of
+/// the new routing, and alone would be a mixture.
+pub(crate) fn is_in_change(response: &Value) -> bool {
+    response["change"]["state"] == "running"
+}
+
 /// Removes the trial. The new version remains if `promotes` is set, and otherwise the stored one.
 pub(crate) fn end(config: &mut Value, promotes: bool) {
     let field = canary_field(config);

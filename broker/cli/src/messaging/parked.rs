@@ -1,7 +1,7 @@
 //! `millrace parked`: lists, redrives and discards parked events. A subscription parks an event if
 //! its plugin fails on it, or while it is paused.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -18,6 +18,7 @@ const COUNTED_MAX: u64 = 1_000;
 
 #[derive(Deserialize)]
 struct SubscriptionUsage {
+    name: String,
     counters: Option<Counters>,
 }
 
@@ -28,12 +29,25 @@ struct Counters {
 
 /// Returns the number of a subscription's parked events, up to [`COUNTED_MAX`].
 pub(crate) async fn count(client: &mut Client, on: &Subscription) -> Result<u64> {
-    // Only the list has counters. A name sorts before all others that begin with it.
-    let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"]);
-    let list = list.query("prefix", Some(&on.name)).query("limit", Some(1));
-    let page: Page<SubscriptionUsage> = client.get_as(list.query("usage", Some(true))).await?;
-    let counters = page.items.first().and_then(|it| it.counters.as_ref());
-    Ok(counters.map_or(0, |it| it.parked))
+    // Brokers without dormant subscriptions refuse the parameter.
+    for with_dormant in [None, Some(true)] {
+        // Only the list has counters. A name sorts before all others that begin with it.
+        let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"])
+            .query("prefix", Some(&on.name))
+            .query("limit", Some(1))
+            .query("usage", Some(true))
+            .query("dormant", with_dormant);
+        let page: Page<SubscriptionUsage> = client.get_as(list).await?;
+
+        if let Some(found) = page.items.into_iter().find(|item| item.name == on.name) {
+            return Ok(found.counters.map_or(0, |counters| counters.parked));
+        }
+    }
+    bail!(
+        "cannot count the parked events of {}/{}: it is not listed",
+        on.topic,
+        on.name
+    )
 }
 
 /// Notes how many events stay parked after a resume or a rollback, and how to deliver them. The

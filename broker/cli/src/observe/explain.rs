@@ -32,6 +32,13 @@ struct Explanation {
     accepted_at: String,
     #[serde(default)]
     subscriptions: Vec<Decision<Location>>,
+    change: Option<RoutedBy>,
+}
+
+#[derive(Deserialize)]
+struct RoutedBy {
+    number: u64,
+    side: String,
 }
 
 #[derive(Deserialize)]
@@ -110,6 +117,11 @@ fn print_explanation(
     let (id, at) = (&explanation.event.id, &explanation.accepted_at);
     let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
     out.done(&sentence, &Value::Null)?;
+    if let Some(RoutedBy { number, side }) = &explanation.change {
+        let sentence = format!("routed by the {side} side of change {number}");
+        out.done(&sentence, &Value::Null)?;
+    }
+
     let rows = explanation.subscriptions.iter().map(|decision| {
         let name = match (&decision.topic, &decision.name) {
             (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),

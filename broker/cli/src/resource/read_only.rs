@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::client::{Client, Endpoint};
 
 /// The read-only fields that this version knows.
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 15] = [
     "name",
     "version",
     "created_at",
@@ -23,6 +23,8 @@ const KNOWN: [&str; 13] = [
     "has_policy",
     "webhook_secrets",
     "project",
+    "change",
+    "dormant",
 ];
 
 /// Turns a response into the body of a `PUT`. The read-only fields of a newer broker may remain,

@@ -12,6 +12,7 @@ use super::backtest::{self, BacktestOptions};
 use super::candidate::Candidate;
 use super::capabilities;
 use super::progress::{self, Status};
+use super::whole_change;
 use crate::client::response::{Binding, decode, numbered_name};
 use crate::client::{Client, Endpoint};
 use crate::input::destination;
@@ -292,6 +293,11 @@ impl EndArgs {
 
 impl RollbackArgs {
     pub(crate) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        if self.use_version.is_none() {
+            let selected = &self.end.selected;
+            whole_change::check_rollback(client, &selected.on, selected.endpoint()).await?;
+        }
+
         let fields = Fields::default().with("use_version", self.use_version);
         self.end.end(client, out, "rollback", fields).await?;
         crate::messaging::parked::note_remaining(client, &self.end.selected.on).await;

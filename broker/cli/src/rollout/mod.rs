@@ -10,3 +10,4 @@ pub(crate) mod deployment;
 pub(crate) mod history;
 mod progress;
 pub(crate) mod redo;
+mod whole_change;

@@ -21,10 +21,11 @@ use millrace_model::observe::report::Report;
 use millrace_model::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
+use millrace_model::rollout::change::{ChangeScore, ChangeScores};
 use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::{
-    BoxFuture, ClusterAdmin, Fault, GroupId, NodeReports, QueueId, ReplicatedLog, TopicId,
-    Unavailable,
+    BoxFuture, ClusterAdmin, Fault, GroupId, NodeReports, QueueId, ReplicatedLog, Revision,
+    TopicId, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -461,6 +462,14 @@ impl NodeReports for Cluster {
 
     fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {
         Box::pin(node_reports::push_attempts(&self.node, queue))
+    }
+
+    fn own_change_scores(&self) -> &ChangeScores {
+        &self.node.options().change_scores
+    }
+
+    fn change_scores(&self, step: Revision) -> BoxFuture<'_, ByNode<ChangeScore>> {
+        Box::pin(node_reports::change_scores(&self.node, step))
     }
 
     fn own_webhook_refusals(&self) -> &WebhookRefusals {

@@ -15,8 +15,9 @@ use millrace_model::observe::report::{Counts, Report, Usage};
 use millrace_model::observe::webhook_refusals::RefusalCounts;
 use millrace_model::ports::GroupStatus;
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
+use millrace_model::rollout::change::ChangeScore;
 use millrace_model::rollout::score::{DeploymentId, Score};
-use millrace_model::{Feature, GroupId, QueueId, Timestamp, TopicId};
+use millrace_model::{Feature, GroupId, QueueId, Revision, Timestamp, TopicId};
 use tokio::time::Instant;
 
 use crate::group::Group;
@@ -173,6 +174,23 @@ pub(crate) async fn webhook_refusals(
         _ => None,
     };
     all(node, own, Request::WebhookRefusals(topic), read).await
+}
+
+pub(crate) fn own_change_score(node: &Node, step: Revision) -> Reply {
+    Reply::ChangeScore(Box::new(node.options().change_scores.get(step)))
+}
+
+/// The scores of a change's step on all members, by node; `None` for an unreachable one.
+pub(crate) async fn change_scores(
+    node: &Node,
+    step: Revision,
+) -> BTreeMap<u64, Option<ChangeScore>> {
+    let own = node.options().change_scores.get(step);
+    let read = |reply| match reply {
+        Reply::ChangeScore(score) => Some(*score),
+        _ => None,
+    };
+    all(node, own, Request::ChangeScore(step), read).await
 }
 
 /// The link activity of this node, as a reply to a peer.

@@ -33,6 +33,7 @@ use millrace_model::observe::report::Report;
 use millrace_model::observe::webhook_refusals::RefusalCounts;
 use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::rollout::backtest::BacktestsWanted;
+use millrace_model::rollout::change::{Acceptance, ChangeScore};
 use millrace_model::rollout::redo::RedoTask;
 use millrace_model::rollout::score::{DeploymentId, Score, TimerScore};
 use millrace_model::{
@@ -126,6 +127,8 @@ pub(crate) enum Request {
     LacksPlugins(Vec<String>),
     /// The recent refusals of a topic's webhook. Since format 5.
     WebhookRefusals(TopicId),
+    /// The score of the step of a change that began at this revision. Since format 6.
+    ChangeScore(Revision),
 }
 
 impl Request {
@@ -246,6 +249,7 @@ pub(crate) enum Reply {
     },
     LacksPlugins(bool),
     WebhookRefusals(RefusalCounts),
+    ChangeScore(Box<ChangeScore>),
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.
@@ -276,6 +280,7 @@ pub(crate) enum AnswerForm {
     Footprint(Footprint),
     Timers(TimerPage),
     Time(Timestamp),
+    Acceptances(Vec<Acceptance>),
 }
 
 /// The wire form of `Unavailable`.
@@ -348,6 +353,7 @@ impl AnswerForm {
             Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
             Answer::Footprint(footprint) => Self::Footprint(footprint),
             Answer::Timers(page) => Self::Timers(page),
+            Answer::Acceptances(events) => Self::Acceptances(events),
             Answer::Time(at) => Self::Time(at),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
@@ -379,6 +385,7 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
             AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
             AnswerForm::Timers(page) => Self::Timers(page),
+            AnswerForm::Acceptances(events) => Self::Acceptances(events),
             AnswerForm::Time(at) => Self::Time(at),
         }
     }

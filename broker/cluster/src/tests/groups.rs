@@ -79,6 +79,7 @@ async fn publish(node: &Cluster, world: &World, text: String) -> Result<Outcome,
         partition: None,
     };
     let event = Routed {
+        is_tried: false,
         payloads: 1,
         deliveries: vec![delivery(world.near), delivery(world.far)],
         parked: vec![],

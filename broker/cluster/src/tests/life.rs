@@ -234,6 +234,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
             partition: None,
         };
         let routed = Routed {
+            is_tried: false,
             payloads: 1,
             deliveries: vec![delivery],
             parked: Vec::new(),

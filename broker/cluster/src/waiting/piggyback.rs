@@ -103,6 +103,7 @@ mod tests {
             partition: None,
         };
         let event = Routed {
+            is_tried: false,
             payloads: 1,
             deliveries: DELAYS.map(delivery).to_vec(),
             parked: Vec::new(),

@@ -23,5 +23,6 @@ pub(super) fn span(after: &str) -> Span<'_> {
         prefix: "",
         after,
         limit: u32::try_from(PAGE).unwrap_or(u32::MAX),
+        with_dormant: false,
     }
 }

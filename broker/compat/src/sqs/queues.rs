@@ -268,6 +268,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         prefix: &prefix,
         after: &after,
         limit: page_size(None),
+        with_dormant: false,
     };
     let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
     let page = page_size(max) as usize;

@@ -61,6 +61,16 @@ const USAGE: Param = Param {
     about: "Include counters, where they are currently available.",
 };
 
+/// The parameter of the lists of topics and subscriptions.
+pub const DORMANT: Param = Param {
+    name: "dormant",
+    kind: Kind::Flag,
+    about: "Include those that a change has removed, or has not yet put in force.",
+};
+
+/// The parameters of a list of subscriptions.
+pub const SUBSCRIPTION_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE, DORMANT];
+
 /// The parameters of a list that is ordered by name.
 pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
 
@@ -158,6 +168,7 @@ impl Query {
             prefix: self.get("prefix").unwrap_or(""),
             after: self.get("after").unwrap_or(""),
             limit: self.limit(),
+            with_dormant: self.flag(DORMANT.name),
         }
     }
 

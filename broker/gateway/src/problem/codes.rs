@@ -130,6 +130,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace alarm list` shows the alarms; `millrace alarm create NAME` creates one."),
     code(404, "backtest_not_found", "The backtest does not exist, or the node that ran it no longer has it.")
         .fix("Start a new one: `millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION`."),
+    code(404, "change_not_found", "The change does not exist, is no longer kept, or has a member that you may not read.")
+        .fix("`millrace changes` lists the changes."),
     code(404, "collaborator_not_found", "The account has no such collaborator.")
         .fix("`millrace collaborator list` shows the collaborators."),
     code(404, "cursor_not_found", "The subscription runs at publish time, so it has no cursor.")
@@ -186,6 +188,12 @@ pub const CODES: &[Code] = &[
         .fix("Send smaller requests, or check for a slow network."),
     code(409, "already_exists", "The resource exists with a different value that cannot be changed.")
         .fix("Choose another name or version, or keep the existing value."),
+    code(409, "change_ended", "The change is no longer on trial.")
+        .fix("`millrace changes NUMBER` shows its outcome."),
+    code(409, "change_open", "A change on the same topics is on trial, or subscriptions still process its events.")
+        .fix("`millrace changes NUMBER` shows what it waits for. `millrace promote` or `millrace rollback` ends a trial."),
+    code(409, "change_superseded", "A path through the change was changed later, so a rollback would give a routing that nobody wrote.")
+        .fix("Undo the later change first, or apply the routing that you want with `millrace apply --now`."),
     code(409, "cluster_conflict", "The current cluster membership does not allow the change.")
         .fix("`detail` gives the reason; `millrace cluster status` shows the members."),
     code(409, "consent_needed", "The plugin version needs more permissions than the current one, and `accept` does not list them all.")

@@ -141,6 +141,9 @@ impl CatalogEdit<'_> {
         user_keys.into_iter().for_each(|key| self.remove_key(key));
         for_each_named!(C => self.remove_all::<C>(name));
         self.remove_alarm_state(name);
+        if let Ok(account) = name.as_str().parse() {
+            self.drop_changes_of(account);
+        }
         self.delete_named::<AccountConfig>(name, Expect::Any)
     }
 

@@ -29,6 +29,7 @@ impl CatalogState {
         audit_moves(catalog, violations);
         audit_subscriptions(catalog, violations);
         audit_schedules(catalog, violations);
+        super::changes::records::audit(catalog, violations);
         super::link::audit(catalog, violations);
         alarm::audit(catalog, violations);
         user::audit(catalog, violations);

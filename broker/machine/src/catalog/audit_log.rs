@@ -27,12 +27,28 @@ impl CatalogEdit<'_> {
             .map(|it| (it.action_text(), it.thing_text()));
         self.actor = Some(actor.clone());
         let result = self.run(command, payloads, body)?;
+        self.append_notes(&actor)?;
         if self.state.revision > old_revision
             && let Some((action, resource)) = access
         {
             self.append_audit_record(actor, action, resource)?;
         }
         Ok(result)
+    }
+
+    /// Records what the broker has done to changes on its own.
+    pub(super) fn append_broker_notes(&mut self) -> Result<(), Fault> {
+        self.append_notes(&Actor {
+            via: Some("guard".to_owned()),
+            ..Actor::default()
+        })
+    }
+
+    fn append_notes(&mut self, actor: &Actor) -> Result<(), Fault> {
+        for (action, resource) in std::mem::take(&mut self.audit_notes) {
+            self.append_audit_record(actor.clone(), action, resource)?;
+        }
+        Ok(())
     }
 
     /// Appends a record, and drops the oldest one if the log is full.

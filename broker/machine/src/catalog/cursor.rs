@@ -81,7 +81,7 @@ impl CatalogEdit<'_> {
             let change = Change::SubscriptionFollows {
                 id,
                 topic: topic.id,
-                start: config.start,
+                start: config.start.filter(|_| !self.is_restoring()),
             };
             self.push_topic_update(topic, change);
         } else if old_state == OldState::Reset {

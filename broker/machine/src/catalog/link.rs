@@ -9,11 +9,10 @@ use millrace_model::config::subscription::DestinationRef;
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::Cause;
-use millrace_model::{Catalog, Name, Refusal, Revision};
+use millrace_model::{Catalog, Name, Refusal};
 
 use super::named::NamedRules;
 use super::{CatalogEdit, ChangeResult};
-use crate::storage::memory::MemoryTables;
 
 impl NamedRules for LinkConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
@@ -97,23 +96,6 @@ impl CatalogEdit<'_> {
             }
             Ok(outcome)
         })
-    }
-
-    /// Runs `changes` on a copy first, so that nothing is written if any of them is refused.
-    fn atomically(
-        &mut self,
-        changes: impl Fn(&mut CatalogEdit<'_>) -> ChangeResult,
-    ) -> ChangeResult {
-        changes(&mut CatalogEdit {
-            tables: &mut MemoryTables::default(),
-            state: &mut self.state.clone(),
-            catalog: &mut Arc::clone(self.catalog),
-            updates_from: &mut Revision(0),
-            update_count: 0,
-            actor: None,
-            project: self.project.clone(),
-        })?;
-        changes(self)
     }
 
     /// Refuses to change the subscription or the buffer of a link directly.

@@ -55,6 +55,7 @@ impl CatalogState {
             layout: Arc::new(super::layout::open(tables)?),
             recovery: crate::group::recovery::open(tables)?,
             former: load_archive(tables)?,
+            changes: super::changes::records::load(tables)?,
         };
         each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {
             let queue = row::decode_json("a queue of the catalog", value)?;

@@ -7,6 +7,7 @@ mod account;
 mod alarm;
 mod audit;
 mod audit_log;
+mod changes;
 mod commands;
 mod component;
 mod cursor;
@@ -43,6 +44,7 @@ use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
 use millrace_model::observe::alarm::{NotifierConfig, SilenceConfig};
+use millrace_model::rollout::change::{MemberConfig, MemberName, Membership};
 use millrace_model::{
     Catalog, Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp,
     Versioned,
@@ -50,6 +52,8 @@ use millrace_model::{
 
 use crate::group::GroupState;
 use crate::storage::keys;
+use crate::storage::memory::MemoryTables;
+use changes::MemberPut;
 
 pub(crate) use audit_log::page as audit_log_page;
 pub(crate) use partitions::settings_of;
@@ -81,6 +85,12 @@ struct CatalogEdit<'a> {
     actor: Option<Actor>,
     /// Says which project file the put comes from. Taken when it is stored with the resource.
     project: Option<Arc<ProjectRecord>>,
+    /// Set while a put changes the membership of its resource.
+    member_put: Option<MemberPut>,
+    /// Set while several writes share the current revision.
+    is_revision_fixed: bool,
+    /// The actions and resources to audit besides those of the command, if it succeeds.
+    audit_notes: Vec<(String, String)>,
 }
 
 type ChangeResult = Result<Outcome, Refusal>;
@@ -111,8 +121,12 @@ impl CatalogState {
             update_count: 0,
             actor: None,
             project: None,
+            member_put: None,
+            is_revision_fixed: false,
+            audit_notes: Vec::new(),
         };
         let result = edit.run(command, payloads, body)?;
+        edit.append_broker_notes()?;
         assert_eq!(
             self.catalog.revision, state.revision,
             "the catalog has the revision of its group"
@@ -146,24 +160,39 @@ impl CatalogEdit<'_> {
                 cause,
                 among,
                 expect,
-            } => self.put_topic(&name, config, cause, &among, expect),
+            } => {
+                let config = MemberConfig::Topic(Box::new(config));
+                self.put_alone(
+                    &MemberName::new(&name, None),
+                    config,
+                    &cause,
+                    &among,
+                    expect,
+                )
+            }
             C::DeleteTopic {
                 name,
                 cascade,
                 expect,
-            } => self.delete_topic(&name, cascade, expect),
+            } => self.delete_topic_alone(&name, cascade, expect),
             C::PutSubscription {
                 topic,
                 name,
                 config,
                 cause,
                 expect,
-            } => self.put_subscription(&topic, &name, config, cause, expect),
+            } => {
+                let name = MemberName::new(&topic, Some(&name));
+                let config = MemberConfig::Subscription(Box::new(config));
+                self.put_alone(&name, config, &cause, &[], expect)
+            }
+            C::OpenChange(open) => self.open_change(&open),
+            C::UpdateChange(update) => self.update_change(&update),
             C::DeleteSubscription {
                 topic,
                 name,
                 expect,
-            } => self.delete_subscription(&topic, &name, expect),
+            } => self.delete_subscription_alone(&topic, &name, expect),
             C::ReleaseVersions {
                 topic,
                 name,
@@ -301,9 +330,42 @@ impl CatalogEdit<'_> {
         })
     }
 
-    /// Starts the next revision.
+    /// Runs `changes` on a copy first, so that nothing is written if any of them is refused.
+    fn atomically(
+        &mut self,
+        changes: impl Fn(&mut CatalogEdit<'_>) -> ChangeResult,
+    ) -> ChangeResult {
+        changes(&mut CatalogEdit {
+            tables: &mut MemoryTables::default(),
+            state: &mut self.state.clone(),
+            catalog: &mut Arc::clone(self.catalog),
+            updates_from: &mut Revision(0),
+            update_count: 0,
+            actor: None,
+            project: self.project.clone(),
+            member_put: None,
+            is_revision_fixed: false,
+            audit_notes: Vec::new(),
+        })?;
+        changes(self)
+    }
+
+    /// Returns the membership that a resource has after a put.
+    fn next_membership(&self, before: Option<&Arc<Membership>>) -> Option<Arc<Membership>> {
+        match &self.member_put {
+            Some(put) => put.membership.clone(),
+            None => before.cloned(),
+        }
+    }
+
+    /// Returns whether a put restores an earlier configuration. See [`MemberPut`].
+    fn is_restoring(&self) -> bool {
+        self.member_put.as_ref().is_some_and(|put| put.is_restored)
+    }
+
+    /// Starts the next revision, unless the current one is fixed.
     fn start_revision(&mut self) -> Revision {
-        self.state.revision.0 += 1;
+        self.state.revision.0 += u64::from(!self.is_revision_fixed);
         let revision = self.state.revision;
         Arc::make_mut(self.catalog).revision = revision;
         revision
@@ -327,7 +389,7 @@ impl CatalogEdit<'_> {
         // link to the link's subscription, which is put next.
         self.project
             .take_if(|it| before.project.as_ref() == Some(it));
-        self.project.is_none() && before.config == *config
+        self.project.is_none() && self.member_put.is_none() && before.config == *config
     }
 
     /// Starts a revision, and returns `config` as the successor of `before`.

@@ -32,14 +32,10 @@ impl CatalogEdit<'_> {
     ) -> ChangeResult {
         let route = self.route(topic)?;
         let before = route.subscriptions.get(name).cloned();
-        if let (Some(notification), Some(before)) = (&mut config.notification, &before)
-            && let Some(before) = &before.settings.config.notification
-        {
-            notification.keep_token_of(before);
-        }
         let old_settings = before.as_ref().map(|before| &before.settings);
-        let old_filter = old_settings.and_then(|it| it.config.filter.as_ref());
-        config.filter = FilterConfig::following(config.filter.as_ref(), old_filter);
+        if !self.is_restoring() {
+            inherit(&mut config, old_settings.map(|old| &old.config));
+        }
         check_precondition(expect, old_settings.map(|it| it.version))?;
         // Moving the timers of earlier versions is a change even if the configuration is the same.
         if let Some(subscription) = &before
@@ -52,9 +48,9 @@ impl CatalogEdit<'_> {
                 created: false,
             });
         }
-        self.check_destinations(&route, &config)?;
-        self.check_plugins(config.all_plugins())?;
-        self.check_run(&route, before.as_deref(), &config)?;
+        let membership =
+            self.next_membership(before.as_ref().and_then(|old| old.membership.as_ref()));
+        self.check_subscription(&route, before.as_deref(), &config, membership.is_some())?;
         let selected = self.select_versions(before.as_deref(), &config, &cause)?;
         let id = match &before {
             Some(before) => before.id,
@@ -71,6 +67,7 @@ impl CatalogEdit<'_> {
                 before.has_filter_of_format_3
                     && before.settings.config.filter == settings.config.filter
             }),
+            membership,
             settings,
             versions: selected.finish(&mut deployments),
             deployments,
@@ -92,6 +89,34 @@ impl CatalogEdit<'_> {
             subscription,
             created,
         })
+    }
+
+    fn check_subscription(
+        &self,
+        route: &TopicRoute,
+        before: Option<&Subscription>,
+        config: &SubscriptionConfig,
+        is_member: bool,
+    ) -> Result<(), Refusal> {
+        if self.member_put.as_ref().is_some_and(|put| put.is_checked) {
+            return Ok(());
+        }
+        self.check_destinations(route, config)?;
+        self.check_plugins(config.all_plugins())?;
+        self.check_run(route, before, config)?;
+
+        // Only a member of a change can use a dormant topic, on the side that has it.
+        let is_new = before.is_none_or(Subscription::is_dormant);
+        let own_topic = is_new.then_some(DestinationRef::Topic(&route.topic.name));
+        for used in config.all_destinations().chain(own_topic) {
+            if let DestinationRef::Topic(name) = used
+                && !is_member
+                && self.catalog.topics[name].topic.is_dormant()
+            {
+                return Err(Refusal::TopicNotFound(name.to_string()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the deployment history after a write of `settings`.
@@ -263,6 +288,16 @@ impl CatalogEdit<'_> {
         }
         Ok(())
     }
+}
+
+/// Keeps the unsubscribe token and the filter's `absence`, if a put omits them.
+fn inherit(config: &mut SubscriptionConfig, old: Option<&SubscriptionConfig>) {
+    let old_notification = old.and_then(|old| old.notification.as_ref());
+    if let Some((new, old)) = config.notification.as_mut().zip(old_notification) {
+        new.keep_token_of(old);
+    }
+    let old_filter = old.and_then(|old| old.filter.as_ref());
+    config.filter = FilterConfig::following(config.filter.as_ref(), old_filter);
 }
 
 /// Checks that `topic` may forward to `targets`. Its current destinations do not matter, because

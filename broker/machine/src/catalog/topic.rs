@@ -76,6 +76,8 @@ impl CatalogEdit<'_> {
             policy: old_topic.and_then(|topic| topic.policy.clone()),
             moving: old_topic.and_then(|topic| topic.moving),
             left: old_topic.map_or_else(Vec::new, |topic| topic.left.clone()),
+            membership: self.next_membership(old_topic.and_then(|old| old.membership.as_ref())),
+            is_other_side: false,
         });
         if retention != old_retention {
             self.push_topic_update(&topic, Change::TopicKeeps { id, retention });
@@ -231,7 +233,11 @@ impl CatalogEdit<'_> {
 /// Names a subscription that uses a resource, in its current versions or only in an earlier one.
 pub(super) fn describe_user(topic: &Name, user: &Subscription, is_current: bool) -> String {
     let name = qualified_name(topic, &user.name);
-    if is_current {
+    if let Some(number) = user.open_change().filter(|_| !is_current) {
+        format!("subscription {name:?}, until its earlier versions of change {number} have ended")
+    } else if user.is_dormant() {
+        format!("the dormant subscription {name:?}")
+    } else if is_current {
         format!("subscription {name:?}")
     } else {
         format!(

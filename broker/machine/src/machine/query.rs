@@ -123,6 +123,10 @@ impl Machine<dyn Tables> {
                 Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
                 None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
             },
+            Query::Acceptances { topic, from, limit } => {
+                let events = self.topics.acceptances(&self.tables, *topic, *from, *limit);
+                events.map(Answer::Acceptances)
+            }
             Query::Time => Ok(Answer::Time(self.state.time)),
             Query::Redos(subscription) => Ok(Answer::Redos(self.last_redos(*subscription))),
             Query::Made(wanted) => Ok(Answer::Made(

@@ -226,7 +226,7 @@ impl Machine<dyn Tables> {
                     sequences.into_decisions(&event.decisions, planned.plan(), self.state.revision);
                 let payload = payload_at(payloads, 0)?;
                 self.topics
-                    .accept(topic, self.state.time, payload, event.id_crc, decisions)
+                    .accept(topic, self.state.time, payload, event, decisions)
             }
             None => sequences.first_entry(),
         };

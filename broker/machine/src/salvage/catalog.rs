@@ -8,8 +8,8 @@ use millrace_model::config::queue::DeadLetter;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
-    Command, Fault, GroupId, Name, Outcome, QueueConfig, QueueId, Revision, TopicConfig, TopicId,
-    limit,
+    Command, Fault, Feature, GroupId, Name, Outcome, QueueConfig, QueueId, Revision, TopicConfig,
+    TopicId, limit,
 };
 
 use super::{Salvage, unexpected};
@@ -18,6 +18,9 @@ use crate::storage::keys;
 use crate::storage::scan::each_tagged;
 
 const CATALOG_GROUP: GroupId = GroupId::CATALOG;
+
+/// The most ids that are skipped for the members of lost changes, so that enough remain.
+const LOST_MEMBERS_MAX: u32 = 1 << 24;
 
 /// Detects resources that left a group and returned, whose stale copy there would look current.
 #[derive(Default)]
@@ -104,10 +107,15 @@ impl Salvage<'_> {
 
             // Skip all ids that the lost changes may have assigned, since rows may still name them.
             let lost_count = u32::try_from(lost_count).map_err(unexpected)?;
+            let mut lost_ids = lost_count;
+            if format.has(Feature::Changes) {
+                let members = lost_count.saturating_mul(limit::CHANGE_MEMBERS_MAX as u32);
+                lost_ids += members.min(LOST_MEMBERS_MAX);
+            }
             self.step(CATALOG_GROUP, |machine| {
                 machine.state.last_queue_id += lost_count * limit::PARTITIONS_MAX;
-                machine.state.last_topic_id += lost_count;
-                machine.state.last_subscription_id += lost_count;
+                machine.state.last_topic_id += lost_ids;
+                machine.state.last_subscription_id += lost_ids;
                 Ok(())
             })?;
         }

@@ -145,6 +145,14 @@ pub(crate) fn former(number: u64) -> [u8; 9] {
     numbered_u64(FORMER, number)
 }
 
+pub(crate) fn change(opened: Revision) -> [u8; 9] {
+    numbered_u64(CHANGE, opened.0)
+}
+
+pub(crate) fn change_members(opened: Revision) -> [u8; 9] {
+    numbered_u64(CHANGE_MEMBERS, opened.0)
+}
+
 pub(crate) fn plugin(name: &str, version: &str) -> Vec<u8> {
     [&[PLUGIN], name.as_bytes(), &[0], version.as_bytes()].concat()
 }

@@ -21,6 +21,7 @@ use std::ops::Range;
 
 use millrace_model::config::topic::Retention;
 use millrace_model::jobs::cursor::Cursor;
+use millrace_model::log::command::Routed;
 use millrace_model::messaging::totals::TopicTotals;
 use millrace_model::observe::metric::{TopicFigures, TopicState};
 use millrace_model::{
@@ -206,7 +207,7 @@ impl Topics {
         id: TopicId,
         at: Timestamp,
         payload: PayloadRef,
-        id_crc: [u8; 4],
+        event: &Routed,
         decisions: Decisions,
     ) -> u64 {
         let topic = self.topics.touch(id);
@@ -216,7 +217,7 @@ impl Topics {
                 rows.push(EventRow::new(payload.index, at));
             }
             let row = rows.last_mut().expect("a row was just ensured");
-            row.push(payload, id_crc, decisions);
+            row.push(payload, event.id_crc, event.is_tried, decisions);
         }
         topic.last
     }

@@ -1,6 +1,7 @@
 //! Reads and searches the retained events of a topic.
 
 use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
+use millrace_model::rollout::change::Acceptance;
 use millrace_model::{Decisions, Fault, Tables, TopicId, limit};
 
 use super::row::{EVENTS_MAX, EventRow};
@@ -98,6 +99,28 @@ impl Topics {
         }
         let next = next.max(from);
         Ok(MadeEvents { events, next })
+    }
+
+    /// Returns how up to `limit` retained events were accepted, from the sequence `from` on.
+    pub(crate) fn acceptances(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        from: u64,
+        limit: u32,
+    ) -> Result<Vec<Acceptance>, Fault> {
+        let topic = self.topics.get(id).cloned().unwrap_or_default();
+        let from = from.max(topic.first);
+        let limit = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+
+        let rows = topic.rows_from(tables, id, from, limit)?;
+        let events = rows
+            .iter()
+            .flat_map(|numbered| numbered.row.acceptances(numbered.first));
+        Ok(events
+            .filter(|event| event.sequence >= from)
+            .take(limit)
+            .collect())
     }
 
     /// Reads the row of an event, if it is retained.
@@ -337,7 +360,7 @@ mod tests {
             for offset in 0..events_per_row {
                 let len = 1;
                 let payload = PayloadRef { index, offset, len };
-                row.push(payload, [0; 4], Decisions::default());
+                row.push(payload, [0; 4], false, Decisions::default());
             }
             let key = keys::retained(id, index * u64::from(events_per_row));
             tables.insert(&key, row.encode());

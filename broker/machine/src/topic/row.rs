@@ -2,6 +2,7 @@
 //! subscription did with an event. An event's *position* is its index in the row.
 
 use millrace_model::messaging::decision::EventOutputs;
+use millrace_model::rollout::change::Acceptance;
 use millrace_model::{
     Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row,
 };
@@ -37,6 +38,9 @@ struct Event {
     offset: u32,
     len: u32,
     id_crc: [u8; 4],
+    /// Whether it took the new side of a change on trial.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_tried: bool,
 }
 
 impl EventRow {
@@ -64,13 +68,20 @@ impl EventRow {
         self.events.len() >= EVENTS_MAX || items.sum::<usize>() >= RUN_ITEMS_MAX
     }
 
-    pub(super) fn push(&mut self, payload: PayloadRef, id_crc: [u8; 4], decisions: Decisions) {
+    pub(super) fn push(
+        &mut self,
+        payload: PayloadRef,
+        id_crc: [u8; 4],
+        is_tried: bool,
+        decisions: Decisions,
+    ) {
         assert_eq!(payload.index, self.index, "a row covers one log entry");
         let PayloadRef { offset, len, .. } = payload;
         self.events.push(Event {
             offset,
             len,
             id_crc,
+            is_tried,
         });
         match self.runs.last_mut() {
             Some(run) if run.is_followed_by(&decisions) => run.events += 1,
@@ -108,6 +119,19 @@ impl EventRow {
         later.or_else(|| {
             let (run, offset) = self.find_run(position)?;
             run.made_by(offset, subscription)
+        })
+    }
+
+    /// Returns how each event was accepted. `first` is the sequence of the first.
+    pub(super) fn acceptances(&self, first: u64) -> impl Iterator<Item = Acceptance> {
+        let runs = self.runs.iter();
+        let revisions =
+            runs.flat_map(|run| std::iter::repeat_n(run.first.revision, run.events as usize));
+        let events = (first..).zip(revisions).zip(&self.events);
+        events.map(|((sequence, revision), event)| Acceptance {
+            sequence,
+            revision,
+            is_tried: event.is_tried,
         })
     }
 
@@ -217,7 +241,7 @@ mod tests {
                 offset: 300 * event as u32,
                 len: 250,
             };
-            row.push(payload, [1; 4], decisions(event));
+            row.push(payload, [1; 4], false, decisions(event));
         }
         assert_eq!(row.violation(), None);
         row.encode().len()

@@ -320,6 +320,7 @@ fn a_parked_list_holds_a_bounded_number_of_events() {
     };
     let publish = |count: usize, parked: &[Park]| {
         let event = Routed {
+            is_tried: false,
             payloads: 1,
             deliveries: vec![],
             parked: parked.to_vec(),

@@ -112,6 +112,7 @@ impl Run {
             partition: None,
         };
         let event = Routed {
+            is_tried: false,
             payloads: 1,
             deliveries: to.iter().map(delivery).collect(),
             parked: vec![],

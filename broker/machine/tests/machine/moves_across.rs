@@ -166,6 +166,7 @@ impl Run {
             },
             deduplication: None,
             events: vec![Routed {
+                is_tried: false,
                 payloads: 1,
                 deliveries: vec![delivery],
                 parked: vec![],

@@ -20,6 +20,7 @@ fn publish(group: &mut Group, bytes: usize, deliveries: usize) -> Outcome {
         partition: None,
     };
     let event = Routed {
+        is_tried: false,
         payloads: 1,
         deliveries: vec![delivery; deliveries],
         parked: vec![],

@@ -164,6 +164,7 @@ pub(crate) fn routed(word: &str, payloads: &mut Vec<Bytes>) -> Routed {
     let (deliveries, parked, forms) = plan(places, payloads, 1);
     let made = decisions(SubscriptionId(0), &deliveries, &parked);
     Routed {
+        is_tried: false,
         payloads: forms,
         decisions: formed(made, &deliveries, &payloads[first..]),
         deliveries,

@@ -226,6 +226,7 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
     match answer {
         Answer::Vacancy(vacancy) => vec![format!("{vacancy:?}")],
         Answer::Footprint(footprint) => vec![format!("{footprint:?}")],
+        Answer::Acceptances(all) => vec![format!("{all:?}")],
         Answer::Handover(position) => vec![format!("{position:?}")],
         Answer::Refused(refusal) => vec![format!("refused {}", refused(refusal))],
         Answer::Component(bytes) => vec![format!("bytes {:?}", String::from_utf8_lossy(bytes))],

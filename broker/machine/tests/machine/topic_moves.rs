@@ -128,6 +128,7 @@ impl Run {
             .map(|it| Park::new(it.id, 0, "code".into(), text.into(), None))
             .collect();
         let event = Routed {
+            is_tried: false,
             payloads: 1,
             deliveries: vec![],
             parked,

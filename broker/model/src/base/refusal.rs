@@ -259,6 +259,17 @@ impl Declined {
 }
 
 impl Refusal {
+    /// A refusal whose code has no variant of its own.
+    #[must_use]
+    pub fn with_code(code: &str, detail: String) -> Self {
+        Self::Declined(Box::new(Declined {
+            code: code.to_owned(),
+            detail,
+            pointer: None,
+            errors: Vec::new(),
+        }))
+    }
+
     /// The stable code (`docs/reference/api.md`, Conventions).
     #[must_use]
     pub fn code(&self) -> &str {

@@ -16,7 +16,7 @@ impl FormatVersion {
     pub const MIN: Self = Self(1);
     /// The newest that this broker reads and writes. There is no format 4: that number means "the
     /// newest" in the settings of release 0.1.0.
-    pub const MAX: Self = Self(5);
+    pub const MAX: Self = Self(6);
     /// The number after the newest. It changes no format and enables only [`Feature::Rehearsal`].
     /// Nodes configured to support it go through a whole upgrade, so that tests can exercise the
     /// feature gate.
@@ -179,6 +179,8 @@ pub enum Feature {
     PushOAuth,
     /// A fair queue with very many waiting keys takes several entries of a key in each turn.
     LongerTurns,
+    /// Topics and subscriptions change together, and an event stores the side that it took.
+    Changes,
 }
 
 impl Feature {
@@ -187,6 +189,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            Self::Changes => FormatVersion(6),
             // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks

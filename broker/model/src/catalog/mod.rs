@@ -3,6 +3,7 @@
 //!
 //! It may use every folder except `log`, `scope` and `ports`.
 
+mod changes;
 mod links;
 mod movable;
 mod moves;
@@ -10,17 +11,20 @@ mod named;
 mod placement;
 mod project;
 mod queue;
+mod sides;
 mod sizes;
 mod ties;
 mod uses;
 mod versions;
 
+pub use changes::{ChangeCursor, ChangeMember, Changes, RoutingChange};
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
 pub use named::*;
 pub use placement::Placement;
 pub use project::ProjectRecord;
 pub use queue::{Moving, Partitioning, Queue};
+pub use sides::StoredMember;
 pub use sizes::{Size, Sizes};
 pub use uses::Uses;
 
@@ -46,6 +50,7 @@ use crate::config::topic::TopicConfig;
 use crate::document::JsonDocument;
 use crate::filter::{Absence, FilterConfig};
 use crate::observe::alarm::{self};
+use crate::rollout::change::{Membership, OtherSide};
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::rollout::version::Versions;
 use crate::time::Timestamp;
@@ -95,6 +100,12 @@ pub struct Topic {
     /// The groups that it has left, which forward late parked events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<GroupId>,
+    /// Its part in a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<Arc<Membership>>,
+    /// Set by [`Topic::on_side`] if the rules are not those in force.
+    #[serde(skip)]
+    pub is_other_side: bool,
 }
 
 impl Topic {
@@ -174,6 +185,9 @@ pub struct Subscription {
     /// Whether the filter has been the same since format 3, and depends on its `absence`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_filter_of_format_3: bool,
+    /// Its part in a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<Arc<Membership>>,
     /// The link that it belongs to. Not serialized: see [`Catalog::assign_owner`].
     #[serde(skip)]
     pub owner: Option<Name>,
@@ -253,7 +267,19 @@ impl FormerSubscription {
         subscription.settings.project = None;
         subscription.owner = None;
         subscription.versions = Versions::default();
-        for plugin in subscription.settings.config.all_plugins_mut() {
+        let other_plugins = match subscription.membership.as_mut().map(Arc::make_mut) {
+            Some(Membership {
+                other: OtherSide::Present(rules),
+                ..
+            }) => &mut rules.version.stages[..],
+            _ => &mut [],
+        };
+        for plugin in subscription
+            .settings
+            .config
+            .all_plugins_mut()
+            .chain(other_plugins)
+        {
             plugin.config = JsonDocument(serde_json::json!({}));
         }
         Self {
@@ -320,6 +346,8 @@ pub struct Catalog {
     pub sizes: Sizes,
     /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
     pub former: SharedMap<u64, Arc<FormerSubscription>>,
+    /// The changes of routing, of all accounts even in the view of one.
+    pub changes: Changes,
 }
 
 /// The whole catalog behind an account's view.
@@ -352,8 +380,9 @@ impl Catalog {
             .flat_map(|route| route.subscriptions.values());
         let former = self.former.values();
         let former = former.filter(|former| former.topic == topic && revision < former.until);
-        let all = former.map(|former| &former.subscription);
-        let all = all.chain(present.map(|subscription| &**subscription));
+        // The close of a change keeps the version, so several can match. The oldest comes last.
+        let all = present.map(|subscription| &**subscription);
+        let all = all.chain(former.rev().map(|former| &former.subscription));
         let known = all.filter(|subscription| subscription.settings.version <= revision);
         known
             .map(|subscription| (&subscription.name, subscription))

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::{Catalog, Subscription, Topic};
 use crate::config::pipeline::PluginBinding;
 use crate::config::routing::{DestinationRef, Destinations};
+use crate::rollout::change::Rules;
 use crate::rollout::version::Versions;
 
 impl Catalog {
@@ -58,13 +59,26 @@ impl Subscription {
     /// The plugins of all versions that can run, possibly with duplicates.
     pub fn plugins_in_use(&self) -> impl Iterator<Item = &PluginBinding> {
         let held = self.versions.held().flat_map(|it| it.routing.stages.iter());
-        self.settings.config.all_plugins().chain(held)
+        let other = self
+            .other_rules()
+            .into_iter()
+            .flat_map(|rules| rules.version.stages.iter());
+        self.settings.config.all_plugins().chain(held).chain(other)
     }
 
     /// The destinations of all versions that can run, possibly with duplicates.
     pub fn destinations_in_use(&self) -> impl Iterator<Item = DestinationRef<'_>> {
         let held = self.versions.held().flat_map(|it| &it.routing.to);
         let held = held.flat_map(Destinations::iter).map(|(_, to)| to);
-        self.settings.config.all_destinations().chain(held)
+        let other = self.other_rules().into_iter().flat_map(Rules::destinations);
+        self.settings
+            .config
+            .all_destinations()
+            .chain(held)
+            .chain(other)
+    }
+
+    fn other_rules(&self) -> Option<&Rules> {
+        self.membership.as_ref()?.other_rules()
     }
 }

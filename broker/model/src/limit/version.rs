@@ -13,3 +13,12 @@ pub const TIMED_VERSIONS_MAX: usize = 16;
 
 /// Most steps of a trial.
 pub const TRIAL_STEPS_MAX: usize = 10;
+
+/// Most topics and subscriptions of one change.
+pub const CHANGE_MEMBERS_MAX: usize = 20_000;
+
+/// Most closed changes that an account keeps.
+pub const CHANGES_KEPT_MAX: usize = 100;
+
+/// Maximum total size of those, in bytes. The newest change is kept in any case.
+pub const CHANGES_KEPT_BYTES_MAX: usize = 32 << 20;

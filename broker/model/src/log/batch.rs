@@ -230,6 +230,7 @@ mod tests {
             partition: None,
         };
         let routed = Routed {
+            is_tried: false,
             payloads: 2,
             deliveries: vec![delivery],
             parked: vec![],
@@ -307,6 +308,7 @@ mod tests {
     fn proposal() -> impl Strategy<Value = Proposal> {
         let deliveries = vec(delivery(), 0..40);
         let event = (deliveries, vec(park(), 0..3)).prop_map(|(deliveries, parked)| Routed {
+            is_tried: false,
             payloads: 1,
             deliveries,
             parked,
@@ -358,6 +360,7 @@ mod tests {
             elsewhere: Elsewhere::default(),
             deduplication: None,
             events: vec![Routed {
+                is_tried: false,
                 payloads: 1,
                 deliveries: vec![Delivery {
                     queue: QueueId(1),

@@ -21,6 +21,7 @@ use crate::messaging::receipt::Receipt;
 use crate::messaging::stamp::Stamp;
 use crate::messaging::state;
 use crate::messaging::timer::{TimerPage, TimerSelection};
+use crate::rollout::change::Acceptance;
 use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 use std::sync::Arc;
@@ -177,6 +178,15 @@ pub enum Query {
     /// The group's time. The machine knows that of its last entry, and a cluster responds with the
     /// time that a new entry would get. Needs [`crate::Feature::Timers`].
     Time,
+    /// How retained events were accepted. Needs [`crate::Feature::Changes`].
+    Acceptances {
+        /// The topic.
+        topic: TopicId,
+        /// The lowest sequence.
+        from: u64,
+        /// The maximum number of events.
+        limit: u32,
+    },
 }
 
 /// An estimate of what a move copies.
@@ -295,6 +305,8 @@ pub enum Answer {
     Timers(TimerPage),
     /// The group's time.
     Time(Timestamp),
+    /// How retained events were accepted, oldest first.
+    Acceptances(Vec<Acceptance>),
 }
 
 /// The deliveries that a subscription made of a range of retained events.

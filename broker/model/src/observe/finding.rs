@@ -159,6 +159,10 @@ pub enum Cause {
     Parked,
     /// A plugin fails on events that are skipped or rejected.
     PluginFails,
+    /// A guard has rolled a change back.
+    ChangeRolledBack,
+    /// A change is on trial, or waits for cursors.
+    ChangeOpen,
     /// A subscription is paused.
     SubscriptionPaused,
     /// A link is paused.

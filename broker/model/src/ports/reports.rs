@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::base::future::BoxFuture;
-use crate::base::id::{QueueId, TopicId};
+use crate::base::id::{QueueId, Revision, TopicId};
 use crate::observe::plugin_log::{LogQuery, NodeLog};
 use crate::observe::push_status::PushHistory;
 use crate::observe::report::Report;
 use crate::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use crate::rollout::backtest::{BacktestTask, BacktestsWanted};
+use crate::rollout::change::{ChangeScore, ChangeScores};
 use crate::rollout::score::{DeploymentId, Score};
 
 /// One result for each node id; `None` for a node that did not respond in time.
@@ -27,6 +28,12 @@ pub trait NodeReports: Send + Sync + 'static {
 
     /// The scores of a deployment's versions.
     fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>>;
+
+    /// Where this node keeps the scores of changes.
+    fn own_change_scores(&self) -> &ChangeScores;
+
+    /// The scores of the step of a change that began at this revision.
+    fn change_scores(&self, step: Revision) -> BoxFuture<'_, ByNode<ChangeScore>>;
 
     /// Lists backtests, and cancels them if `wanted` says so.
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>>;

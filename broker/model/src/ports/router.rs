@@ -20,6 +20,7 @@ use crate::messaging::memory::Memory;
 use crate::messaging::output::Output;
 use crate::messaging::state::{Entry, Write, Writes};
 use crate::problem::Problem;
+use crate::rollout::change::Trace;
 use crate::rollout::score::Both;
 use crate::rollout::trial::{TrialOutcome, TrialRequest};
 use crate::time::Timestamp;
@@ -111,6 +112,10 @@ pub trait Router: Send + Sync + 'static {
     /// implementation does nothing.
     fn note_refused(&self, _topic: TopicId, _events: u64) {}
 
+    /// Counts the decisions of a traced publish, once its plan is chosen. The default
+    /// implementation does nothing.
+    fn count(&self, _trace: &Trace) {}
+
     /// One message for each plugin of a subscription that is still loading after the node's start,
     /// so that events would have to wait. Once the list has been empty, it stays empty.
     fn loading(&self, catalog: &Catalog) -> Vec<String>;
@@ -167,6 +172,17 @@ pub struct PlanRequest {
     /// The plugin state; `None` unless the plugin is stateful and the events are planned for its
     /// subscription alone.
     pub memory: Option<Arc<dyn Memory>>,
+    /// The side of a change that the events take.
+    pub side: PlanSide,
+}
+
+/// How events are planned during a change. The default is right outside of one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PlanSide {
+    /// The number of the change, if the events take its side that is not in force.
+    pub other_side_of: Option<u64>,
+    /// Whether to fill in [`Plan::trace`]. A traced publish counts only with [`Router::count`].
+    pub is_traced: bool,
 }
 
 /// A part of a subscription's plugin state, for the next plugin to migrate
@@ -290,6 +306,10 @@ pub struct Plan {
     /// Deliveries, by index, whose `deliverat` a plugin has changed or removed, with the new value.
     /// The service converts it to a delay, since that depends on the current time.
     pub rescheduled: Vec<(usize, Option<Timestamp>)>,
+    /// Its path, if the request asked for that.
+    pub trace: Option<Box<Trace>>,
+    /// Set by the service if this is the plan of the new side of a change on trial.
+    pub is_tried: bool,
 }
 
 /// Why an event is refused. The other events of the request are not affected.

@@ -239,7 +239,7 @@ impl OldState {
 }
 
 /// A new plugin, version or configuration for a subscription.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Deploy {
     /// The plugin to deploy.

@@ -4,6 +4,7 @@
 
 pub mod backtest;
 pub(crate) mod candidate;
+pub mod change;
 pub mod deployment;
 pub mod redo;
 pub mod score;

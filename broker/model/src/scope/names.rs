@@ -13,14 +13,16 @@ use crate::config::admission::Admission;
 use crate::config::link::LinkConfig;
 use crate::config::plugin::PluginVersion;
 use crate::config::queue::QueueConfig;
+use crate::config::routing::Routing;
 use crate::config::schedule::ScheduleConfig;
 use crate::config::subscription::{
     Canary, Destination, Destinations, PluginBinding, SubscriptionConfig,
 };
 use crate::config::topic::TopicConfig;
-use crate::log::command::CatalogCommand;
+use crate::log::command::{CatalogCommand, OpenChange};
 use crate::log::outcome::Outcome;
 use crate::observe::alarm::{AlarmConfig, AlarmStatus, NotifierConfig, Record, SilenceConfig};
+use crate::rollout::change::{MemberConfig, MemberName, Membership, OtherSide};
 use crate::rollout::deployment::Deployment;
 use crate::rollout::version::Versions;
 use crate::{NamedConfig, for_each_named};
@@ -235,16 +237,63 @@ impl Names for Deployment {
     }
 }
 
+impl Names for Routing {
+    fn names(&mut self, change: Change<'_>) {
+        self.stages
+            .iter_mut()
+            .for_each(|plugin| plugin.names(change));
+        self.to.iter_mut().for_each(|to| Names::names(to, change));
+    }
+}
+
 impl Names for Versions {
     fn names(&mut self, change: Change<'_>) {
-        for routing in self.kept.iter_mut().map(|it| &mut it.routing) {
-            let plugins = routing.stages.iter_mut();
-            plugins.for_each(|plugin| plugin.names(change));
-            routing
-                .to
-                .iter_mut()
-                .for_each(|to| Names::names(to, change));
+        self.kept
+            .iter_mut()
+            .for_each(|version| version.routing.names(change));
+    }
+}
+
+impl Names for Option<Arc<Membership>> {
+    fn names(&mut self, change: Change<'_>) {
+        if let Some(member) = self
+            && let OtherSide::Present(rules) = &mut Arc::make_mut(member).other
+        {
+            rules.version.names(change);
         }
+    }
+}
+
+impl Names for MemberName {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.topic);
+        self.subscription
+            .iter_mut()
+            .for_each(|name| change(Role::Part, name));
+    }
+}
+
+impl Names for MemberConfig {
+    fn names(&mut self, change: Change<'_>) {
+        match self {
+            Self::Topic(config) => config.names(change),
+            Self::Subscription(config) => config.names(change),
+        }
+    }
+}
+
+impl Names for OpenChange {
+    fn names(&mut self, change: Change<'_>) {
+        for write in &mut self.writes {
+            write.name.names(change);
+            write
+                .config
+                .iter_mut()
+                .for_each(|config| config.names(change));
+        }
+        self.hand_over
+            .iter_mut()
+            .for_each(|name| name.names(change));
     }
 }
 
@@ -265,6 +314,7 @@ impl Names for Subscription {
         let deployments = self.deployments.iter_mut();
         deployments.for_each(|deployment| deployment.names(change));
         self.versions.names(change);
+        self.membership.names(change);
     }
 }
 
@@ -281,6 +331,7 @@ impl Names for Topic {
         let deployments = self.deployments.iter_mut();
         deployments.for_each(|deployment| deployment.names(change));
         self.versions.names(change);
+        self.membership.names(change);
         if let Some(policy) = &mut self.policy {
             change(Role::Own, &mut Arc::make_mut(policy).name);
         }
@@ -388,6 +439,7 @@ impl Names for CatalogCommand {
                 change(Role::Own, topic);
                 change(Role::Part, name);
             }
+            C::OpenChange(open) => open.names(change),
             C::PutPlugin { version } => version.names(change),
             C::PutResourcePolicy { of, .. } | C::DeleteResourcePolicy { of, .. } => {
                 of.names(change);
@@ -408,6 +460,7 @@ impl Names for CatalogCommand {
             | C::Leave { .. }
             | C::EndMove { .. }
             | C::NoteAlarm(_)
+            | C::UpdateChange(_)
             | C::PutPart { .. }
             | C::Note { .. } => {}
         }

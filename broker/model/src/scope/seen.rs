@@ -43,6 +43,7 @@ impl Catalog {
         });
         seen.revision = whole.revision;
         seen.version = whole.version;
+        seen.changes = whole.changes.clone();
         seen.placement = whole.placement.clone();
         seen.queue_names = whole.queue_names.clone();
         let catalog = Arc::clone(whole);

@@ -11,8 +11,8 @@ use clap::builder::StyledStr;
 const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run and configure a broker",
-        "serve plan apply test queue topic subscription plugin cluster",
-        "schedule alarm",
+        "serve plan apply rollback test queue topic subscription plugin cluster",
+        "changes promote schedule alarm",
     ),
     (
         "Events",

@@ -119,6 +119,7 @@ fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, sende
     service.jobs().run_schedules(supervisor);
     service.jobs().run_idle_deletion(supervisor);
     service.rollout().run_guards(supervisor);
+    service.rollout().run_changes(supervisor);
     service.catalog().run_version_release(supervisor);
     service.rollout().run_redos(supervisor);
     service.observe().run_alarms(supervisor);

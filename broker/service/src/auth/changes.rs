@@ -1,16 +1,19 @@
 //! Changes of the catalog on behalf of a principal, which the audit log records.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::auth::user::Key;
-use millrace_model::catalog::{Queue, ResourcePolicy, Subscription, Topic};
+use millrace_model::catalog::{Queue, ResourcePolicy, RoutingChange, Subscription, Topic};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Run;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::ByNode;
-use millrace_model::{Catalog, Feature, GroupId, Outcome, PluginVersion, Proposal, Refusal};
+use millrace_model::{
+    Catalog, Feature, GroupId, Outcome, PluginVersion, Proposal, Refusal, Revision,
+};
 
 use crate::base::lookup::Put;
 use crate::{Auth, Principal, ServiceError, ShippedPlugin};
@@ -69,10 +72,16 @@ impl Auth<'_> {
             }
             _ => return,
         };
+        self.await_plugins(bindings).await;
+    }
+
+    /// Waits until the reachable nodes have compiled those of these plugins that are stored.
+    pub(crate) async fn await_plugins(self, bindings: Vec<&PluginBinding>) {
         let catalog = self.context.log().catalog();
         let stored = bindings.iter();
         let stored = stored.filter_map(|it| catalog.plugin(&it.name, &it.version));
-        let digests = Vec::from_iter(stored.map(|it| it.digest.clone()));
+        let digests = BTreeSet::from_iter(stored.map(|plugin| plugin.digest.clone()));
+        let digests = Vec::from_iter(digests);
         let is_asked = !digests.is_empty() && catalog.has(Feature::CompileQueries);
         let Some(nodes) = self.state.nodes.as_ref().filter(|_| is_asked) else {
             return;
@@ -150,6 +159,39 @@ impl Auth<'_> {
             .commit_any(GroupId::CATALOG, proposal, T::read)
             .await??;
         Ok(Put { thing, is_new })
+    }
+
+    /// Commits a command of a routing change, and returns its revision.
+    pub(crate) async fn commit_change(
+        self,
+        principal: Principal,
+        command: CatalogCommand,
+    ) -> Result<Revision, ServiceError> {
+        let proposal = Proposal::bare(self.by(principal, command));
+        let read = |outcome| match outcome {
+            Outcome::Adopted(revision) => Some(revision),
+            _ => None,
+        };
+
+        let mut result = self
+            .context
+            .commit_any(GroupId::CATALOG, proposal, read)
+            .await?;
+        match &mut result {
+            Err(Refusal::InUse(reason)) => *reason = self.redact_names(principal, reason, None),
+            Err(Refusal::Declined(declined)) => {
+                declined.detail = self.redact_names(principal, &declined.detail, None);
+            }
+            _ => {}
+        }
+        Ok(result?)
+    }
+
+    /// Returns whether the caller may `get` all members of a change.
+    pub(crate) fn may_read_change(self, principal: Principal, change: &RoutingChange) -> bool {
+        change
+            .short_names()
+            .all(|name| self.may_get(principal, name.resource()))
     }
 
     /// Deletes something of the catalog.

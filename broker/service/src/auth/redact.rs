@@ -34,12 +34,8 @@ impl Auth<'_> {
     /// Hides the names in an `in_use` refusal that the caller may neither `get` nor `list`. The
     /// state machine writes each as `KIND "FULL NAME"`. `target`, as in `queue/orders`, is what the
     /// request named.
-    pub(crate) fn redact_names(
-        self,
-        principal: Principal,
-        reason: &str,
-        target: Option<&str>,
-    ) -> String {
+    #[must_use]
+    pub fn redact_names(self, principal: Principal, reason: &str, target: Option<&str>) -> String {
         if !principal.who.is_user() {
             return reason.to_owned();
         }

@@ -27,9 +27,20 @@ pub struct Span<'a> {
     pub after: &'a str,
     /// Most items.
     pub limit: u32,
+    /// Whether to include dormant topics and subscriptions.
+    pub with_dormant: bool,
 }
 
 impl Span<'_> {
+    /// Returns whether a list omits a subscription. Those of links never appear.
+    pub(crate) fn hides(&self, subscription: &Subscription) -> bool {
+        subscription.owner.is_some() || (subscription.is_dormant() && !self.with_dormant)
+    }
+
+    pub(crate) fn hides_topic(&self, route: &TopicRoute) -> bool {
+        route.topic.is_dormant() && !self.with_dormant
+    }
+
     /// The wanted part of `map`, and one item more if there is one: it tells that the list goes on.
     pub(crate) fn of<V: Clone>(&self, map: &SharedMap<Name, V>) -> Vec<V> {
         self.without(map, |_| false)
@@ -60,6 +71,18 @@ pub(crate) fn topic<'a>(
     name: &str,
 ) -> Result<&'a Arc<TopicRoute>, ServiceError> {
     let found = catalog.topics.get(name);
+    found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
+}
+
+/// Looks up a topic that accepts events, which a dormant one does not.
+pub(crate) fn live_topic<'a>(
+    catalog: &'a Catalog,
+    name: &str,
+) -> Result<&'a Arc<TopicRoute>, ServiceError> {
+    let found = catalog
+        .topics
+        .get(name)
+        .filter(|route| !route.topic.is_dormant());
     found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 

@@ -11,6 +11,7 @@ use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::change::Membership;
 use millrace_model::rollout::deployment::{Cause, Deployment, Wanted};
 use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::rollout::version::Versions;
@@ -84,6 +85,18 @@ impl Deployable {
     pub(crate) fn revision(&self) -> Revision {
         let subscription = self.subscription.as_ref();
         subscription.map_or(self.topic.settings.version, |it| it.settings.version)
+    }
+
+    pub(crate) fn membership(&self) -> Option<&Membership> {
+        match &self.subscription {
+            Some(subscription) => subscription.membership.as_deref(),
+            None => self.topic.membership.as_deref(),
+        }
+    }
+
+    /// Returns whether it is a member of a change on trial.
+    pub(crate) fn is_tried_in_change(&self) -> bool {
+        self.membership().is_some_and(Membership::is_on_trial)
     }
 
     pub(crate) fn phase(&self) -> Phase<'_> {

@@ -49,7 +49,7 @@ impl CatalogApi<'_> {
         let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
         let found = span
-            .without(&route.subscriptions, |it| it.owner.is_some())
+            .without(&route.subscriptions, |one| span.hides(one))
             .into_iter();
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
     }

@@ -81,7 +81,7 @@ impl CatalogApi<'_> {
     }
 
     /// After a change of `resource`, gives the controller time to gather what is now tied to it.
-    pub(super) async fn await_ties(self, resource: Movable) {
+    pub(crate) async fn await_ties(self, resource: Movable) {
         let (catalog, resource) = (
             self.context.full_catalog(),
             resource.full(self.context.account()),
@@ -98,7 +98,7 @@ impl CatalogApi<'_> {
 
     /// Moves an empty queue to the group of its only topic, where a published event is visible at
     /// once. A queue that has moved before stays, and so does one that cannot move now.
-    pub(super) async fn join_topic(self, topic: &Name, queue: &Name) {
+    pub(crate) async fn join_topic(self, topic: &Name, queue: &Name) {
         let (catalog, context) = (self.context.full_catalog(), self.context.unscoped());
         let topic = Movable::Topic(topic.full(self.context.account()));
         let queue = Movable::Queue(queue.full(self.context.account()));

@@ -39,7 +39,7 @@ impl Stored for Topic {
     }
 
     fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-        let routes = span.of(&catalog.topics);
+        let routes = span.without(&catalog.topics, |route| span.hides_topic(route));
         routes.iter().map(|it| Arc::clone(&it.topic)).collect()
     }
 

@@ -163,7 +163,7 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
             .subscriptions
             .range::<_, str>((after, Bound::Unbounded));
         subscriptions
-            .filter(|(_, subscription)| subscription.owner.is_none())
+            .filter(move |(_, subscription)| !span.hides(subscription))
             .map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
     });
     found.take(span.limit as usize + 1).collect()

@@ -335,6 +335,8 @@ async fn run(api: OwnedPart<CatalogState>, task: Task) {
 fn with_former_versions(catalog: &Catalog) -> BTreeMap<SubscriptionId, (Name, Name)> {
     let all = catalog.topics.iter().flat_map(|(topic, route)| {
         let own = route.subscriptions.values();
+        // The other side of an open change can still set timers.
+        let own = own.filter(|one| one.open_change().is_none());
         let own = own.filter(|it| it.versions.former_timed().next().is_some());
         own.map(|it| (it.id, (topic.clone(), it.name.clone())))
     });

@@ -132,6 +132,7 @@ macro_rules! query_results {
 }
 
 query_results! {
+    Acceptances => Vec<millrace_model::rollout::change::Acceptance>,
     Component => Vec<u8>,
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,

@@ -126,6 +126,11 @@ impl Context {
         self.with_budgets(self.responses().clone(), Some(request))
     }
 
+    /// Returns this context for work that outlives its request, and must not hold that one's quota.
+    pub(crate) fn detached(&self) -> Self {
+        self.with_budgets(self.responses().clone(), None)
+    }
+
     /// Returns this context for a request that writes a resource of a project.
     pub(crate) fn for_project(&self, record: ProjectRecord) -> Self {
         let budgets = Arc::new(Budgets {

@@ -18,6 +18,7 @@ use millrace_model::log::command::{CatalogCommand, Receive};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
+use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
@@ -390,6 +391,10 @@ impl Router for AccountScope {
 
     fn note_refused(&self, topic: TopicId, events: u64) {
         self.router.note_refused(topic, events);
+    }
+
+    fn count(&self, trace: &Trace) {
+        self.router.count(trace);
     }
 
     fn loading(&self, catalog: &Catalog) -> Vec<String> {

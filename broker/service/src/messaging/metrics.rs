@@ -1,12 +1,16 @@
 //! Prometheus metrics of events and messages.
 
+use millrace_model::catalog::Changes;
 use millrace_model::observe::alarm::Severity;
+use millrace_model::rollout::change::ChangeState;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 use crate::EventResult;
+
+const FALLBACKS: &str = "Events that got the old routing because a change on trial failed on them";
 
 /// Counts of events and messages.
 #[derive(Debug)]
@@ -19,6 +23,7 @@ pub(crate) struct Metrics {
     refused: Family<[(&'static str, String); 1], Counter>,
     webhooks_refused: Family<[(&'static str, String); 2], Counter>,
     pub(super) warned: Counter,
+    pub(super) fallbacks: Counter,
     sent: Counter,
     pub(super) received: Counter,
     pub(super) acked: Counter,
@@ -28,6 +33,7 @@ pub(crate) struct Metrics {
     scheduled: Counter,
     given_up: Counter,
     pub(super) streams: Gauge,
+    changes: Family<[(&'static str, &'static str); 1], Gauge>,
     alarms_firing: Family<[(&'static str, &'static str); 1], Gauge>,
 }
 
@@ -61,6 +67,7 @@ impl Metrics {
                 "events_warned",
                 "Events accepted although they violate their topic's schema",
             ),
+            fallbacks: counter("change_fallbacks", FALLBACKS),
             sent: counter("events_sent", "Events sent directly to queues"),
             received: counter("messages_received", "Messages leased to consumers"),
             acked: counter("messages_acked", "Messages acknowledged by consumers"),
@@ -81,22 +88,22 @@ impl Metrics {
                 "schedule_events_given_up",
                 "Scheduled events that could not be published",
             ),
-            refused: family(
+            refused: registered(
                 registry,
                 "millrace_events_refused",
                 "Events refused to publishers, by error code",
             ),
-            webhooks_refused: family(
+            webhooks_refused: registered(
                 registry,
                 "millrace_webhooks_refused",
                 "Incoming webhook deliveries refused before their publish, by topic and error code",
             ),
-            streams: {
-                let streams = Gauge::default();
-                let about = "Open message streams";
-                registry.register("millrace_streams", about, streams.clone());
-                streams
-            },
+            streams: registered(registry, "millrace_streams", "Open message streams"),
+            changes: registered(
+                registry,
+                "millrace_changes",
+                "Kept changes of routing, by state",
+            ),
             alarms_firing: alarms_firing(registry),
         }
     }
@@ -106,6 +113,20 @@ impl Metrics {
         for ((_, word), count) in Severity::ALL.iter().zip(counts) {
             let firing = self.alarms_firing.get_or_create(&[("severity", *word)]);
             firing.set(count);
+        }
+    }
+
+    /// Sets the number of changes in each state. One that only waits for cursors is `closing`.
+    pub(super) fn set_changes(&self, changes: &Changes) {
+        let states = Vec::from_iter(changes.iter().map(|change| match change.state {
+            ChangeState::Running => "running",
+            _ if change.is_open => "closing",
+            ChangeState::Promoted => "promoted",
+            ChangeState::RolledBack => "rolled_back",
+        }));
+        for label in ["running", "closing", "promoted", "rolled_back"] {
+            let count = states.iter().map(|state| i64::from(*state == label)).sum();
+            self.changes.get_or_create(&[("state", label)]).set(count);
         }
     }
 
@@ -163,14 +184,10 @@ impl Metrics {
     }
 }
 
-fn family<const LABELS: usize>(
-    registry: &mut Registry,
-    name: &str,
-    about: &str,
-) -> Family<[(&'static str, String); LABELS], Counter> {
-    let family = Family::default();
-    registry.register(name, about, family.clone());
-    family
+fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, about: &str) -> M {
+    let metric = M::default();
+    registry.register(name, about, metric.clone());
+    metric
 }
 
 fn alarms_firing(registry: &mut Registry) -> Family<[(&'static str, &'static str); 1], Gauge> {

@@ -39,6 +39,7 @@ mod webhook;
 use std::sync::Arc;
 
 use millrace_lane::Lane;
+use millrace_model::catalog::Changes;
 use millrace_model::{NodeReports, Watch, limit};
 use tokio::sync::{Semaphore, broadcast};
 
@@ -62,6 +63,7 @@ pub struct MessagingState {
     rates: Rates,
     recent_keys: retries::RecentKeys,
     early_lookups: publish::EarlyLookups,
+    comparisons: publish::Comparisons,
     partitions: partitions::Partitions,
     storage: StorageUsage,
     scans: Lane,
@@ -87,6 +89,7 @@ impl MessagingState {
             rates: Rates::default(),
             recent_keys: retries::RecentKeys::default(),
             early_lookups: publish::EarlyLookups::default(),
+            comparisons: publish::Comparisons::default(),
             partitions: partitions::Partitions::default(),
             storage: StorageUsage::default(),
             scans: Lane::default(),
@@ -97,6 +100,11 @@ impl MessagingState {
 }
 
 impl<'a> Messaging<'a> {
+    /// Updates the metric of changes.
+    pub(crate) fn count_changes(self, changes: &Changes) {
+        self.state.metrics.set_changes(changes);
+    }
+
     fn auth(self) -> Auth<'a> {
         Part::new(self.context, &self.state.auth)
     }

@@ -2,7 +2,9 @@
 
 mod admit;
 mod commit;
+mod comparison;
 mod mask;
+mod outcome;
 mod redact;
 mod repeat;
 mod retry;
@@ -10,13 +12,14 @@ mod rules;
 
 mod results;
 mod size;
+mod trial;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::log::outcome::Accepted;
-use millrace_model::router::{Explained, Scope};
+use millrace_model::router::{Explained, PlanSide, Scope};
 use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
 };
@@ -31,8 +34,11 @@ use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
 pub(crate) use commit::{EventHeader, late_delivery_error, to_routed};
+pub(crate) use comparison::{Comparisons, count_path};
+pub(crate) use outcome::EventOutcome;
 pub(crate) use repeat::EarlyLookups;
 pub(crate) use results::{deduplication, pending, refused, results};
+pub(crate) use trial::{Pass, Trial};
 
 /// The result of one event.
 #[derive(Debug)]
@@ -128,6 +134,26 @@ impl Request {
             })
         };
         Self::from_checked(ids.into_iter().map(unchecked).collect())
+    }
+
+    /// Returns the events that passed the checks, as they were before.
+    fn incoming(&self) -> Vec<Incoming> {
+        let events = self.passed.events.iter().zip(self.passed.bytes.iter());
+        events
+            .map(|(event, bytes)| Incoming::with_size(event.clone(), *bytes))
+            .collect()
+    }
+
+    /// Puts a result for each event that passed the checks between the refused events.
+    fn merge<T>(
+        &self,
+        mut results: impl Iterator<Item = Result<T, Refused>>,
+    ) -> Vec<Result<T, Refused>> {
+        let result_of = |slot: &Slot| match slot {
+            Slot::Refused(refused) => Err(refused.clone()),
+            Slot::Passed(_) => results.next().expect("each checked event has a result"),
+        };
+        self.slots.iter().map(result_of).collect()
     }
 
     /// Separates the events that passed the checks from the refused ones, and keeps their order.
@@ -257,10 +283,10 @@ impl Messaging<'_> {
         self.context
             .take_bytes(events.iter().flatten().map(Incoming::charged))?;
         let config = &topic.settings.config;
-        // With an admission plugin, the topic's rules are checked later, after the plugin has run.
-        let has_admission = config.has_admission();
+        // These rules are checked later: after the admission plugin, or on the event's side.
+        let checks_later = config.has_admission() || topic.is_on_trial();
         let check = |event: Incoming| {
-            if has_admission {
+            if checks_later {
                 event.check_size(limit::EVENT_BYTES_MAX)
             } else {
                 event.check_for_topic(config)
@@ -272,7 +298,7 @@ impl Messaging<'_> {
         let rate = config.max_published_per_second;
         self.state.rates.take(limited, rate, events.len())?;
         let catalog = self.context.log().catalog();
-        if !has_admission && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
+        if !checks_later && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.check_schemas(topic, schema, events).await?;
         }
         if origin.is_some() || options.is_ordered {
@@ -355,6 +381,7 @@ impl Messaging<'_> {
             is_repeat: false,
             are_timers: false,
             memory: None,
+            side: PlanSide::default(),
         }
     }
 

@@ -9,7 +9,7 @@ use millrace_model::config::link::Path;
 use millrace_model::log::command::{Park, Replanned, TimerChanges};
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::timer;
-use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
+use millrace_model::router::{Plan, PlanRequest, PlanSide, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
 
@@ -24,11 +24,13 @@ pub(crate) const SLICE_EVENTS: usize = 64;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Events that are planned together.
+#[derive(Clone)]
 pub(crate) struct Slice {
     pub(crate) events: Arc<[Event]>,
     pub(crate) accepted_at: Timestamp,
     /// As [`PlanRequest::are_timers`].
     pub(crate) are_timers: bool,
+    pub(crate) side: PlanSide,
 }
 
 impl Slice {
@@ -37,6 +39,7 @@ impl Slice {
             events: Arc::clone(events),
             accepted_at: accepted_at.unwrap_or_default(),
             are_timers: false,
+            side: PlanSide::default(),
         }
     }
 }
@@ -55,7 +58,19 @@ impl Messaging<'_> {
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let until = Instant::now() + REQUEST_TIME_MAX;
-        let (route, subscription) = (resolved.route, resolved.subscription);
+        let ResolvedSubscription {
+            route,
+            subscription: stored,
+            ..
+        } = resolved;
+        // Parked events take the side in force, unless their subscription exists only on the other.
+        let side = PlanSide {
+            other_side_of: stored.open_change().filter(|_| stored.is_dormant()),
+            is_traced: false,
+        };
+        let on_side = stored.on_side(side.other_side_of);
+        let subscription = on_side.as_ref().unwrap_or(stored);
+
         let is_timer = |event: &Event| {
             subscription.is_follower()
                 && timer::is_event_of(event, &route.topic.name, &subscription.name)
@@ -68,6 +83,7 @@ impl Messaging<'_> {
                 events: events.into(),
                 accepted_at,
                 are_timers: is_timer(&events[0]),
+                side,
             };
             let scope = Scope::Redrive(Arc::clone(subscription));
             let plans = self.replan(resolved.catalog, route, scope, slice, memory.clone());
@@ -113,6 +129,7 @@ impl Messaging<'_> {
             explain: false,
             is_repeat: false,
             are_timers: slice.are_timers,
+            side: slice.side,
             memory,
         };
         let mut plans = self.plan(request).await?;

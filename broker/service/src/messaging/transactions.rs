@@ -10,12 +10,12 @@ mod prepare;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Catalog, Queue, Topic};
+use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
 use millrace_model::config::subscription::Destination;
 use millrace_model::log::command::{Conclude, Concluded, Delivery, EventDeduplication, Routed};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::ports::Relay;
-use millrace_model::router::Rejection;
+use millrace_model::router::{Plan, Rejection};
 use millrace_model::{
     DeduplicationKey, Event, GroupId, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
     Stamp, base::digest, limit,
@@ -29,7 +29,7 @@ use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
 use crate::messaging::cross_group;
 use crate::messaging::event::{CheckedEvent, DeduplicationRules};
-use crate::messaging::publish::{EventHeader, late_delivery_error, to_routed};
+use crate::messaging::publish::{EventHeader, Pass, Trial, late_delivery_error, to_routed};
 use crate::messaging::retained::id_crc;
 use crate::{EventResult, Incoming, Messaging, Options, PeekRequest, Principal, ServiceError};
 
@@ -280,23 +280,43 @@ impl Messaging<'_> {
         self.context.full_catalog().layout.balancing.is_some()
     }
 
+    /// Admits and plans one event, as a publish would.
+    async fn route_event(
+        self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        event: Incoming,
+    ) -> Result<(CheckedEvent, Plan), ServiceError> {
+        if let Some(trial) = Trial::at(catalog, route) {
+            let mut routed =
+                Box::pin(self.route_in_trial(&trial, &[event], Pass::default())).await?;
+            return routed.remove(0).map_err(|refused| refused.error);
+        }
+
+        let checked = self
+            .admit_events(catalog, route, vec![Ok(event)])
+            .await?
+            .remove(0);
+        let checked = checked.map_err(|refused| refused.error)?;
+        let request = self.plan_request(catalog, route, [checked.event.clone()].into());
+        Ok((checked, self.plan(request).await?.remove(0)))
+    }
+
     async fn plan_for_topic(
         self,
         catalog: &Arc<Catalog>,
         name: &Name,
         event: Event,
     ) -> Result<PlannedEvent, ServiceError> {
-        let route = lookup::topic(catalog, name.as_str())?;
+        let route = lookup::live_topic(catalog, name.as_str())?;
         let topic = &route.topic;
         let config = &topic.settings.config;
-        let events = vec![Ok(Incoming::new(event))];
-        let checked = self.admit_events(catalog, route, events).await?.remove(0);
-        let checked = checked.map_err(|refused| refused.error)?;
+        let (checked, plan) = self
+            .route_event(catalog, route, Incoming::new(event))
+            .await?;
         let rules = DeduplicationRules::for_topic(config);
         let options = Options::default().of(&checked.event, rules);
         let id_crc = id_crc(&checked.event.id);
-        let request = self.plan_request(catalog, route, [checked.event].into());
-        let plan = self.plan(request).await?.remove(0);
         if let Some(rejection) = plan.rejection {
             return Err(rejection.into());
         }
@@ -374,7 +394,10 @@ pub(crate) fn check_for_destination(
             fitting.and_then(|it| it.check_size(config.event_bytes_max()))
         }
         Destination::Topic(name) => {
-            let config = &lookup::topic(catalog, name.as_str())?.topic.settings.config;
+            let config = &lookup::live_topic(catalog, name.as_str())?
+                .topic
+                .settings
+                .config;
             incoming.check_size(config.event_bytes_max())
         }
     };
@@ -414,6 +437,7 @@ fn plan_for_queue(
         options: Options::default().of(event, rules),
         id_crc: id_crc(&event.id),
         decisions: Vec::new(),
+        is_tried: false,
     };
     let concluded = Concluded {
         topic: None,

@@ -4,6 +4,7 @@
 mod admission;
 mod alarms;
 mod attention;
+mod changes;
 mod cluster;
 mod filters;
 mod findings;

@@ -1,5 +1,6 @@
 //! Explains a retained event: what each subscription decided, and where the event is now.
 
+mod change;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use millrace_model::{
     TopicId, config::digest, limit,
 };
 
+use self::change::EventSides;
 use self::version::{onward, queue};
 use crate::auth::access::Resource;
 use crate::base::lookup;
@@ -72,6 +74,7 @@ impl Observe<'_> {
             event: published.and_then(|stored| Event::from_json(stored).ok()),
             bytes_left: FILTERED_BYTES_MAX,
             to_come,
+            sides: self.event_sides(&catalog, route, sequence).await?,
             stops: vec![VisitedTopic {
                 id: topic,
                 name: Some(route.topic.name.clone()),
@@ -80,6 +83,8 @@ impl Observe<'_> {
             redo_digest: None,
             explained: Vec::new(),
         };
+        let change = explainer.sides.change(explainer.event.as_ref(), &decisions);
+        let change = change.filter(|(change, _)| self.auth().may_read_change(principal, change));
         explainer.explain(decisions).await?;
         explainer.add_log_lines(&event.items).await;
         let mut subscriptions = explainer.explained;
@@ -101,6 +106,7 @@ impl Observe<'_> {
                 charge: self.context.charge(bytes).await?,
             },
             subscriptions,
+            change: change.map(|(change, side)| (change.number, side)),
         })
     }
 
@@ -145,6 +151,7 @@ struct Explainer<'a> {
     bytes_left: usize,
     /// The subscriptions that run from events and have not come to this one.
     to_come: BTreeSet<SubscriptionId>,
+    sides: EventSides<'a>,
     /// The topics that the event came to.
     stops: Vec<VisitedTopic>,
     /// The plugin version of the redo whose decisions are told of.
@@ -247,11 +254,13 @@ impl Explainer<'_> {
             let catalog = self.catalog;
             let route = stop.name.as_ref().and_then(|name| catalog.topics.get(name));
             let present = catalog.subscriptions_at(stop.id, route.map(|it| &**it), revision);
-            for subscription in present.into_values() {
+            for stored in present.into_values() {
                 // A filter may have to read a megabyte of data.
                 tokio::task::yield_now().await;
+                let met = self.sides.resolve(stored, revision);
+                let subscription = met.as_deref().unwrap_or(stored);
                 let decided = made.remove(&subscription.id).unwrap_or_default();
-                if decided.is_empty() && reports_filtered(&subscription.id) {
+                if decided.is_empty() && met.is_some() && reports_filtered(&subscription.id) {
                     let explained = self.filtered(&stop, subscription);
                     self.explained.push(explained);
                 }
@@ -399,7 +408,11 @@ impl Explainer<'_> {
     fn config_digest(&self, stop: &VisitedTopic, then: &Subscription) -> Option<String> {
         let route = self.catalog.topics.get(stop.name.as_ref()?)?;
         let now = route.subscriptions.get(&then.name);
-        let mut history = now.filter(|now| now.id == then.id)?.deployments.iter();
+        let now = now.filter(|now| now.id == then.id)?;
+        if let Some(stages) = self.sides.stages(then) {
+            return digest::of(stages.iter());
+        }
+        let mut history = now.deployments.iter();
         let deployment = history.rfind(|it| it.revision <= then.settings.version)?;
         let (config, event) = (&then.settings.config, self.event.as_ref()?);
         if std::ptr::eq(config.stages_for(event), config.stages()) {

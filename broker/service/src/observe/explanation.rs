@@ -4,6 +4,7 @@ use millrace_model::Name;
 use millrace_model::log::query::{EntryState, KeptEvent, Peeked};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::plugin_log::LogLine;
+use millrace_model::rollout::change::Side;
 
 use crate::limits::memory::Listed;
 
@@ -14,6 +15,8 @@ pub struct Explanation {
     pub event: Listed<KeptEvent>,
     /// Each subscription that the event came to.
     pub subscriptions: Vec<SubscriptionDecision>,
+    /// The number of the change that routed it, and the side that it took.
+    pub change: Option<(u64, Side)>,
 }
 
 /// What one subscription decided about an event.

@@ -127,7 +127,11 @@ impl Observe<'_> {
     ) -> Result<Vec<Arc<Topic>>, ServiceError> {
         let inputs = self.ranking_inputs(principal, span, ranking, |it| Resource::Topic(it));
         let ((catalog, survey), key) = (inputs.await?, ranking.key());
-        let found = ranking.select(span, catalog.topics.iter(), |route| {
+        let listed = catalog
+            .topics
+            .iter()
+            .filter(|(_, route)| !span.hides_topic(route));
+        let found = ranking.select(span, listed, |route| {
             i128::from(match (key, survey.topics.get(&route.topic.id)) {
                 ("subscriptions", _) => route.subscriptions.len() as u64,
                 ("rate", Some(row)) => row.recent,

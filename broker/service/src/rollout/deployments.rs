@@ -4,7 +4,6 @@
 mod guard;
 mod history;
 mod rollback;
-mod terms;
 
 use millrace_model::config::pipeline::label;
 use millrace_model::config::plugin::World;
@@ -12,7 +11,7 @@ use millrace_model::config::routing::Routing;
 use millrace_model::rollout::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
 use millrace_model::{Catalog, Feature, Pipeline, Revision, limit};
 
-use self::terms::Terms;
+use super::terms::Terms;
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
 use crate::catalog::deployable::{Deployable, check_guard};
@@ -187,9 +186,33 @@ impl Rollout<'_> {
         Ok(current)
     }
 
+    /// Makes `next` the result of a request. During a change's trial, it acts on the whole change.
+    async fn change_plugins(
+        self,
+        principal: Principal,
+        next: &Deployable,
+        cause: Cause,
+        precondition: &Precondition,
+    ) -> Result<Deployed, ServiceError> {
+        precondition.check(next.revision())?;
+        if !Box::pin(self.forward_to_change(principal, next, &cause)).await? {
+            return self
+                .change_own_plugins(principal, next, cause, precondition)
+                .await;
+        }
+
+        let stored = Deployable::find(&self.context.log().catalog(), next.target())?;
+        Ok(Deployed {
+            deployment: DeploymentRef::Latest,
+            version: stored.revision(),
+            is_unchanged: stored.revision() == next.revision(),
+            permissions: None,
+        })
+    }
+
     /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile. That
     /// can happen, since preparing a plugin takes up to minutes.
-    async fn change_plugins(
+    pub(super) async fn change_own_plugins(
         self,
         principal: Principal,
         next: &Deployable,

@@ -5,8 +5,10 @@
 //! survives a change of leader.
 
 pub(crate) mod backtest;
+pub(crate) mod changes;
 pub(crate) mod deployments;
 pub(crate) mod redo;
+mod terms;
 pub(crate) mod trial;
 mod wrong_messages;
 

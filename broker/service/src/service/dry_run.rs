@@ -21,7 +21,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Limits, Parts, Ports, Service, new_context};
 use crate::base::feature::check_feature;
-use crate::{Clock, Entropy, Impact, PluginTarget, Principal, ServiceError};
+use crate::{
+    ChangeRequest, ChangeStatus, Clock, Entropy, Impact, PluginTarget, Principal, ServiceError,
+};
 
 /// The refusal of every write that does not go to the catalog.
 const CATALOG_ONLY: &str = "a dry run changes only its copy of the catalog";
@@ -68,6 +70,27 @@ impl Service {
             ..Parts::new(ports, auth, &mut Registry::default())
         });
         Ok(Self { context, parts })
+    }
+
+    /// Opens a change that has passed [`crate::Rollout::check_change`], with its members as the
+    /// puts in `dry_run` have left them.
+    ///
+    /// # Errors
+    /// `precondition_failed`, `change_open`, the refusal of a side, or an availability error.
+    pub async fn open_change(
+        &self,
+        dry_run: Self,
+        principal: Principal,
+        request: ChangeRequest,
+    ) -> Result<ChangeStatus, ServiceError> {
+        let checked = dry_run
+            .context
+            .within(self.context.account())
+            .log()
+            .catalog();
+        // Frees its turn.
+        drop(dry_run);
+        Box::pin(self.rollout().open_change(principal, request, &checked)).await
     }
 
     /// Compares a subscription or topic with its form in `dry_run`, and starts a backtest of that.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use millrace_model::limit::REPORT_COUNTS_MAX;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::{ArrivalFigures, SubscriptionFigures};
+use millrace_model::rollout::change::Trace;
 use millrace_model::{SubscriptionId, TopicId};
 
 /// The number of events that arrived at a topic.
@@ -148,6 +149,18 @@ impl Tallies {
             seen: Arc::clone(seen),
             ..Tally::default()
         })
+    }
+
+    /// Counts a published event that was planned without being counted.
+    pub(crate) fn count(&self, trace: &Trace) {
+        for topic in &trace.topics {
+            self.seen(topic.id).fetch_add(1, Ordering::Relaxed);
+            self.arrivals(topic.id).unmatched(topic.is_unmatched.into());
+        }
+        for decision in &trace.decisions {
+            let tally = self.of(decision.subscription, &self.seen(decision.topic));
+            tally.decided(decision.outcome);
+        }
     }
 
     /// The tally of a follower, with the count of the events that it has read.

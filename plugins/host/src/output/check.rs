@@ -183,7 +183,8 @@ fn queue_that_drops<'c>(
         }
     }
     while let Some(route) = topics.pop() {
-        let configs = route.subscriptions.values().map(|it| &it.settings.config);
+        let live = route.subscriptions.values().filter(|one| !one.is_dormant());
+        let configs = live.map(|it| &it.settings.config);
         let takes_all = |it: &&SubscriptionConfig| {
             let has_plugin = it.all_plugins().next().is_some();
             it.filter.is_none() && !(has_plugin || it.unmatched || it.paused || it.is_pending())

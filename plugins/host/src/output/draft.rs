@@ -11,6 +11,7 @@ use millrace_model::limit::{
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::Decision;
 use millrace_model::messaging::state::Writes;
+use millrace_model::rollout::change::Trace;
 use millrace_model::router::{Explained, Plan, PlanError, Rejection};
 use millrace_model::time::Timestamp;
 
@@ -164,6 +165,10 @@ impl Draft {
         self.plan.writes = Writes::default();
     }
 
+    pub(crate) fn trace(&mut self) -> &mut Trace {
+        self.plan.trace.get_or_insert_default()
+    }
+
     /// Rejects the event, and releases its memory for other events.
     pub(crate) fn end(&mut self, budget: &PlanBudget<'_>, rejection: Rejection) {
         if self.is_over {
@@ -259,6 +264,7 @@ impl Draft {
             return Plan {
                 rejection: plan.rejection,
                 explained: plan.explained,
+                trace: plan.trace,
                 ..Plan::default()
             };
         }

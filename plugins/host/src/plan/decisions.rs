@@ -9,6 +9,7 @@ use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::rollout::change::TracedDecision;
 use millrace_model::router::{PlanError, Rejection, Scope};
 use millrace_model::{Feature, Name, config::digest};
 
@@ -313,6 +314,7 @@ impl Planner<'_> {
         let is_delayed = here.routed.delay_ms.is_some() || here.routed.due.is_some();
         if is_delayed && failure.code == TOO_LATE {
             // An earlier plugin is at fault, so this `on_failure` must not drop or refuse it.
+            self.trace_failure(here);
             return self.park(here, failure);
         }
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
@@ -344,6 +346,7 @@ impl Planner<'_> {
             self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
             return Ok(());
         }
+        self.trace_failure(here);
         if is_first {
             self.drafts[here.routed.index].note_failure();
         }
@@ -368,6 +371,12 @@ impl Planner<'_> {
             OnFailure::Park | OnFailure::Reject | OnFailure::Retry | OnFailure::Stop => {
                 self.park(here, failure)
             }
+        }
+    }
+
+    fn trace_failure(&mut self, here: EventAtSubscription<'_>) {
+        if let Some(trace) = self.trace(here.routed) {
+            trace.failed.push(here.ready.subscription.id);
         }
     }
 
@@ -418,6 +427,17 @@ impl Planner<'_> {
         self.is_taken |= note.outcome != Word::Filtered;
         if self.counts() {
             here.ready.tally.decided(note.outcome);
+        }
+        if let Some(trace) = self.trace(here.routed)
+            && note.outcome != Word::Filtered
+        {
+            trace.decisions.push(TracedDecision {
+                topic: here.route.topic_id(),
+                subscription: here.ready.subscription.id,
+                outcome: note.outcome,
+                fuel: here.fuel,
+            });
+            self.drafts[here.routed.index].hold(&self.budget, size_of::<TracedDecision>())?;
         }
         let keeps = self.keeps && self.drafts[here.routed.index].keeps_more();
         if keeps && note.outcome != Word::Filtered {

@@ -11,6 +11,7 @@ use millrace_model::Name;
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
 use millrace_model::messaging::timer;
+use millrace_model::rollout::change::{Trace, TracedTopic};
 use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
 
 use crate::call::binding::Verdict;
@@ -95,7 +96,21 @@ impl<'p> Planner<'p> {
 
     /// Whether the events are planned for the first time, rather than repeated or redriven.
     pub(crate) fn counts(&self) -> bool {
-        matches!(self.request.scope, Scope::Topic | Scope::Follow(_)) && !self.request.is_repeat
+        let is_first = match self.request.scope {
+            // Its plan may give way to that of the other side.
+            Scope::Topic => !self.request.side.is_traced,
+            Scope::Follow(_) => true,
+            Scope::Redrive(_) | Scope::Repeat(_) => false,
+        };
+        is_first && !self.request.is_repeat
+    }
+
+    /// The trace of an event, if the request asks for one.
+    pub(crate) fn trace(&mut self, routed: &RoutedEvent) -> Option<&mut Trace> {
+        self.request
+            .side
+            .is_traced
+            .then(|| self.drafts[routed.index].trace())
     }
 
     /// Whether the events were planned, and counted, before.
@@ -162,6 +177,7 @@ impl<'p> Planner<'p> {
         let request = self.request;
         let (shared, catalog) = (self.shared, &request.catalog);
         let route = self.routes.get(shared, &request.route, catalog).await?;
+        let route = route.on_side(request.side);
         match &request.scope {
             Scope::Topic => self.plan_topic(&route, &routed_events).await,
             Scope::Redrive(only) | Scope::Repeat(only) => {
@@ -188,7 +204,9 @@ impl<'p> Planner<'p> {
                 "a chain of topics is longer than {TOPIC_HOPS_MAX}"
             )));
         }
-        let Some(route) = self.request.catalog.topics.get(topic) else {
+        let side = self.request.side;
+        let route = self.request.catalog.topics.get(topic);
+        let Some(route) = route.filter(|route| route.topic.exists(side.other_side_of)) else {
             return Err(PlanError::Unavailable(format!(
                 "the topic {topic} is not in the catalog"
             )));
@@ -197,7 +215,7 @@ impl<'p> Planner<'p> {
             .routes
             .get(self.shared, route, &self.request.catalog)
             .await?;
-        self.plan_topic(&route, routed_events).await
+        self.plan_topic(&route.on_side(side), routed_events).await
     }
 
     /// Plans all events at one topic: runs the filters, then the plugins concurrently, and then
@@ -259,14 +277,23 @@ impl<'p> Planner<'p> {
                     None => self.filtered(here, &filter_result)?,
                 }
             }
-            let is_over = self.drafts[routed.index].is_over();
-            let is_left = !self.is_taken && !is_over && route.followers.is_empty();
-            unmatched += u64::from(is_left);
+            unmatched += u64::from(self.leave_topic(route, routed));
         }
         if self.counts() {
             route.arrivals.unmatched(unmatched);
         }
         Ok(())
+    }
+
+    /// Ends the current event's visit to a topic. Returns whether no subscription took it.
+    fn leave_topic(&mut self, route: &ReadyRoute, routed: &RoutedEvent) -> bool {
+        let is_over = self.drafts[routed.index].is_over();
+        let is_unmatched = !self.is_taken && !is_over && route.followers.is_empty();
+        if let Some(trace) = self.trace(routed) {
+            let id = route.topic_id();
+            trace.topics.push(TracedTopic { id, is_unmatched });
+        }
+        is_unmatched
     }
 
     /// Runs the filters of a topic on each event. An event that exceeds a limit is refused, and

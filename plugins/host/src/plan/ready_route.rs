@@ -7,7 +7,7 @@ use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::filter::{Index, Places};
-use millrace_model::router::PlanError;
+use millrace_model::router::{PlanError, PlanSide};
 use millrace_model::{FormatVersion, Name};
 
 use crate::call::shared::Shared;
@@ -46,6 +46,8 @@ pub(crate) struct ReadyRoute {
     pub(crate) seen: EventCount,
     /// Counts of the refused and unmatched events.
     pub(crate) arrivals: Arc<Arrivals>,
+    /// If the topic has members of an open change: its number, and the side that is not in force.
+    other_side: Option<(u64, Arc<Self>)>,
 }
 
 /// The routes in use: for each topic, the newest one that was requested.
@@ -159,12 +161,47 @@ impl ReadyRoute {
         catalog: &Catalog,
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
+        let mut in_force = Self::for_side(shared, route, catalog, None, |_| before)?;
+
+        let mut subscriptions = route.subscriptions.values();
+        let own_change = route
+            .topic
+            .membership
+            .as_ref()
+            .filter(|member| member.is_open());
+        let change = own_change.map(|member| member.change);
+        if let Some(number) = change.or_else(|| subscriptions.find_map(|one| one.open_change())) {
+            // What is not a member runs in the same instances on both sides.
+            let reusable = |is_member: bool| match is_member {
+                true => before?.other_side.as_ref().map(|(_, other)| &**other),
+                false => Some(&in_force),
+            };
+            let other = Self::for_side(shared, route, catalog, Some(number), reusable)?;
+            in_force.other_side = Some((number, Arc::new(other)));
+        }
+        Ok(in_force)
+    }
+
+    /// Prepares one side. `reusable` gives the route whose unchanged parts are kept, for members of
+    /// an open change and for others.
+    fn for_side<'r>(
+        shared: &Arc<Shared>,
+        route: &Arc<TopicRoute>,
+        catalog: &Catalog,
+        other_side_of: Option<u64>,
+        reusable: impl Fn(bool) -> Option<&'r Self>,
+    ) -> Result<Self, PlanError> {
         let tallies = &shared.scores.tallies;
         let seen = tallies.seen(route.topic.id);
-        let subscriptions = route.subscriptions.values().map(|subscription| {
-            let before = before.and_then(|before| before.find(subscription));
+        let present = route
+            .subscriptions
+            .values()
+            .filter_map(|one| one.on_side(other_side_of));
+        let subscriptions = present.map(|subscription| {
+            let before = reusable(subscription.open_change().is_some());
+            let before = before.and_then(|before| before.find(&subscription));
             let topic = &route.topic.name;
-            let mut ready = Ready::new(shared, topic, Some(route), subscription, catalog, before)?;
+            let mut ready = Ready::new(shared, topic, Some(route), &subscription, catalog, before)?;
             if subscription.is_follower() {
                 tallies.forget(subscription.id);
                 return Ok(ready);
@@ -175,10 +212,11 @@ impl ReadyRoute {
         let all = subscriptions.collect::<Result<Vec<_>, PlanError>>()?;
         let all = all.into_iter();
         let (followers, subscriptions) = all.partition(|it| it.subscription.is_follower());
-        let admission = before.and_then(|before| before.admission.as_ref());
+        let topic = route.topic.on_side(other_side_of);
+        let admission = reusable(topic.is_on_trial()).and_then(|before| before.admission.as_ref());
         Ok(Self {
             followers,
-            admission: ReadyAdmission::of(shared, &route.topic, catalog, admission)?,
+            admission: ReadyAdmission::of(shared, &topic, catalog, admission)?,
             seen,
             arrivals: tallies.arrivals(route.topic.id),
             ..Self::of(route, catalog, subscriptions)
@@ -199,6 +237,7 @@ impl ReadyRoute {
             seen: EventCount::default(),
             arrivals: Arc::default(),
             followers: Vec::new(),
+            other_side: None,
             subscriptions,
         }
     }
@@ -209,12 +248,26 @@ impl ReadyRoute {
 
     fn binds_plugins(&self) -> bool {
         let mut all = self.subscriptions.iter().chain(&self.followers);
-        self.admission.is_some() || all.any(|ready| ready.chain.is_some())
+        self.admission.is_some()
+            || self.other_side.is_some()
+            || all.any(|ready| ready.chain.is_some())
     }
 
     /// The last revision that changed the subscriptions of the topic, or its admission.
     pub(crate) fn since(&self) -> Revision {
         self.route.since
+    }
+
+    /// The route on the side that a request takes.
+    pub(crate) fn on_side(self: Arc<Self>, side: PlanSide) -> Arc<Self> {
+        match &self.other_side {
+            Some((number, other)) if side.other_side_of == Some(*number) => Arc::clone(other),
+            _ => self,
+        }
+    }
+
+    pub(crate) fn topic_id(&self) -> TopicId {
+        self.route.topic.id
     }
 
     /// The name of the topic.

@@ -12,7 +12,9 @@ use std::time::Duration;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::output::{Original, Output};
 use millrace_model::rollout::score::Both;
-use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope};
+use millrace_model::router::{
+    BacktestRequest, Compared, PlanError, PlanRequest, PlanSide, Rejection, Scope,
+};
 use millrace_model::{Event, Timestamp};
 
 use crate::call::binding::{StateAt, Verdict};
@@ -247,6 +249,7 @@ fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
         is_repeat: false,
         are_timers: false,
         memory: None,
+        side: PlanSide::default(),
     }
 }
 

@@ -209,6 +209,7 @@ impl World {
         let number = u32::try_from(revision.0).unwrap();
         let config: millrace_model::SubscriptionConfig = serde_json::from_value(config).unwrap();
         let subscription = Subscription {
+            membership: None,
             id: SubscriptionId(number),
             name: name(subscription),
             settings: versioned(revision, config),
@@ -262,6 +263,7 @@ impl World {
 
     pub(crate) fn request(&self, topic: &str, events: Vec<Event>) -> PlanRequest {
         PlanRequest {
+            side: millrace_model::router::PlanSide::default(),
             catalog: Arc::new(self.catalog.clone()),
             route: Arc::clone(&self.catalog.topics[&name(topic)]),
             scope: Scope::Topic,
@@ -307,6 +309,8 @@ impl World {
 fn new_route(topic: &str, number: u32) -> TopicRoute {
     let config = serde_json::from_value(json!({})).unwrap();
     let topic = Topic {
+        membership: None,
+        is_other_side: false,
         moving: None,
         left: Vec::new(),
         id: TopicId(number),

@@ -1,4 +1,4 @@
-//! An apply of several routing changes lets no event fall between its writes.
+//! At format 5, an apply of several routing changes lets no event fall between its writes.
 
 use millrace_tests::{Client, assert_contains, assert_contains_all};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::scene::{counter, receive};
 const CANARY: &str = "rollout: {steps: [10, 100]}";
 
 /// Gives each subscription of `orders` a list of types, and the queue of its own name.
-fn by_type(subscriptions: &[(&str, &str)]) -> String {
+pub(super) fn by_type(subscriptions: &[(&str, &str)]) -> String {
     let mut file = "project: p\ntopics: {orders: {}}\nqueues: {a: {}, b: {}, c: {}, d: {}}\n\
                     subscriptions:\n"
         .to_owned();
@@ -21,7 +21,7 @@ fn by_type(subscriptions: &[(&str, &str)]) -> String {
 }
 
 /// Publishes 200 events of the type `order`, and counts the new messages in `a` and `b`.
-fn arrivals(client: &Client) -> [u64; 2] {
+pub(super) fn arrivals(client: &Client) -> [u64; 2] {
     let ready = || ["a", "b"].map(|queue| counter(client, queue, "ready"));
     let before = ready();
     publish_orders(client, totals(0..200));
@@ -41,16 +41,16 @@ fn written(report: &Value) -> Vec<&str> {
 fn siblings_that_hand_a_type_over_switch_and_the_taker_goes_first() {
     let in_a = by_type(&[("a", "x, order"), ("b", "y")]);
     let in_b = by_type(&[("a", "x"), ("b", "y, order")]);
-    let (broker, project) = Checkout::applied(&in_a);
+    let (broker, project) = Checkout::applied_at_format_5(&in_a);
     let client = broker.client();
     assert_eq!(arrivals(&client), [200, 0]);
 
-    for (file, order, expected) in [
-        (&in_b, ["orders/b", "orders/a"], [0, 200]),
-        (&in_a, ["orders/a", "orders/b"], [200, 0]),
+    for (file, order, expected, why) in [
+        (&in_b, ["orders/b", "orders/a"], [0, 200], "the same events"),
+        (&in_a, ["orders/a", "orders/b"], [200, 0], "it restores"),
     ] {
         project.edit(file);
-        let phrases = ["not atomic", "switch, because the same events", "waits for"];
+        let phrases = ["not atomic", &format!("switch, because {why}"), "waits for"];
         assert_contains_all(&project.run("plan").ok(), &phrases);
         assert_eq!(written(&project.json("apply --wait 0", 0)), order);
         assert_eq!(arrivals(&client), expected);
@@ -59,7 +59,8 @@ fn siblings_that_hand_a_type_over_switch_and_the_taker_goes_first() {
 
 #[test]
 fn a_chain_of_handovers_is_written_from_its_end_even_without_events() {
-    let (_broker, project) = Checkout::applied(&by_type(&[("a", "w, x"), ("b", "y"), ("c", "z")]));
+    let (_broker, project) =
+        Checkout::applied_at_format_5(&by_type(&[("a", "w, x"), ("b", "y"), ("c", "z")]));
     project.edit(&by_type(&[("a", "w"), ("b", "x"), ("c", "y"), ("d", "z")]));
 
     let order = ["orders/d", "orders/c", "orders/b", "orders/a"];
@@ -75,7 +76,7 @@ fn the_backtests_tell_which_expression_gains_events() {
             by_type(&[])
         )
     };
-    let (broker, project) = Checkout::applied(&file(20));
+    let (broker, project) = Checkout::applied_at_format_5(&file(20));
     project.edit(&file(10));
     assert_contains(&project.run("plan").ok(), "first apply what each gains");
 
@@ -87,7 +88,7 @@ fn the_backtests_tell_which_expression_gains_events() {
 
 #[test]
 fn a_change_whose_events_meet_no_other_keeps_its_canary() {
-    let (broker, project) = Checkout::applied(&by_type(&[("a", "order"), ("b", "y")]));
+    let (broker, project) = Checkout::applied_at_format_5(&by_type(&[("a", "order"), ("b", "y")]));
     publish_orders(&broker.client(), totals(0..200));
     project.edit(&by_type(&[("a", "order, x"), ("b", "y, z")]));
 
@@ -101,7 +102,8 @@ fn nothing_is_deleted_or_narrowed_until_the_trial_that_takes_over_is_promoted() 
     let merged = by_type(&[("b", "y, order")]);
     let moved = by_type(&[("a", "x"), ("b", "y, order")]);
     for (file, last_exit) in [(merged, 0), (moved, 4)] {
-        let (broker, project) = Checkout::applied(&by_type(&[("a", "x, order"), ("b", "y")]));
+        let (broker, project) =
+            Checkout::applied_at_format_5(&by_type(&[("a", "x, order"), ("b", "y")]));
         let client = broker.client();
         let assert_untouched = |line: &str, exit: i32| {
             let report = project.json(line, exit);
@@ -125,7 +127,7 @@ fn nothing_is_deleted_or_narrowed_until_the_trial_that_takes_over_is_promoted() 
 
 #[test]
 fn an_exchange_of_types_is_refused_as_a_trial_and_noted_as_a_switch() {
-    let (broker, project) = Checkout::applied(&by_type(&[("a", "x"), ("b", "y")]));
+    let (broker, project) = Checkout::applied_at_format_5(&by_type(&[("a", "x"), ("b", "y")]));
     let exchanged = by_type(&[("a", "y"), ("b", "x")]);
     let before = writes(&broker.client());
 
@@ -146,7 +148,7 @@ fn an_exchange_between_expressions_is_refused_as_a_trial() {
             by_type(&[])
         )
     };
-    let (broker, project) = Checkout::applied(&file(0, 1));
+    let (broker, project) = Checkout::applied_at_format_5(&file(0, 1));
     project.edit(&file(1, 0));
     assert_contains(&project.run("plan").exits(3).stderr, "exchanges events");
 
@@ -166,7 +168,7 @@ subscriptions:
   {second}/a: {{to: {{queue: a}}}}"
         )
     };
-    let (broker, project) = Checkout::applied(&file("old1", "old2"));
+    let (broker, project) = Checkout::applied_at_format_5(&file("old1", "old2"));
     project.edit(&file("t1", "t2"));
 
     let report = project.json("apply", 0);
@@ -185,7 +187,8 @@ subscriptions: {{other/s: {{to: {{queue: {queue}}}, {CANARY}}}, {reader}}}"
         )
     };
     let partner = "orders/partner: {to: {queue: a}}";
-    let (broker, project) = Checkout::applied(&file("admission: {jq: 'del(.card)'}", partner, "a"));
+    let (broker, project) =
+        Checkout::applied_at_format_5(&file("admission: {jq: 'del(.card)'}", partner, "a"));
     let client = broker.client();
 
     // It cannot wait for its own trial.

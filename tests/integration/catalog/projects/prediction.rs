@@ -153,6 +153,20 @@ fn expected(
             }
         }
     }
+
+    // A change of a topic's routing includes the versions that were rolled back there.
+    let changes_routing = changes(broker, &result).iter().any(|line| {
+        line.contains("subscription/") && !line.ends_with("paused") && !line.ends_with("labels")
+    });
+    for (&(id, field), at) in replaced.0.iter().filter(|_| changes_routing) {
+        if let Some(settings) = result.get_mut(id)
+            && id.starts_with("subscription/")
+            && settings[field] == *at
+        {
+            settings.insert(field, file[id][field]);
+        }
+    }
+
     if conflicts.is_empty() {
         Ok(result)
     } else {

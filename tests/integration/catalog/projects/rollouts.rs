@@ -178,7 +178,7 @@ fn a_new_subscription_gets_no_event_of_the_old_admission() {
 topics: {{orders: {{admission: {{jq: 'del({removed})'}}}}}}\nsubscriptions: {{{subscriptions}}}"
         )
     };
-    let (broker, project) = Checkout::applied(&file(".a", ""));
+    let (broker, project) = Checkout::applied_at_format_5(&file(".a", ""));
     let client = broker.client();
     let order = || std::iter::repeat_n(json!({"a": 1, "b": 2, "c": 3}), 3);
     publish_orders(&client, order());
@@ -227,7 +227,7 @@ topics: {{orders: {{admission: {{jq: '{jq}'}}}}, all: {{}}}}
 subscriptions: {{orders/on: {{jq: '{jq}', to: {{topic: all}}}}, {reader}}}"
         )
     };
-    let (_broker, project) = Checkout::applied(&file(".", ""));
+    let (_broker, project) = Checkout::applied_at_format_5(&file(".", ""));
     project.edit(&file("del(.card)", "all/vendor: {to: {queue: q}}"));
     let done = [
         "changed topic orders",

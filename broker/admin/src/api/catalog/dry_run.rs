@@ -17,7 +17,8 @@ use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_gateway::response::Response;
 use millrace_model::depth::Census;
 use millrace_model::limit;
-use millrace_service::{DryRunRights, ServiceError};
+use millrace_model::rollout::change::TrialOptions;
+use millrace_service::{DryRunRights, Principal, Rollout, Service, ServiceError};
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -27,7 +28,7 @@ use utoipa::ToSchema;
 use super::impact::{Impact, ImpactRequest};
 use crate::api::reply::{Reply, ok};
 
-const ACCOUNT: &str = "millrace-account";
+pub(crate) const ACCOUNT: &str = "millrace-account";
 
 /// The most that a dry run is charged for its parsed values, so that it fits into an idle node.
 const TREE_CHARGE_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -47,6 +48,10 @@ pub(crate) struct DryRunBody<'a> {
     plan: bool,
     /// Starts a backtest of a subscription or topic as the requests leave it.
     impact: Option<ImpactRequest>,
+    /// The rollout of a change, to validate. An invalid one fails the whole dry run.
+    #[serde(default)]
+    #[schema(required = false)]
+    rollout: TrialOptions,
 }
 
 /// A request that creates, changes or deletes a resource, or deploys a version.
@@ -123,48 +128,91 @@ impl Budget {
     }
 }
 
+/// The usual handlers, over a copy of the catalog.
+pub(crate) struct DryRun {
+    /// Separate state, so that no handler can reach the real service.
+    copy: GatewayState,
+    router: &'static Router,
+    principal: Principal,
+    budget: Budget,
+}
+
+impl DryRun {
+    pub(crate) async fn start(
+        call: &Call,
+        router: &'static Router,
+        rights: DryRunRights,
+    ) -> Result<Self, Failure> {
+        let service = call.service().dry_run(rights).await?;
+        let metrics = Metrics::new(Registry::default(), empty(), empty(), None);
+        Ok(Self {
+            copy: GatewayState::new(service, GatewayConfig::default(), metrics),
+            router,
+            principal: call.principal,
+            budget: Budget::new(Instant::now()),
+        })
+    }
+
+    /// Fails once the requests have taken too long.
+    pub(crate) fn check_time(&mut self) -> Result<(), Failure> {
+        if self.budget.is_spent(Instant::now()) {
+            let seconds = limit::DRY_RUN_SECONDS_MAX;
+            return Err(too_much(&format!("a dry run may take {seconds} seconds")));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn send(&self, request: Request<Bytes>) -> Reply {
+        // Most of these requests never wait, and would hold the thread until the end.
+        tokio::task::yield_now().await;
+        self.router
+            .dispatch(&self.copy, self.principal, request, configures)
+            .await
+    }
+
+    /// Returns the service that has the changed catalog.
+    pub(crate) fn finish(self) -> Service {
+        self.copy.service().clone()
+    }
+}
+
+/// Reads a body with many requests. Returns it with the bytes that the call is charged for it.
+pub(crate) async fn read_body(call: &mut Call) -> Result<(Bytes, usize), Failure> {
+    let text = json::read_up_to(call, limit::DRY_RUN_BYTES_MAX).await?;
+    let held = text.len() + Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
+    call.permit.grow_to(held)?;
+    Ok((text, held))
+}
+
 /// Checks configuration requests, and changes nothing.
 pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
-    let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
-    let tree = Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
-    let mut held = text.len() + tree;
-    call.permit.grow_to(held)?;
+    let (text, mut held) = read_body(&mut call).await?;
     let DryRunBody {
         requests,
         plan,
         impact,
+        rollout,
     } = json::parse(&text)?;
+    Rollout::trial_terms(&rollout)?;
     if requests.len() > limit::DRY_RUN_REQUESTS_MAX {
         return Err(too_much(&format!(
             "a dry run may have {} requests",
             limit::DRY_RUN_REQUESTS_MAX
         )));
     }
-    // Separate state, so that no handler can reach the real service.
     let rights = if plan {
         DryRunRights::Read
     } else {
         DryRunRights::Write
     };
-    let service = call.service().dry_run(rights).await?;
-    let metrics = Metrics::new(Registry::default(), empty(), empty(), None);
-    let copy = GatewayState::new(service, GatewayConfig::default(), metrics);
-    let mut budget = Budget::new(Instant::now());
+    let mut dry_run = DryRun::start(&call, router, rights).await?;
     let mut results = Vec::with_capacity(requests.len());
     for request in &requests {
-        if budget.is_spent(Instant::now()) {
-            return Err(too_much(&format!(
-                "a dry run may take {} seconds",
-                limit::DRY_RUN_SECONDS_MAX
-            )));
-        }
+        dry_run.check_time()?;
+        let copy = &dry_run.copy;
         let before = copy.service().context().revision();
         let result = match request.to_http(call.head.headers.get(ACCOUNT)) {
-            Ok(request) => {
-                router
-                    .dispatch(&copy, call.principal, request, configures)
-                    .await
-            }
+            Ok(request) => dry_run.send(request).await,
             Err(failure) => Err(failure),
         };
         let is_put = matches!(request.method, DryRunMethod::Put);
@@ -176,11 +224,9 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
             after,
             problem: result.err().map(|failure| failure.document()),
         });
-        // Most of these requests never wait, and would hold the thread until the end.
-        tokio::task::yield_now().await;
     }
     let impact = match impact {
-        Some(wanted) => Some(wanted.start(&call, copy.service()).await?),
+        Some(wanted) => Some(wanted.start(&call, &dry_run.finish()).await?),
         None => None,
     };
     Ok(ok(&DryRunResponse { results, impact }))

@@ -19,6 +19,7 @@ pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;
 impl Kind for SubscriptionConfig {
     const NAME: &'static str = "Subscription";
     const HAS_TOPIC: bool = true;
+    const OWN_FIELDS: &'static [&'static str] = &["change", "dormant"];
 
     fn counters() -> Option<Shape> {
         Some(Shape::of::<SubscriptionCounters>())
@@ -63,7 +64,7 @@ pub(crate) async fn list(call: Call) -> Reply {
             None => format!("{}/{}", route.topic.name, subscription.name),
         },
         |((route, subscription), parked)| {
-            let view = View::new(&subscription.name, &subscription.settings);
+            let view = View::of_subscription(subscription);
             let view = view.counted(parked.map(counters));
             match topic {
                 Some(_) => view,
@@ -78,7 +79,7 @@ pub(crate) async fn show(call: Call) -> Reply {
     let SubscriptionName { topic, name } = call.subscription();
     let catalog = call.service().catalog();
     let found = catalog.subscription(call.principal, topic, name).await?;
-    View::new(&found.name, &found.settings).conditional_response(&call)
+    View::of_subscription(&found).conditional_response(&call)
 }
 
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
@@ -91,7 +92,7 @@ pub(crate) async fn put(mut call: Call) -> Reply {
     let catalog = call.service().catalog();
     let put = catalog.put_subscription(call.principal, topic, name, config, &precondition);
     let put = put.await?;
-    let view = View::new(&put.thing.name, &put.thing.settings);
+    let view = View::of_subscription(&put.thing);
     Ok(view.response(json::put_status(put.is_new)))
 }
 

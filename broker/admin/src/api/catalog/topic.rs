@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::http::query::{COUNTED, Param, Query, ranked_page};
+use millrace_gateway::http::query::{COUNTED, DORMANT, Param, Query, ranked_page};
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::prepare_webhook;
 use millrace_gateway::problem::Failure;
@@ -25,7 +25,7 @@ impl Kind for TopicConfig {
     const NAME: &'static str = "Topic";
     const PLACED: bool = true;
     const GUARDED: bool = true;
-    const OWN_FIELDS: &'static [&'static str] = &["webhook_secrets"];
+    const OWN_FIELDS: &'static [&'static str] = &["webhook_secrets", "change", "dormant"];
 
     fn counters() -> Option<Shape> {
         Some(Shape::of::<TopicCounters>())
@@ -43,7 +43,10 @@ impl Kind for TopicConfig {
 
 impl Endpoint for Topic {
     const COLLECTION: &'static str = "topics";
-    const LIST_PARAMS: Option<&'static [Param]> = Some(&ranked_page(Ranking::TOPIC_ORDERS));
+    const LIST_PARAMS: Option<&'static [Param]> = Some(&{
+        let [prefix, limit, after, usage, contains, sort] = ranked_page(Ranking::TOPIC_ORDERS);
+        [prefix, limit, after, usage, contains, sort, DORMANT]
+    });
     const GET_PARAMS: &'static [Param] = COUNTED;
     const DELETE_PARAMS: &'static [Param] = &[param::flag(
         "cascade",

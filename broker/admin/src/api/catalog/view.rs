@@ -8,7 +8,7 @@ use millrace_gateway::http::json::deprecated::LegacyQueueFields;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::response::Response;
-use millrace_model::catalog::{ProjectRecord, Queue, Topic};
+use millrace_model::catalog::{ProjectRecord, Queue, Subscription, Topic};
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{
     Name, QueueConfig, Revision, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
@@ -18,6 +18,7 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::api::catalog::membership::MembershipView;
 use crate::api::catalog::usage::Counters;
 use crate::api::cluster::moving::{MoveView, PartitioningView};
 use crate::api::reply::Reply;
@@ -62,6 +63,12 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of topics with a webhook: how many of its secrets this node can use.
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_secrets: Option<usize>,
+    /// Of topics and subscriptions: their part in a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    change: Option<MembershipView<'a>>,
+    /// Of topics and subscriptions: whether they are absent from the routing in force.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dormant: bool,
 }
 
 impl<'a, T: Kind> View<'a, T> {
@@ -83,6 +90,8 @@ impl<'a, T: Kind> View<'a, T> {
             next_at: None,
             has_policy: false,
             webhook_secrets: None,
+            change: None,
+            dormant: false,
         }
     }
 
@@ -110,6 +119,13 @@ impl<T: Kind + Serialize> View<'_, T> {
 }
 
 impl<'a> View<'a, SubscriptionConfig> {
+    pub(crate) fn of_subscription(subscription: &'a Subscription) -> Self {
+        let mut view = Self::new(&subscription.name, &subscription.settings);
+        view.change = subscription.membership.as_deref().map(Into::into);
+        view.dormant = subscription.is_dormant();
+        view
+    }
+
     /// The same, with its topic.
     pub(crate) fn of(mut self, topic: &'a Name) -> Self {
         self.topic = Some(topic);
@@ -133,6 +149,8 @@ impl<'a> View<'a, TopicConfig> {
         view.webhook_secrets =
             webhook.map(|it| it.usable_secrets(&call.service().auth().sealing_keys()));
         view.group = Some(topic.group.0);
+        view.change = topic.membership.as_deref().map(Into::into);
+        view.dormant = topic.is_dormant();
         view.moving = topic.moving.map(MoveView::new);
         view
     }
@@ -241,6 +259,14 @@ impl<T: Kind> PartialSchema for View<'_, T> {
         if T::OWN_FIELDS.contains(&"webhook_secrets") {
             add("webhook_secrets", number(0).into(), false);
         }
+        if T::OWN_FIELDS.contains(&"change") {
+            add(
+                "change",
+                Ref::from_schema_name(MembershipView::name()).into(),
+                false,
+            );
+            add("dormant", typed(Type::Boolean).into(), false);
+        }
         Schema::Object(object).into()
     }
 }
@@ -257,6 +283,13 @@ impl<T: Kind> ToSchema for View<'_, T> {
             let mut found = std::collections::BTreeMap::new();
             counters.collect(&mut found);
             schemas.extend(found);
+        }
+        if T::OWN_FIELDS.contains(&"change") {
+            schemas.push((
+                MembershipView::name().into_owned(),
+                MembershipView::schema(),
+            ));
+            MembershipView::schemas(schemas);
         }
         if T::PLACED {
             schemas.push((MoveView::name().into_owned(), MoveView::schema()));

@@ -7,6 +7,7 @@ use millrace_gateway::http::query::{LIMIT, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::log::query::KeptEvent;
+use millrace_model::rollout::change::Side;
 use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -55,6 +56,19 @@ pub(crate) struct EventView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     subscriptions: Vec<DecisionView<'a>>,
+    /// With `explain`: the change that was on trial when the event was published, or else the last
+    /// one before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    change: Option<RoutedBy>,
+}
+
+/// The change that routed an event.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RoutedBy {
+    /// The number of the change.
+    number: u64,
+    /// The side that the event took.
+    side: Side,
 }
 
 /// The parameters of one event.
@@ -90,12 +104,14 @@ pub(crate) async fn show(call: Call) -> Reply {
         Explanation {
             event: messaging.topic_event(principal, topic, sequence).await?,
             subscriptions: Vec::new(),
+            change: None,
         }
     };
     let item = found.event.items.first();
     let item = item.ok_or_else(|| Failure::internal("an event was found and is not there"))?;
     let view = EventView {
         subscriptions: found.subscriptions.iter().map(DecisionView::from).collect(),
+        change: found.change.map(|(number, side)| RoutedBy { number, side }),
         ..show_one(item)?
     };
     let text = json::text(&view, found.event.bytes);
@@ -129,5 +145,6 @@ pub(super) fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'
         accepted_at: rfc3339::text(kept.accepted_at),
         event: page::stored(event)?,
         subscriptions: Vec::new(),
+        change: None,
     })
 }

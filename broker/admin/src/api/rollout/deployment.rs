@@ -168,7 +168,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             fallback: canary.is_some_and(|it| it.fallback),
             steps: canary.map_or(&[], |it| &it.steps),
             at: rfc3339::text(deployment.at),
-            by: name(deployment.by.as_ref()),
+            by: actor_name(deployment.by.as_ref()),
             reason: deployment.reason.as_deref(),
             from,
             from_plugins,
@@ -197,7 +197,7 @@ impl<'a> From<&'a DeploymentEnd> for EndView<'a> {
     fn from(ended: &'a DeploymentEnd) -> Self {
         Self {
             at: rfc3339::text(ended.at),
-            by: name(ended.by.as_ref()),
+            by: actor_name(ended.by.as_ref()),
             reason: ended.reason.as_deref(),
         }
     }
@@ -212,7 +212,7 @@ fn fields(stages: &[PluginBinding]) -> (Option<&PluginBinding>, Option<&[PluginB
 }
 
 /// Who did something, in a word.
-fn name(actor: Option<&Actor>) -> Option<&str> {
+pub(super) fn actor_name(actor: Option<&Actor>) -> Option<&str> {
     let Some(actor) = actor else {
         return Some("broker");
     };

@@ -1,6 +1,7 @@
 //! Plugin rollout: trials, backtests, deployments and reprocessing.
 
 pub(crate) mod backtest;
+pub(crate) mod change;
 pub(crate) mod deployment;
 pub(crate) mod preview;
 pub(crate) mod redo;

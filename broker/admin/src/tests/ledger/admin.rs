@@ -12,9 +12,11 @@ use millrace_model::observe::report::Report;
 use millrace_model::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
+use millrace_model::rollout::change::{ChangeScore, ChangeScores};
 use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::{
-    BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, TopicId, Unavailable,
+    BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, Revision, TopicId,
+    Unavailable,
 };
 use std::collections::BTreeMap;
 
@@ -87,6 +89,14 @@ impl NodeReports for MemoryLedger {
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
         let own = self.backtests.query(&wanted);
         Box::pin(async { BTreeMap::from([(1, Some(own))]) })
+    }
+
+    fn own_change_scores(&self) -> &ChangeScores {
+        &self.change_scores
+    }
+
+    fn change_scores(&self, step: Revision) -> BoxFuture<'_, ByNode<ChangeScore>> {
+        Box::pin(async move { [(1, Some(self.change_scores.get(step)))].into() })
     }
 
     fn own_webhook_refusals(&self) -> &WebhookRefusals {

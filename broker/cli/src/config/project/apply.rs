@@ -4,6 +4,8 @@
 //! Each write is conditional on the entity tag that the plan has seen, and also stores the
 //! project's record of what was applied. An apply can stop anywhere, and a repeat completes it.
 
+mod units;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, stderr, stdin};
 use std::ops::Range;
@@ -17,6 +19,7 @@ use super::follow::{self, State, TrackedRollout};
 use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, Upload, sequence};
 use super::loss;
 use super::report::abridged;
+use super::unit::Role;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
@@ -92,6 +95,10 @@ pub(super) struct Run<'r> {
     /// The entity tags that this apply's writes have returned, which a deployment must match.
     tags: BTreeMap<&'r Key, String>,
     rollouts: Vec<TrackedRollout<'r>>,
+    /// The units whose change could not be opened in time.
+    unopened: BTreeSet<usize>,
+    /// The accounts and numbers of the changes whose cursors may need what the file deletes.
+    closing: BTreeSet<(Option<String>, u64)>,
     /// The part of `--wait` that is used up.
     waited: Duration,
     /// The reasons why the broker does not match the file at the end.
@@ -102,6 +109,9 @@ pub(super) struct Run<'r> {
 
 /// The options of an apply.
 pub(super) struct ApplyOptions {
+    pub(super) project: String,
+    /// Whether an open trial of the file is promoted at once.
+    pub(super) switches_now: bool,
     /// The reason to record in the deployment history.
     pub(super) reason: Option<String>,
     /// How long to follow the rollouts.
@@ -110,10 +120,21 @@ pub(super) struct ApplyOptions {
     pub(super) confirmed: BTreeSet<String>,
 }
 
+impl ApplyOptions {
+    fn reason(&self) -> String {
+        self.reason
+            .clone()
+            .unwrap_or_else(|| format!("project {}", self.project))
+    }
+}
+
 impl<'r> Run<'r> {
     pub(super) fn new(plan: &'r Plan, out: Output) -> Self {
         let changed = plan.items.iter().filter(|it| it.action != Action::Keep);
-        let on_trial = plan.items.iter().filter(|item| item.merge.is_on_trial());
+        let on_trial = plan
+            .items
+            .iter()
+            .filter(|item| item.merge.is_on_trial() && item.role.is_none());
         Self {
             plan,
             out,
@@ -121,6 +142,8 @@ impl<'r> Run<'r> {
             remaining: changed.map(|it| it.key.id()).collect(),
             tags: BTreeMap::new(),
             rollouts: on_trial.filter_map(TrackedRollout::new).collect(),
+            unopened: BTreeSet::new(),
+            closing: plan.closing.clone(),
             waited: Duration::ZERO,
             unfinished_reasons: Vec::new(),
             exit: None,
@@ -154,12 +177,23 @@ impl<'r> Run<'r> {
     }
 
     async fn all_steps(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
+        self.end_replaced_trials(client).await?;
         self.write_all(client, options).await?;
+        for rollout in self.rollouts.iter().filter(|_| options.switches_now) {
+            rollout
+                .promote_deployment(client, &options.reason())
+                .await?;
+        }
+        self.start_changes(client, options).await?;
+        self.write_followers(client, options).await?;
         self.follow(client, 0..self.rollouts.len(), options).await?;
         self.check_rollouts(client).await;
 
         // Until the file's versions are in force, events may still need what the file removes.
         let may_delete = self.exit.is_none();
+        if may_delete && self.plan.count(Action::Delete) > 0 {
+            self.await_cursors(client, options).await?;
+        }
         let items = self.plan.items.iter();
         for item in items.filter(|item| item.action == Action::Delete) {
             if may_delete {
@@ -180,6 +214,11 @@ impl<'r> Run<'r> {
         let mut postponed = BTreeSet::new();
         for (index, phase) in sequence(&self.plan.items) {
             let item = &self.plan.items[index];
+            if item.is_in_new_change()
+                || matches!(item.role, Some(Role::Follower(_) | Role::Policy(_)))
+            {
+                continue;
+            }
             match phase {
                 Phase::Put => match self.await_prerequisites(client, item, options).await? {
                     None => self.put(client, item).await?,
@@ -194,6 +233,38 @@ impl<'r> Run<'r> {
                     self.deploy(client, item, options).await?;
                 }
                 Phase::Deployment | Phase::Deletion => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes what has waited for the opening or the promotion of a change.
+    async fn write_followers(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
+        for item in &self.plan.items {
+            if matches!(item.role, Some(Role::Policy(unit)) if !self.unopened.contains(&unit)) {
+                self.put(client, item).await?;
+            }
+        }
+
+        for item in &self.plan.items {
+            let Some(Role::Follower(unit)) = item.role else {
+                continue;
+            };
+            let mut started = self.rollouts.iter();
+            if let Some(index) = started.position(|rollout| rollout.item.member_of() == Some(unit))
+            {
+                self.follow(client, index..index + 1, options).await?;
+            }
+
+            if self.is_promoted(unit) {
+                self.put(client, item).await?;
+                self.deploy(client, item, options).await?;
+            } else {
+                let why = "an apply writes it once the change of its topic is promoted";
+                self.note_unfinished(
+                    Exit::Running,
+                    format!("{} is not applied yet: {why}", item.key),
+                );
             }
         }
         Ok(())
@@ -238,10 +309,7 @@ impl<'r> Run<'r> {
         options: &ApplyOptions,
     ) -> Result<()> {
         let out = self.out;
-        let show = |rollout: &TrackedRollout<'_>| {
-            print_progress(out, &format!("{}: {}", rollout.item.key, rollout.status))
-        };
-
+        let show = |rollout: &TrackedRollout<'_>| print_progress(out, &rollout.line());
         let began = Instant::now();
         let wait = options.wait.saturating_sub(self.waited);
         follow::follow(client, &mut self.rollouts[indexes], wait, show).await?;
@@ -254,7 +322,9 @@ impl<'r> Run<'r> {
             return Ok(());
         };
         let condition = match &item.current {
-            Some(current) => Condition::Version(current.tag.clone()),
+            Some(current) => {
+                Condition::Version(self.tags.get(&item.key).unwrap_or(&current.tag).clone())
+            }
             // Every account has built-in alarms, which the plan does not list.
             None if item.key.kind == "alarms" => Condition::Any,
             None => Condition::Absent,
@@ -282,9 +352,7 @@ impl<'r> Run<'r> {
     ) -> Result<()> {
         if let (Some(write), Some(current)) = (&item.deployment, &item.current) {
             let mut body = write.body.clone();
-            let default_reason = format!("project {}", write.record.project);
-            body["reason"] = json!(options.reason.as_ref().unwrap_or(&default_reason));
-
+            body["reason"] = json!(options.reason());
             let tag = self.tags.get(&item.key).unwrap_or(&current.tag).clone();
             let change =
                 Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
@@ -301,22 +369,28 @@ impl<'r> Run<'r> {
 
     /// Records the rollouts that were not promoted, and warns of timers after those that were.
     async fn check_rollouts(&mut self, client: &mut Client) {
-        let mut states = Vec::from_iter(self.rollouts.iter().map(|it| (it.item, it.state)));
-        let earlier_rollbacks = self
+        let mut unfinished = BTreeSet::new();
+        for item in self
             .plan
             .items
             .iter()
-            .filter(|it| it.merge.is_rolled_back());
-        states.extend(earlier_rollbacks.map(|it| (it, State::RolledBack)));
-        for (item, state) in states {
-            let (exit, outcome) = match state {
+            .filter(|item| item.merge.is_rolled_back())
+        {
+            let change = item
+                .unpromoted_change()
+                .map(|number| format!("change {number}"));
+            let title = change.unwrap_or_else(|| item.key.to_string());
+            unfinished.insert((
+                Exit::Unsafe,
+                format!("{title}: the file's version was rolled back"),
+            ));
+        }
+
+        for rollout in &self.rollouts {
+            let (exit, outcome) = match rollout.state {
                 State::Promoted => {
-                    let has_timers =
-                        item.merge.writes(VERSION) && item.result.get("run") == "from_events";
-                    if has_timers && let Some(subscription) = item.key.deployable() {
-                        let warn =
-                            async |client: &mut Client| timers::warn(client, &subscription).await;
-                        in_account(client, item.key.account.as_ref(), warn).await;
+                    for item in &rollout.members {
+                        warn_of_timers(client, item).await;
                     }
                     continue;
                 }
@@ -333,12 +407,14 @@ impl<'r> Run<'r> {
                     (Exit::Running, "the trial stays open until it is promoted")
                 }
             };
-            let mut reason = format!("{}: {outcome}", item.key);
-            if state == State::Running
-                && let Some(rollout) = self.rollouts.iter().find(|it| it.item.key == item.key)
-            {
+            let mut reason = format!("{}: {outcome}", rollout.title());
+            if rollout.state == State::Running {
                 reason += &rollout.progress(client).await.unwrap_or_default();
             }
+            unfinished.insert((exit, reason));
+        }
+
+        for (exit, reason) in unfinished {
             self.note_unfinished(exit, reason);
         }
     }
@@ -352,11 +428,29 @@ impl<'r> Run<'r> {
         let (key, Some(current)) = (&item.key, &item.current) else {
             return Ok(());
         };
+        let mut tag = current.tag.clone();
+        if item.is_retired_first() {
+            match self.tag_if_retired(client, key).await {
+                Ok(Some(retired)) => tag = retired,
+                Ok(None) => return Ok(()),
+                Err(error) if failure::code(&error).ends_with("_not_found") => {
+                    return self.note_done(item, "deleted");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+
         let is_confirmed = options.confirmed.contains(&key.id());
         // The resource may have received data since the plan, such as during a rollout.
         if !is_confirmed
-            && let Some(loss) = loss::find(client, key, &current.fields, loss::DELETION).await?
+            && let Some(loss) =
+                loss::find(client, key, &current.fields, loss::DELETION, item.backlog()).await?
         {
+            if loss.awaits_timers {
+                let why = "repeat the command once its timers have fired";
+                self.note_unfinished(Exit::Running, format!("{key} is not deleted yet: {why}"));
+                return Ok(());
+            }
             let reason = format!(
                 "{key} is not deleted: it holds {} now; add --destroy {}",
                 loss.holds,
@@ -371,7 +465,7 @@ impl<'r> Run<'r> {
             Verb::DeleteIfEmpty
         };
         let change = Change::new(key, verb);
-        let condition = Condition::Version(current.tag.clone());
+        let condition = Condition::Version(tag);
         match change.send(client, &condition).await {
             Err(error) if failure::has_code(&error, "in_use") => {
                 self.note_unfinished(Exit::Running, format!("{key} is not deleted yet: {error}"));
@@ -403,13 +497,36 @@ impl<'r> Run<'r> {
 
     /// Adds the results to the JSON form of the plan.
     pub(super) fn add_to(&self, report: &mut Value) {
-        let rollout = |it: &TrackedRollout<'_>| {
-            let resource = it.item.key.id();
-            json!({"resource": resource, "state": it.state, "status": it.status})
-        };
+        let mut rollouts = Vec::new();
+        for TrackedRollout {
+            members,
+            change,
+            state,
+            status,
+            ..
+        } in &self.rollouts
+        {
+            for member in members {
+                let mut entry =
+                    json!({"resource": member.key.id(), "state": state, "status": status});
+                if let Some(number) = change {
+                    entry["change"] = json!(number);
+                }
+                rollouts.push(entry);
+            }
+        }
         report["done"] = json!(self.done);
         report["remaining"] = json!(self.remaining);
-        report["rollouts"] = self.rollouts.iter().map(rollout).collect();
+        report["rollouts"] = rollouts.into();
+    }
+}
+
+/// Warns of the timers that remain in earlier versions of a subscription.
+async fn warn_of_timers(client: &mut Client, item: &Item) {
+    let has_timers = item.merge.writes(VERSION) && item.result.get("run") == "from_events";
+    if has_timers && let Some(subscription) = item.key.deployable() {
+        let warn = async |client: &mut Client| timers::warn(client, &subscription).await;
+        in_account(client, item.key.account.as_ref(), warn).await;
     }
 }
 

@@ -9,7 +9,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use millrace_trust::text;
 
 use super::apply::{self, ApplyOptions, Run};
-use super::file::Project;
+use super::file::{DEFAULT_FILE, Project};
 use super::item::{Action, Exit, Item, Plan};
 use super::plan::{self, Options};
 use super::report::Report;
@@ -17,8 +17,6 @@ use super::test;
 use crate::client::{Client, ClientArgs};
 use crate::failure::Usage;
 use crate::output::{self, Output, OutputForm};
-
-const DEFAULT_FILE: &str = "millrace.yaml";
 
 /// A project file in one of its environments.
 #[derive(Debug, Args)]
@@ -56,6 +54,34 @@ impl FileArgs {
     fn read(&self) -> Result<Project> {
         let (file, text) = self.text()?;
         Project::parse(&file, &text, self.env.as_deref())
+    }
+}
+
+/// The options that decide how a plan is rolled out.
+#[derive(Debug, Args)]
+struct RolloutArgs {
+    /// Switch the routing at once, whatever rollout the file asks for
+    #[arg(long)]
+    now: bool,
+    /// Go on despite this objection: mixed or guard_exceeded, optionally with :NAME; repeatable
+    #[arg(long, value_name = "OBJECTION", value_parser = objection)]
+    accept: Vec<String>,
+}
+
+impl RolloutArgs {
+    fn into_options(self) -> Options {
+        Options {
+            switches_now: self.now,
+            accepted: self.accept,
+            ..Options::default()
+        }
+    }
+}
+
+fn objection(text: &str) -> Result<String, &'static str> {
+    match text.split_once(':').map_or(text, |(code, _)| code) {
+        "mixed" | "guard_exceeded" => Ok(text.to_owned()),
+        _ => Err("the objections are mixed and guard_exceeded"),
     }
 }
 
@@ -100,6 +126,8 @@ pub(crate) struct PlanArgs {
     #[arg(long)]
     check: bool,
     #[command(flatten)]
+    rollout: RolloutArgs,
+    #[command(flatten)]
     client: ClientArgs,
 }
 
@@ -109,7 +137,7 @@ impl PlanArgs {
         let (mut client, out) = self.client.open()?;
         let options = Options {
             backtest_events: self.last,
-            ..Options::default()
+            ..self.rollout.into_options()
         };
         let plan = make_plan(&mut client, &project, &options, self.upload).await?;
         report(&client, &project, &plan).print(out)?;
@@ -128,12 +156,13 @@ impl PlanArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Makes the changes that `plan` lists. A changed version is rolled out as a guarded canary if it has
-enough traffic, and its events meet no other change. Pauses, trials and other changes by hand are
-kept and reported. Only the project's own resources are deleted, once all rollouts are promoted.
+Makes the changes that `plan` lists. The routing of connected topics changes as one unit: each event
+gets the old or the new. With enough traffic that is a guarded canary, and a revert switches at
+once. Pauses, trials and other changes by hand are kept and reported. Only the project's own
+resources are deleted, once all rollouts are promoted.
 The command can be interrupted, and a repeat finishes it.
 
-Exit codes: 0 done, 1 an error or a refusal, 2 the file is invalid, 3 a conflict, an exceeded guard,
+Exit codes: 0 done, 1 an error or a refusal, 2 the file is invalid, 3 a conflict, an objection,
 an unconfirmed deletion or a rollback, 4 a rollout is still running.
 
 Examples:
@@ -149,12 +178,14 @@ pub(crate) struct ApplyArgs {
     /// Allow destroying the data of this resource without a question; repeatable
     #[arg(long, value_name = "KIND/NAME")]
     destroy: Vec<String>,
-    /// Reason to record in the deployment history
+    /// Reason to record with the change
     #[arg(long, value_name = "TEXT", value_parser = reason)]
     reason: Option<String>,
     /// How long to follow rollouts, which go on in the broker afterwards
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     wait: u64,
+    #[command(flatten)]
+    rollout: RolloutArgs,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -171,19 +202,14 @@ impl ApplyArgs {
     pub(crate) async fn run(self) -> Result<()> {
         let mut project = self.project.read()?;
         project.read_secrets()?;
-        let is_declared = |id: &&String| project.resources.keys().any(|it| it.id() == **id);
-        if let Some(unknown) = self.overwrite.iter().find(|it| !is_declared(it)) {
-            let why = "the file has no such resource; write it as in queue/orders or \
-                       subscription/orders/route";
-            return Err(Usage::new(format!("--overwrite {unknown}: {why}")).into());
-        }
         let (mut client, out) = self.client.open()?;
         let options = Options {
             is_for_apply: true,
             overwritten: self.overwrite.into_iter().collect(),
-            ..Options::default()
+            ..self.rollout.into_options()
         };
         let plan = make_plan(&mut client, &project, &options, true).await?;
+        check_overwritten(&project, &plan, &options)?;
         let report = report(&client, &project, &plan);
         if !out.is_json() {
             report.print(out)?;
@@ -192,6 +218,8 @@ impl ApplyArgs {
         let outcome = async {
             check_blockers(&plan, "nothing was changed")?;
             let apply_options = ApplyOptions {
+                project: project.name.clone(),
+                switches_now: options.switches_now,
                 reason: self.reason,
                 wait: Duration::from_secs(self.wait),
                 confirmed: apply::confirm(&plan, &self.destroy)?,
@@ -207,6 +235,22 @@ impl ApplyArgs {
         }
         result
     }
+}
+
+/// Refuses an `--overwrite` that names neither a resource of the file nor a deletion.
+fn check_overwritten(project: &Project, plan: &Plan, options: &Options) -> Result<()> {
+    let keys = project
+        .resources
+        .keys()
+        .chain(plan.items.iter().map(|item| &item.key));
+    for id in &options.overwritten {
+        if !keys.clone().any(|key| key.id() == *id) {
+            let why = "the file has no such resource; write it as in queue/orders or \
+                       subscription/orders/route";
+            return Err(Usage::new(format!("--overwrite {id}: {why}")).into());
+        }
+    }
+    Ok(())
 }
 
 /// Makes a plan. With `may_upload`, it stores the new components and plans again, so that they are

@@ -38,6 +38,8 @@ pub(super) const ROLLOUT_OPTIONS: [&str; 8] = [
     "adopt_timers",
 ];
 
+pub(super) const DEFAULT_FILE: &str = "millrace.yaml";
+
 /// The members of the top level, beside the kinds.
 const OTHER_KEYS: [&str; 6] = [
     "project",
@@ -119,6 +121,22 @@ impl Project {
         };
         let entries = root.entries_of("environments", "").unwrap_or_default();
         entries.iter().map(|it| it.key.clone()).collect()
+    }
+
+    /// Returns the name in the text of a project file, and the accounts that have a section.
+    pub(super) fn name_and_accounts(text: &str) -> (Option<String>, Vec<String>) {
+        let Ok(root) = yaml::parse(text) else {
+            return (None, Vec::new());
+        };
+        let name = root
+            .get("project")
+            .and_then(|node| node.text("").ok())
+            .map(str::to_owned);
+        let sections = root.entries_of(SECTIONS, "").unwrap_or_default();
+        (
+            name,
+            sections.iter().map(|section| section.key.clone()).collect(),
+        )
     }
 
     fn from_yaml(

@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::changes::status::ChangeStatus;
 use super::item::Item;
 use super::record::{Record, digest};
+use super::unit::{self, ChangeState};
 use crate::client::Client;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::in_account;
@@ -49,9 +51,13 @@ struct Score {
     events: u64,
 }
 
-/// The rollout of the file's version in one subscription or admission.
+/// The rollout of a change, or of the file's version in one subscription or admission.
 pub(super) struct TrackedRollout<'i> {
+    /// The first of `members`.
     pub(super) item: &'i Item,
+    pub(super) members: Vec<&'i Item>,
+    /// The number of the change, unless it is a deployment.
+    pub(super) change: Option<u64>,
     /// The subscription, or the topic's admission.
     target: Subscription,
     pub(super) state: State,
@@ -63,14 +69,88 @@ impl<'i> TrackedRollout<'i> {
     pub(super) fn new(item: &'i Item) -> Option<Self> {
         Some(Self {
             item,
+            members: vec![item],
+            change: None,
             target: item.key.deployable()?,
             state: State::Running,
             status: String::new(),
         })
     }
 
+    pub(super) fn of_change(number: u64, members: Vec<&'i Item>) -> Option<Self> {
+        let first = Self::new(members.first()?)?;
+        Some(Self {
+            members,
+            change: Some(number),
+            ..first
+        })
+    }
+
+    /// Names what is rolled out.
+    pub(super) fn title(&self) -> String {
+        match self.change {
+            Some(number) => format!("change {number}"),
+            None => self.item.key.to_string(),
+        }
+    }
+
+    pub(super) fn line(&self) -> String {
+        format!("{}: {}", self.title(), self.status)
+    }
+
+    /// Notes that the broker has switched to the file's routing, and responded with `change`.
+    pub(super) fn note_switch(&mut self, client: &Client, change: &ChangeStatus) {
+        self.state = State::Promoted;
+        self.status = match change.state {
+            ChangeState::RolledBack => "rolled back, which gives the file's routing".to_owned(),
+            _ => self.promoted_status(client),
+        };
+    }
+
+    /// Promotes the deployment that an earlier apply has left on trial. A migration ends by itself.
+    pub(super) async fn promote_deployment(&self, client: &mut Client, reason: &str) -> Result<()> {
+        let trial = self
+            .item
+            .current
+            .as_ref()
+            .and_then(|current| current.fields.trial.as_ref());
+        if !self.item.merge.is_on_trial() || trial.is_none_or(|trial| trial["migrates"] == true) {
+            return Ok(());
+        }
+
+        let endpoint = self
+            .target
+            .endpoint("deployments")
+            .then("latest")
+            .then("promote");
+        let body = json!({ "reason": reason });
+        let post = async |client: &mut Client| client.post(endpoint, &body).await;
+        in_account(client, self.item.key.account.as_ref(), post)
+            .await
+            .map(drop)
+    }
+
+    async fn poll_change(&self, client: &mut Client, number: u64) -> Result<(State, String)> {
+        let change: ChangeStatus = client.get_as(unit::endpoint(number)).await?;
+        Ok(match change.state {
+            ChangeState::Promoted => (State::Promoted, self.promoted_status(client)),
+            ChangeState::RolledBack => (State::RolledBack, change.outcome()),
+            ChangeState::Running if change.promotes_itself() => (State::Running, change.phase()),
+            ChangeState::Running => {
+                let promote = self.command(client, "promote", &[&number.to_string()]);
+                (
+                    State::AwaitsPromotion,
+                    format!("{}; `{promote}` ends it", change.phase()),
+                )
+            }
+        })
+    }
+
     /// Fetches the state of the rollout, and a status line for it.
     async fn poll(&self, client: &mut Client) -> Result<(State, String)> {
+        if let Some(number) = self.change {
+            return self.poll_change(client, number).await;
+        }
         let key = &self.item.key;
         let response = client.get(key.endpoint()).await?;
         let fields = Fields::from_config(&key.kind, &response);
@@ -110,11 +190,21 @@ impl<'i> TrackedRollout<'i> {
     /// Describes how many events the guard still needs, which explains a rollout that does not
     /// advance.
     pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
-        let get = async |client: &mut Client| self.latest_deployment(client).await;
-        let account = self.item.key.account.as_ref();
-        let latest = in_account(client, account, get).await.ok()?;
-        let needed = latest.guard?.min_events?;
-        let seen = latest.score.map_or(0, |it| it.events);
+        let get = async |client: &mut Client| {
+            if let Some(endpoint) = self.change.map(unit::endpoint) {
+                return client
+                    .get_as::<ChangeStatus>(endpoint)
+                    .await
+                    .ok()?
+                    .progress();
+            }
+            let latest = self.latest_deployment(client).await.ok()?;
+            Some((
+                latest.score.map_or(0, |score| score.events),
+                latest.guard?.min_events?,
+            ))
+        };
+        let (seen, needed) = in_account(client, self.item.key.account.as_ref(), get).await?;
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
@@ -165,7 +255,7 @@ pub(super) async fn follow(
                 }
                 // The rollout survives a change of leader, so transient errors are retried.
                 Err(error) if failure::is_transient(&error) && !is_last_poll => {}
-                Err(error) => return Err(error.context(rollout.item.key.to_string())),
+                Err(error) => return Err(error.context(rollout.title())),
             }
         }
         if is_last_poll || rollouts.iter().all(|it| it.state != State::Running) {

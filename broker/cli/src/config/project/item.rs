@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use super::file::{Component, Included};
 use super::impact::Impact;
-use super::loss::Loss;
+use super::loss::{Backlog, Loss};
 use super::merge::Merge;
 use super::record::Record;
 use super::strategy::Strategy;
+use super::unit::{ChangeState, Membership, ROUTING_FIELDS, Role, Unit};
 use crate::config::change::{Change, Verb};
 use crate::config::difference::Difference;
 use crate::config::fields::Fields;
@@ -88,6 +89,7 @@ pub(super) struct StoredResource {
     /// The entity tag of its version.
     pub(super) tag: String,
     pub(super) updated_at: Option<String>,
+    pub(super) membership: Option<Membership>,
 }
 
 impl StoredResource {
@@ -176,6 +178,13 @@ pub(super) struct Item {
     pub(super) loss: Option<Loss>,
     pub(super) notes: Vec<String>,
     pub(super) blockers: Vec<Blocker>,
+    /// The stored resource's part in an earlier change. A dormant one has that, but no `current`.
+    pub(super) membership: Option<Membership>,
+    /// Whether this apply ends the trial of that change.
+    pub(super) is_replaced: bool,
+    /// Whether the file returns to the version that the project last replaced.
+    pub(super) is_revert: bool,
+    pub(super) role: Option<Role>,
 }
 
 impl Item {
@@ -183,6 +192,12 @@ impl Item {
         Self {
             key: key.clone(),
             action,
+            membership: current
+                .as_ref()
+                .and_then(|stored| stored.membership.clone()),
+            is_replaced: false,
+            is_revert: false,
+            role: None,
             current,
             wanted: Fields::default(),
             merge: Merge::default(),
@@ -210,6 +225,64 @@ impl Item {
             detail,
             at: None,
         });
+    }
+
+    /// Returns the index of the unit whose change has the item.
+    pub(super) fn member_of(&self) -> Option<usize> {
+        match self.role {
+            Some(Role::Member(index)) => Some(index),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a change that this apply opens writes the item.
+    pub(super) fn is_in_new_change(&self) -> bool {
+        self.member_of().is_some() && self.merge.version_state.is_none()
+    }
+
+    /// Returns the number of the resource's last change, if that is on trial or rolled back.
+    pub(super) fn unpromoted_change(&self) -> Option<u64> {
+        let member = self.membership.as_ref()?;
+        (member.state != ChangeState::Promoted).then_some(member.number)
+    }
+
+    pub(super) fn is_dormant(&self) -> bool {
+        self.membership.as_ref().is_some_and(Membership::is_dormant)
+    }
+
+    /// Returns whether the resource is deleted after a change has taken it out of the routing.
+    pub(super) fn is_retired_first(&self) -> bool {
+        self.action == Action::Delete && (self.member_of().is_some() || self.is_dormant())
+    }
+
+    /// Returns whether a subscription becomes asynchronous, or is created with a `start`.
+    pub(super) fn starts_cursor(&self) -> bool {
+        let is_replay = self.action == Action::Create && !self.result.get("start").is_null();
+        is_replay || self.merge.writes("run")
+    }
+
+    pub(super) fn backlog(&self) -> Backlog {
+        if self.is_retired_first() {
+            Backlog::Finished
+        } else {
+            Backlog::Lost
+        }
+    }
+
+    /// Returns whether a topic or subscription of the file differs from the routing in force,
+    /// apart from drift.
+    pub(super) fn has_routing_difference(&self) -> bool {
+        match self.action {
+            Action::Create => true,
+            Action::Delete => !self.is_dormant(),
+            Action::Change | Action::Keep => {
+                self.merge.version_state.is_some() || self.merge.ends_trial || self.writes_routing()
+            }
+        }
+    }
+
+    pub(super) fn writes_routing(&self) -> bool {
+        ROUTING_FIELDS.iter().any(|field| self.merge.writes(field))
     }
 
     /// Returns whether the project takes over an existing resource that it does not own yet.
@@ -293,6 +366,9 @@ pub(super) struct Upload {
 pub(super) struct Plan {
     /// In the order of the writes. Deletions come last.
     pub(super) items: Vec<Item>,
+    pub(super) units: Vec<Unit>,
+    /// The accounts and numbers of the project's changes that only wait for cursors.
+    pub(super) closing: BTreeSet<(Option<String>, u64)>,
     pub(super) uploads: Vec<Upload>,
     pub(super) notes: Vec<String>,
 }

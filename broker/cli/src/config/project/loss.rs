@@ -34,6 +34,18 @@ pub(super) struct Loss {
     pub(super) cause: String,
     /// The data that the resource holds now, such as "3 messages".
     pub(super) holds: String,
+    /// Whether it has timers that go on firing while it is dormant, so that waiting avoids the
+    /// loss.
+    #[serde(skip)]
+    pub(super) awaits_timers: bool,
+}
+
+/// What becomes of the unprocessed events of a subscription.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Backlog {
+    Lost,
+    /// A change removes the subscription, which is deleted only after those that are its own.
+    Finished,
 }
 
 /// Names the changed setting that would make the broker drop stored data, if there is one.
@@ -78,17 +90,40 @@ pub(super) async fn find(
     key: &Key,
     current: &Fields,
     cause: &str,
+    backlog: Backlog,
 ) -> Result<Option<Loss>> {
-    let count_data = async |client: &mut Client| holdings(client, key, current).await;
-    let holds = match in_account(client, key.account.as_ref(), count_data).await {
-        Ok(amounts) => amounts.join(", "),
+    let count_data = async |client: &mut Client| holdings(client, key, current, backlog).await;
+    let Holdings {
+        amounts,
+        awaits_timers,
+    } = match in_account(client, key.account.as_ref(), count_data).await {
+        Ok(holdings) => holdings,
         Err(error) => {
             let problem = error.downcast::<Problem>()?;
-            format!("data that could not be counted ({})", problem.code)
+            Holdings::uncounted(format!("data that could not be counted ({})", problem.code))
         }
     };
+    let holds = amounts.join(", ");
     let cause = cause.to_owned();
-    Ok((!holds.is_empty()).then_some(Loss { cause, holds }))
+    Ok((!holds.is_empty()).then_some(Loss {
+        cause,
+        holds,
+        awaits_timers,
+    }))
+}
+
+struct Holdings {
+    amounts: Vec<String>,
+    awaits_timers: bool,
+}
+
+impl Holdings {
+    fn uncounted(description: String) -> Self {
+        Self {
+            amounts: vec![description],
+            awaits_timers: false,
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -107,7 +142,13 @@ struct PluginState {
 }
 
 /// Lists the data that a resource holds, as in "3 messages".
-async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Vec<String>> {
+async fn holdings(
+    client: &mut Client,
+    key: &Key,
+    current: &Fields,
+    backlog: Backlog,
+) -> Result<Holdings> {
+    let mut awaits_timers = false;
     let mut counts = Vec::new();
     match (key.kind.as_str(), key.deployable()) {
         ("queues", _) => {
@@ -127,7 +168,11 @@ async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Ve
                 let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
                 let endpoint = subscription.endpoint("state").query("limit", Some(1));
                 let state: PluginState = client.get_as(endpoint).await?;
-                counts.push((cursor.lag, "unprocessed event"));
+                if backlog == Backlog::Lost {
+                    counts.push((cursor.lag, "unprocessed event"));
+                } else {
+                    awaits_timers = cursor.timers.is_some() && !current.is_paused();
+                }
                 counts.push((cursor.timers.map_or(0, |it| it.pending), "timer"));
                 counts.push((state.keys, "state key"));
             }
@@ -137,15 +182,17 @@ async fn holdings(client: &mut Client, key: &Key, current: &Fields) -> Result<Ve
             counts.push((keys.items.len() as u64, "key"));
         }
         ("links", _) if current.get("direction") == "outbound" => {
-            return Ok(vec![
-                "any events that it has not transferred yet".to_owned(),
-            ]);
+            let description = "any events that it has not transferred yet";
+            return Ok(Holdings::uncounted(description.to_owned()));
         }
         _ => {}
     }
     counts.retain(|(number, _)| *number > 0);
     let amounts = counts.into_iter().map(|(number, noun)| count(number, noun));
-    Ok(amounts.collect())
+    Ok(Holdings {
+        amounts: amounts.collect(),
+        awaits_timers,
+    })
 }
 
 #[cfg(test)]

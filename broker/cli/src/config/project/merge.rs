@@ -43,6 +43,8 @@ pub(super) struct Merge {
     /// Whether the file's version replaces the open trial.
     pub(super) ends_trial: bool,
     pub(super) version_state: Option<VersionState>,
+    /// With that state, the fields of a whole change that are not in force.
+    pub(super) pending: Vec<String>,
 }
 
 /// The digests of one field on the three sides. A side that lacks the field has none.

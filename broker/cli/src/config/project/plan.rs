@@ -3,19 +3,23 @@
 //! 1. [`state`] reads the broker.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
 //! 3. [`compare`] decides what to write.
-//! 4. [`together`] and [`routing`] relate the changes to each other. [`review`] backtests the
-//!    changed versions, chooses their rollouts, and finds losses.
-//! 5. [`order`] sorts the routing changes.
+//! 4. [`units`] groups the routing differences into changes. [`review`] backtests the changed
+//!    versions, and finds losses.
+//! 5. [`rollouts`] chooses one rollout for each change, and [`mixed`] finds its exceptions. Below
+//!    format 6, [`format_5`] sorts the single writes instead.
 //! 6. A second dry run checks the actual writes, and postpones those that need another one.
 
 mod compare;
-mod handover;
-mod order;
+mod earlier;
+mod format_5;
+mod mixed;
 mod review;
+mod rollouts;
 mod routing;
 mod selection;
 mod state;
 mod together;
+mod units;
 mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +29,7 @@ use serde_json::Value;
 
 use super::file::{Component, Project, Resource};
 use super::item::{Action, Blocker, Exit, Item, Phase, Plan, Upload, sequence};
+use super::strategy;
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
@@ -35,7 +40,8 @@ use crate::input::stages;
 use state::BrokerState;
 
 const NOT_ATOMIC: &str = "The writes are not atomic: an event that arrives between them can get \
-                          a mixture of the old and the new routing.";
+                          a mixture of the old and the new routing. Upgrade the cluster to \
+                          format 6 to change them as one unit.";
 
 /// The rules of a plan.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +56,10 @@ pub(super) struct Options {
     pub(super) overwritten: BTreeSet<String>,
     /// The number of events to backtest.
     pub(super) backtest_events: Option<u64>,
+    /// Whether the routing switches at once, whatever the file asks for.
+    pub(super) switches_now: bool,
+    /// The accepted objections, as in `mixed` or `mixed:orders/route`.
+    pub(super) accepted: Vec<String>,
 }
 
 struct Planner<'p> {
@@ -66,11 +76,21 @@ pub(super) async fn make(
     let planner = Planner {
         project,
         options,
-        state: BrokerState::read(client, project).await?,
+        state: BrokerState::read(client, project, !options.overwrites_all).await?,
     };
     let mut items = planner.compare_all(client).await?;
     let mut notes = Vec::new();
-    if !options.overwrites_all {
+    let mut units = Vec::new();
+    if planner.state.has_changes {
+        units = planner.group(&mut items);
+        together::note_renames(&mut items);
+        let routing = planner.routing(&items);
+        planner.review(client, &mut items, &routing).await?;
+        notes = planner
+            .choose_rollouts(client, &mut items, &mut units)
+            .await?;
+        together::note_postponed_deletions(&mut items);
+    } else if !options.overwrites_all {
         together::block_on_upstream(&mut items, project);
         together::note_renames(&mut items);
 
@@ -79,12 +99,14 @@ pub(super) async fn make(
         if routing.can_mix() {
             notes.push(NOT_ATOMIC.to_owned());
         }
-        order::arrange(&mut items, &routing);
+        format_5::order::arrange(&mut items, &routing);
         together::note_postponed_deletions(&mut items);
     }
     items.iter_mut().for_each(|it| planner.add_writes(it));
     let mut plan = Plan {
         items,
+        units,
+        closing: planner.own_closing_changes(),
         uploads: Vec::new(),
         notes,
     };
@@ -123,12 +145,40 @@ async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Res
 }
 
 impl Planner<'_> {
+    /// Returns whether `--accept` or the resource's `rollout.accept` names an objection.
+    fn accepts(&self, key: &Key, objection: &str) -> bool {
+        let resource = self.project.resources.get(key);
+        let in_file = resource
+            .into_iter()
+            .flat_map(|resource| strategy::accepted(&resource.rollout));
+        let named = format!("{objection}:{}", key.full_name());
+
+        let mut accepted = self
+            .options
+            .accepted
+            .iter()
+            .map(String::as_str)
+            .chain(in_file);
+        accepted.any(|word| word == objection || word == named)
+    }
+
+    fn own_closing_changes(&self) -> BTreeSet<(Option<String>, u64)> {
+        let is_own = |key: &Key| {
+            self.state.resources[key]
+                .record_of(&self.project.name)
+                .is_some()
+        };
+        let own = self.state.closing_changes().filter(|(key, _)| is_own(key));
+        own.map(|(key, number)| (key.account.clone(), number))
+            .collect()
+    }
+
     /// Builds an item for each resource that is not in sync, with the deletions last.
     async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
         let mut out_of_sync = Vec::from_iter(&self.project.resources);
         out_of_sync.retain(|(key, it)| !self.is_in_sync(key, it));
         // A new subscription may rely on the change of an existing one.
-        let is_new = |key: &Key| !self.state.resources.contains_key(key);
+        let is_new = |key: &Key| self.state.live(key).is_none();
         out_of_sync.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
         let mut removed = Vec::new();
         if !self.options.keeps_removed {
@@ -185,9 +235,13 @@ impl Planner<'_> {
             _ => Action::Change,
         };
         let mut item = Item::new(key, action, current);
+        if action == Action::Delete && !self.overwrites(key) {
+            earlier::keep_removal(&mut item);
+        }
         match refusal {
             Some(error) if waits_for_timers(&error) => {
-                let note = "it is deleted once the timers of the versions that use it have fired";
+                let note =
+                    "it is deleted once the versions that use it have no timers or backlog left";
                 item.notes.push(note.to_owned());
             }
             Some(error) => item.blockers.push(self.refusal(key, &error)),

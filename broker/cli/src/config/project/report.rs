@@ -271,7 +271,7 @@ fn lines(item: &Item) -> Vec<String> {
     for note in &item.notes {
         lines.push(format!("note: {}", one_line(note)));
     }
-    if let Some(Loss { cause, holds }) = &item.loss {
+    if let Some(Loss { cause, holds, .. }) = &item.loss {
         let id = item.key.id();
         lines.push(format!(
             "{cause} can destroy {holds}: `apply` asks, or needs `--destroy {id}`"
@@ -283,6 +283,15 @@ fn lines(item: &Item) -> Vec<String> {
 
 fn version_state(item: &Item) -> Option<String> {
     Some(match item.merge.version_state? {
+        VersionState::OnTrial if let Some(number) = item.unpromoted_change() => {
+            format!("the file's version is being rolled out: change {number}")
+        }
+        VersionState::RolledBack if let Some(number) = item.unpromoted_change() => format!(
+            "the file's version was rolled back, and is not deployed again: see why with \
+             `millrace changes {number}`, then change it or retry with `millrace apply \
+             --overwrite {}`",
+            item.key.id()
+        ),
         VersionState::OnTrial => {
             let trial = item.current.as_ref()?.fields.trial_name()?;
             format!("the file's version is being rolled out: {trial}")

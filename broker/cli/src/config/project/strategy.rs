@@ -1,6 +1,8 @@
 //! Chooses how a changed version replaces the one in force. A *switch* does so at once, and a
 //! *canary* for a growing share of the events. A *guard* rolls the version back if too many fail.
 
+mod combine;
+
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -24,6 +26,9 @@ const STEP_EVENTS: u64 = 20;
 /// versions under the other's setting.
 pub(super) const COUPLED: [&str; 3] = ["run", "unmatched", "schema"];
 
+/// The options of `rollout` that describe a trial.
+const TRIAL_OPTIONS: [&str; 5] = ["mode", "steps", "share_percent", "guard", "fallback"];
+
 /// How a version is rolled out.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Strategy {
@@ -39,6 +44,8 @@ pub(super) struct Situation<'s> {
     pub(super) facts: &'s VersionFacts,
     pub(super) counts: Option<&'s Counts>,
     pub(super) is_paused: bool,
+    /// Whether the version is the one that the project last replaced.
+    pub(super) is_revert: bool,
     /// A simultaneous change that rules out a trial: a setting of [`COUPLED`], or new
     /// subscriptions or links that rely on the new version.
     pub(super) coupled: Option<&'s str>,
@@ -57,8 +64,10 @@ impl Situation<'_> {
     /// Returns why the version should switch at once, without the default trial.
     fn reason_to_switch(&self, options: &Map<String, Value>) -> Option<String> {
         let events = self.matching_events();
-        if changes_state(options) || options.get("adopt_timers").is_some_and(|it| it == true) {
+        if takes_over_state(options) {
             Some("the version takes over the state or the timers".to_owned())
+        } else if self.is_revert {
+            Some("it restores the previous version".to_owned())
         } else if self.is_paused {
             Some("a guard gets no events during the pause".to_owned())
         } else if let Some(related) = self.related {
@@ -84,8 +93,9 @@ impl Strategy {
         };
         let has_any = |names: &[&str]| names.iter().any(|it| options.contains_key(*it));
         let file_sets_mode = has_any(&["mode", "steps", "share_percent"]);
-        let file_sets_trial = file_sets_mode || has_any(&["guard", "fallback"]);
-        if !file_sets_trial && let Some(why) = situation.reason_to_switch(&options) {
+        if !asks_for_trial(rollout)
+            && let Some(why) = situation.reason_to_switch(&options)
+        {
             return switch(format!("switch, because {why}"), Some(options));
         }
         let is_stateful = situation.facts.stateful;
@@ -123,6 +133,39 @@ impl Strategy {
             text: describe(&Value::Object(options.clone())) + &remark,
             options: Some(options),
         }
+    }
+
+    pub(super) fn switch(text: &str) -> Self {
+        Self {
+            text: text.to_owned(),
+            options: Some(Map::new()),
+        }
+    }
+
+    /// Returns what the file asks for a resource that has no backtest.
+    pub(super) fn unchecked(rollout: &Rollout) -> Self {
+        let situation = Situation {
+            facts: &VersionFacts::default(),
+            counts: None,
+            is_paused: false,
+            is_revert: false,
+            coupled: None,
+            related: None,
+        };
+        Self::choose(rollout, &situation)
+    }
+
+    /// Drops the trial, and keeps the other options.
+    pub(super) fn make_immediate(&mut self) {
+        if let Some(options) = &mut self.options {
+            options.retain(|name, _| !TRIAL_OPTIONS.contains(&name.as_str()));
+            "switch".clone_into(&mut self.text);
+        }
+    }
+
+    /// Returns whether the version resets or migrates the state, or adopts the timers.
+    pub(super) fn takes_over_state(&self) -> bool {
+        self.options.as_ref().is_some_and(takes_over_state)
     }
 
     /// Returns a warning if the file asks for a guard that gets too few events.
@@ -179,6 +222,30 @@ pub(super) fn changes_state(options: &Map<String, Value>) -> bool {
     options.get("state").is_some_and(|it| it != "keep")
 }
 
+fn takes_over_state(options: &Map<String, Value>) -> bool {
+    changes_state(options)
+        || options
+            .get("adopt_timers")
+            .is_some_and(|adopts| adopts == true)
+}
+
+/// Returns whether the file has an option that describes a trial.
+pub(super) fn asks_for_trial(rollout: &Rollout) -> bool {
+    let Rollout::Options(options) = rollout else {
+        return false;
+    };
+    TRIAL_OPTIONS.iter().any(|name| options.contains_key(*name))
+}
+
+/// Returns the permissions and objections in `rollout.accept`.
+pub(super) fn accepted(rollout: &Rollout) -> impl Iterator<Item = &str> {
+    let names = match rollout {
+        Rollout::Options(options) => options.get("accept").and_then(Value::as_array),
+        Rollout::Switch => None,
+    };
+    names.into_iter().flatten().filter_map(Value::as_str)
+}
+
 fn describe(options: &Value) -> String {
     let guard = &options["guard"];
     let mut text = match (options["steps"].as_array(), options["mode"].as_str()) {
@@ -220,7 +287,8 @@ pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<Strin
         (number as f64 * 100.0 > limit * events as f64).then(|| {
             format!(
                 "{number} of {events} events would {verb}, and the guard allows {limit} %: fix \
-                 the version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
+                 the version, set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`, or add \
+                 `--accept guard_exceeded`"
             )
         })
     };
@@ -231,11 +299,7 @@ pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<Strin
 
 /// Returns the added permissions that `rollout.accept` lacks.
 pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f VersionFacts) -> Vec<&'f String> {
-    let accepted = match rollout {
-        Rollout::Options(options) => options.get("accept").and_then(Value::as_array),
-        Rollout::Switch => None,
-    };
-    let is_accepted = |it: &str| accepted.into_iter().flatten().any(|name| name == it);
+    let is_accepted = |permission: &str| accepted(rollout).any(|name| name == permission);
     let permissions = facts.added_permissions.iter();
     permissions.filter(|it| !is_accepted(it)).collect()
 }
@@ -251,6 +315,7 @@ mod tests {
             facts: &facts,
             counts: None,
             is_paused: false,
+            is_revert: false,
             coupled: None,
             related: None,
         };

@@ -6,11 +6,12 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{PAGE_ITEMS, Source, Status, entries, outbound_links, subscription};
 use crate::client::Endpoint;
-use crate::client::response::{Page, Timers, decode};
+use crate::client::response::{Page, Pages, Timers, decode};
 use crate::config::Resources;
 use crate::failure::Problem;
 use crate::import::item::Gap;
 use crate::import::request;
+use crate::input::trial;
 use crate::input::values::Subscription;
 use crate::output::count;
 
@@ -44,6 +45,49 @@ struct Cluster {
 }
 
 impl Source {
+    /// Finds what changes hold beside the routing in force, which is all that is imported.
+    async fn change_gaps(&mut self, responses: &Resources) -> Result<Vec<Gap>> {
+        let mut gaps = Vec::new();
+        for kind in ["topics", "subscriptions"] {
+            let resources = responses[kind].iter();
+            for (name, _) in resources.filter(|(_, response)| trial::is_in_change(response)) {
+                let detail = "the new side of its change on trial: apply that again";
+                gaps.push(Gap::new(kind, name, detail.to_owned()));
+            }
+        }
+
+        let list = Endpoint::of(["v1", "subscriptions"]).query("usage", Some(true));
+        let mut pages = Pages::new(list.query("dormant", Some(true)));
+        loop {
+            let items = match pages.next(&mut self.client).await {
+                Ok(Some(items)) => items,
+                // Brokers without dormant subscriptions refuse the parameter.
+                Err(error)
+                    if error
+                        .downcast_ref()
+                        .is_none_or(|problem: &Problem| problem.status >= 500) =>
+                {
+                    return Err(error);
+                }
+                Ok(None) | Err(_) => return Ok(gaps),
+            };
+
+            for dormant in items.iter().filter(|item| item["dormant"] == true) {
+                let text = |field: &str| dormant[field].as_str().unwrap_or_default();
+                let name = format!("{}/{}", text("topic"), text("name"));
+                if let Some(parked @ 1..) = dormant["counters"]["parked"].as_u64() {
+                    let events = count(parked, "parked event");
+                    let detail =
+                        format!("{events}, since it is dormant: redrive them in the source");
+                    gaps.push(Gap::new("subscriptions", &name, detail).failure());
+                }
+                if dormant["run"] == "from_events" && dormant["change"]["open"] == true {
+                    gaps.extend(self.cursor_gaps(&name).await?);
+                }
+            }
+        }
+    }
+
     /// Finds the stored data that the target cannot import.
     pub(super) async fn gaps(&mut self, responses: &Resources) -> Result<Vec<Gap>> {
         let mut gaps = Vec::new();
@@ -79,6 +123,7 @@ impl Source {
         for (name, _) in subscriptions.filter(|(_, it)| it["run"] == "from_events") {
             gaps.extend(self.cursor_gaps(name).await?);
         }
+        gaps.extend(self.change_gaps(responses).await?);
         for (name, subscription) in outbound_links(responses) {
             let endpoint = Endpoint::of(["v1", "links", name]);
             let link: Link = self.get_or_default(&endpoint).await?;

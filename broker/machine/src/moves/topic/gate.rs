@@ -69,9 +69,9 @@ impl Machine<dyn Tables> {
     pub(crate) fn reads_moving_topic(&self, query: &Query) -> bool {
         let moves = &self.topic_moves;
         match query {
-            Query::Events { topic, .. } | Query::Decisions { topic, .. } => {
-                moves.phase(*topic).is_some()
-            }
+            Query::Events { topic, .. }
+            | Query::Decisions { topic, .. }
+            | Query::Acceptances { topic, .. } => moves.phase(*topic).is_some(),
             Query::EventsSoFar { topic, .. } => moves
                 .phase(*topic)
                 .is_some_and(|it| !it.accepts_events() && !matches!(it, Phase::Leaving(_))),

@@ -48,6 +48,10 @@ macro_rules! row_kinds {
                 ROUTED = b'R', NoPayload;
                 /// `number`: a subscription as it was before a change (JSON).
                 FORMER = b'H', NoPayload;
+                /// `revision`: the change of routing that it opened (JSON).
+                CHANGE = b'{', NoPayload;
+                /// `revision`: the members of that change (JSON).
+                CHANGE_MEMBERS = b'|', NoPayload;
                 /// `queue`: a queue of the catalog (JSON).
                 CATALOG_QUEUE = b'Q', NoPayload;
                 /// `name 0 version`: a plugin version (JSON).

@@ -28,6 +28,7 @@ impl Run {
         let before = payloads.len() as u32 - 1;
         let (deliveries, parked) = self.plan(deliveries, parks, payloads, before);
         Routed {
+            is_tried: false,
             payloads: payloads.len() as u32 - before,
             decisions: plans::decisions(SubscriptionId(0), &deliveries, &parked),
             deliveries,

@@ -4,7 +4,8 @@ use super::CatalogCommand;
 use crate::auth::access::{AccessRequest, Action, Resource};
 
 impl CatalogCommand {
-    /// The action and the resource; `None` for the broker's internal commands.
+    /// The action and the resource; `None` for the broker's internal commands, and for those of a
+    /// change, which has many resources.
     #[must_use]
     pub fn access_request(&self) -> Option<AccessRequest<'_>> {
         use CatalogCommand as C;
@@ -69,6 +70,8 @@ impl CatalogCommand {
             | C::EndTelling { .. }
             | C::Leave { .. }
             | C::EndMove { .. }
+            | C::OpenChange(_)
+            | C::UpdateChange(_)
             | C::By { .. }
             | C::Note { .. } => return None,
         };

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::change::{OpenChange, UpdateChange};
 use super::expect::Expect;
 use crate::auth::access::{PolicyConfig, PolicyOwner, ResourcePolicyConfig};
 use crate::auth::audit::Actor;
@@ -440,4 +441,8 @@ pub enum CatalogCommand {
         /// The put.
         command: Box<CatalogCommand>,
     },
+    /// Opens a change of routing.
+    OpenChange(Box<OpenChange>),
+    /// Steps, promotes, rolls back or closes one.
+    UpdateChange(Box<UpdateChange>),
 }

@@ -47,6 +47,9 @@ pub struct Routed {
     pub id_crc: [u8; 4],
     /// The decisions of subscriptions, which the topic stores.
     pub decisions: Vec<Decision>,
+    /// Whether the plan is that of the new side of a change on trial.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_tried: bool,
 }
 
 /// A publisher's options for one event.

@@ -10,13 +10,14 @@ use millrace_model::event::Attribute;
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
 use millrace_model::log::command::{Advance, Replanned};
 use millrace_model::messaging::timer::{Timer, TimerId};
-use millrace_model::router::Rejection;
+use millrace_model::router::{PlanSide, Rejection};
 use millrace_model::{Event, Proposal, Revision, Timestamp, limit};
 use tokio::time::Instant;
 
+use super::sides::{CursorSide, Sides};
 use crate::base::lookup::ResolvedSubscription;
 use crate::messaging::cross_group;
-use crate::messaging::plugin_state::StepMemory;
+use crate::messaging::plugin_state::{StepMemory, is_stateful};
 use crate::messaging::replan::parked_plan;
 
 /// The attribute of a stored timer that holds the number of the replay that set it, if that replay
@@ -39,6 +40,10 @@ pub(super) struct StepInputs<'h> {
     pub(super) blocked: Option<&'h Obstacle>,
     /// For a step without events: the time up to which timers fire.
     pub(super) now: Option<Timestamp>,
+    /// The sides of the step's events. Set only while the step is planned and committed.
+    pub(super) sides: Option<&'h Sides>,
+    /// The side that `subscription` is on.
+    pub(super) side: PlanSide,
 }
 
 /// The attempts of earlier steps that the cursor does not record.
@@ -100,7 +105,35 @@ impl<'h> StepInputs<'h> {
             memory: None,
             blocked: None,
             now: None,
+            sides: None,
+            side: PlanSide::default(),
         }
+    }
+
+    /// Returns these inputs with the subscription as one side has it.
+    pub(super) fn on(self, side: &'h CursorSide) -> Self {
+        Self {
+            subscription: &side.subscription,
+            side: side.plan_side,
+            ..self
+        }
+    }
+
+    /// Returns these inputs for one event; `None` if its side lacks the subscription.
+    pub(super) fn for_event(self, sequence: u64) -> Option<Self> {
+        let side = self.sides?.of(sequence)?;
+        let config = &side.subscription.settings.config;
+        let has_state = config.canary.is_some() || is_stateful(self.catalog, config.stages());
+        Some(Self {
+            memory: self.memory.filter(|_| has_state),
+            ..self.on(side)
+        })
+    }
+
+    /// Returns whether two events take the same side.
+    pub(super) fn is_same_side(self, one: u64, other: u64) -> bool {
+        self.sides
+            .is_none_or(|sides| sides.takes_other(one) == sides.takes_other(other))
     }
 
     pub(super) fn resolved(self) -> ResolvedSubscription<'h> {

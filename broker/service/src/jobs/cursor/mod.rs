@@ -4,6 +4,7 @@ mod draft;
 mod migrate;
 mod pace;
 mod run;
+mod sides;
 mod state;
 mod step;
 pub(crate) mod timers;

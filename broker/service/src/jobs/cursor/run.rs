@@ -211,6 +211,15 @@ impl Jobs<'_> {
         events: &[(KeptEvent, Bytes)],
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
+        let Some(sides) = self.sides(inputs.resolved(), inputs.cursor, events).await? else {
+            return Ok(Some(PAUSE_MAX));
+        };
+        // A dormant subscription has no side, and only finishes its timers.
+        let mut inputs = sides
+            .with_state(inputs.catalog)
+            .map_or(inputs, |side| inputs.on(side));
+        inputs.sides = Some(&sides);
+
         let memory = self
             .messaging()
             .memory(inputs.resolved(), Some(inputs.cursor))
@@ -312,6 +321,13 @@ fn max_pause(obstacle: Option<&Obstacle>) -> Option<Duration> {
     })
 }
 
+/// Returns whether a guard counts the failures of a subscription.
+fn is_guarded(resolved: ResolvedSubscription<'_>) -> bool {
+    let change = resolved.catalog.changes.open_at(resolved.route.topic.id);
+    change.is_some_and(|change| change.running_trial().is_some())
+        || Phase::of(resolved.subscription.settings.config.canary.as_ref()).is_guarded()
+}
+
 /// Returns the tasks that this node must run. Each version of a subscription has its own task, so
 /// that a task's state is neither used for another deployment nor lost in the middle of one.
 fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), VersionedSubscription> {
@@ -364,11 +380,7 @@ async fn run(
         let Some(resolved) = found else {
             return;
         };
-        let ResolvedSubscription {
-            route,
-            subscription,
-            ..
-        } = resolved;
+        let route = resolved.route;
         if group.replace(route.topic.group) != Some(route.topic.group) {
             (state.cursor, state.relayed) = (None, None);
         }
@@ -387,8 +399,7 @@ async fn run(
                 continue;
             }
             Ok(Some(PLUGIN_PAUSE_MAX))
-                if Phase::of(subscription.settings.config.canary.as_ref()).is_guarded()
-                    && trial_retries.next().is_some() =>
+                if is_guarded(resolved) && trial_retries.next().is_some() =>
             {
                 TRIAL_PAUSE
             }

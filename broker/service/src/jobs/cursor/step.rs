@@ -1,6 +1,7 @@
 //! One step of a cursor: plans the next events, and builds the command that commits them.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -95,26 +96,8 @@ impl Jobs<'_> {
             timers.fire(inputs.cursor.next, now, attempts, step).await?;
         }
         let copy = || inputs.memory.and_then(|memory| memory.copy_changes());
-        // The group may apply only a part of the step, so a copy of the state needs a savepoint
-        // before each event.
-        let has_copy = copy().is_some();
-        let depends_on_time = depends_on_time(&inputs.subscription.settings.config);
-        let at = |event: &(KeptEvent, Bytes)| event.0.accepted_at;
         let repeats = attempts.counted_events.clone();
-        let is_repeat = |event: &(KeptEvent, Bytes)| repeats.contains(&event.0.sequence);
-        let go_together = |one: &_, next: &_| {
-            !has_copy
-                && (!depends_on_time || at(one) == at(next))
-                && is_repeat(one) == is_repeat(next)
-        };
-        let max = if depends_on_time {
-            SLICE_EVENTS
-        } else {
-            usize::MAX
-        };
-        let runs = events.chunk_by(go_together);
-        let slices: Vec<_> = runs.flat_map(|run| run.chunks(max)).collect();
-        for together in slices {
+        for together in slices(inputs, events, &repeats) {
             let (first, _) = &together[0];
             if let Some(timers) = &mut timers
                 && !timers
@@ -123,11 +106,15 @@ impl Jobs<'_> {
             {
                 break;
             }
+            let Some(inputs) = inputs.for_event(first.sequence) else {
+                step.upto = together[together.len() - 1].0.sequence;
+                continue;
+            };
             if let Some(mut copy) = copy() {
                 copy.save(step.position(first.sequence));
             }
             let subscription = Arc::clone(inputs.subscription);
-            let scope = if is_repeat(&together[0]) {
+            let scope = if repeats.contains(&first.sequence) {
                 Scope::Repeat(subscription)
             } else {
                 Scope::Follow(subscription)
@@ -179,11 +166,13 @@ impl Jobs<'_> {
         let renames = inputs.assign_replay_ids(&mut parsed);
         let accepted_at = events.first().map(|(event, _)| event.accepted_at);
         let events: Arc<[Event]> = parsed.into();
-        let accepted = Slice::from_events(&events, accepted_at);
+        let slice = Slice {
+            side: inputs.side,
+            ..Slice::from_events(&events, accepted_at)
+        };
         let lent = inputs.memory.map(StepMemory::lend);
         let plans = self
-            .messaging()
-            .replan(inputs.catalog, inputs.route, scope, accepted, lent)
+            .plan_and_score(inputs.resolved(), scope, slice, lent)
             .await?;
         let now = self.context.clock().now();
         let is_link = inputs.catalog.has(Feature::AccountableLinks) && subscription.owner.is_some();
@@ -217,6 +206,34 @@ impl Jobs<'_> {
         all.sort_by_key(|planned| planned.sequence);
         Ok(all)
     }
+}
+
+/// Splits events into the runs that can be planned together. `repeats` were planned before.
+fn slices<'e>(
+    inputs: StepInputs<'_>,
+    events: &'e [(KeptEvent, Bytes)],
+    repeats: &BTreeSet<u64>,
+) -> Vec<&'e [(KeptEvent, Bytes)]> {
+    // The group may apply only a part of the step, so a copy of the state needs a savepoint
+    // before each event.
+    let has_copy = inputs
+        .memory
+        .is_some_and(|memory| memory.copy_changes().is_some());
+    let depends_on_time = depends_on_time(&inputs.subscription.settings.config)
+        || inputs.subscription.open_change().is_some();
+
+    let runs = events.chunk_by(|(one, _), (next, _)| {
+        !has_copy
+            && (!depends_on_time || one.accepted_at == next.accepted_at)
+            && repeats.contains(&one.sequence) == repeats.contains(&next.sequence)
+            && inputs.is_same_side(one.sequence, next.sequence)
+    });
+    let max = if depends_on_time {
+        SLICE_EVENTS
+    } else {
+        usize::MAX
+    };
+    runs.flat_map(|run| run.chunks(max)).collect()
 }
 
 /// Returns whether the next events are replayed, or are older than the subscription.

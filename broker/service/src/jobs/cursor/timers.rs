@@ -175,6 +175,7 @@ impl StepTimers<'_> {
             events: events[..].into(),
             accepted_at: timers[0].id.due,
             are_timers: true,
+            side: inputs.side,
         };
         let scope = if repeats {
             Scope::Repeat(Arc::clone(subscription))
@@ -182,10 +183,9 @@ impl StepTimers<'_> {
             Scope::Follow(Arc::clone(subscription))
         };
         let memory = Some(self.memory.lend());
-        let plans =
-            self.jobs
-                .messaging()
-                .replan(inputs.catalog, inputs.route, scope, slice, memory);
+        let plans = self
+            .jobs
+            .plan_and_score(inputs.resolved(), scope, slice, memory);
         let (plans, now) = (plans.await?, self.jobs.context.clock().now());
         let mut all = Vec::new();
         for (at, (mut plan, event)) in plans.into_iter().zip(events).enumerate() {

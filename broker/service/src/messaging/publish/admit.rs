@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::config::link::Path;
 use millrace_model::config::topic::SchemaMode;
-use millrace_model::{Event, Problem, problem};
+use millrace_model::{Event, PlanRequest, Problem, problem};
 
 use super::CheckedEvents;
 use crate::messaging::event::{CheckedEvent, missing_key, too_large};
@@ -26,28 +26,29 @@ impl Messaging<'_> {
         route: &Arc<TopicRoute>,
         events: Vec<Result<Incoming, Refused>>,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
-        self.admit_attempt(catalog, route, events, false).await
+        self.admit_attempt(self.plan_request(catalog, route, Arc::default()), events)
+            .await
     }
 
-    /// As [`Self::admit_events`], for one attempt of a publish. A repeat is not scored in a trial.
+    /// As [`Self::admit_events`], at the topic and on the side of `request`, which has no events
+    /// yet.
     pub(super) async fn admit_attempt(
         self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
+        request: PlanRequest,
         mut events: Vec<Result<Incoming, Refused>>,
-        is_repeat: bool,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
-        let config = &route.topic.settings.config;
+        let catalog = Arc::clone(&request.catalog);
+        let topic = request.route.topic.on_side(request.side.other_side_of);
+        let config = &topic.settings.config;
         if config.has_admission() {
-            self.run_admission(catalog, route, &mut events, is_repeat)
-                .await?;
+            self.run_admission(request, &topic, &mut events).await?;
         }
         let checked = events
             .into_iter()
             .map(|event| event?.check_for_topic(config));
         let checked = checked.collect();
-        match self.state.schemas.of(catalog, &route.topic).await? {
-            Some(schema) => self.check_schemas(&route.topic, schema, checked).await,
+        match self.state.schemas.of(&catalog, &topic).await? {
+            Some(schema) => self.check_schemas(&topic, schema, checked).await,
             None => Ok(checked),
         }
     }
@@ -55,17 +56,14 @@ impl Messaging<'_> {
     /// Lets the admission plugin of a topic change or refuse events.
     async fn run_admission(
         self,
-        catalog: &Arc<Catalog>,
-        route: &Arc<TopicRoute>,
+        mut request: PlanRequest,
+        topic: &Arc<Topic>,
         events: &mut [Result<Incoming, Refused>],
-        is_repeat: bool,
     ) -> Result<(), ServiceError> {
-        let inputs: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
-        let count = inputs.len();
-        let mut request = self.plan_request(catalog, route, inputs);
-        request.is_repeat = is_repeat;
-        let on_trial = route.topic.settings.config.admission_canary.is_some();
-        let rules = on_trial.then(|| self.topic_rules(catalog, &route.topic));
+        request.events = events.iter().flatten().map(|it| it.event.clone()).collect();
+        let count = request.events.len();
+        let on_trial = topic.settings.config.admission_canary.is_some();
+        let rules = on_trial.then(|| self.topic_rules(&request.catalog, topic));
         let results = self.context.router().admit(request, rules).await?;
         if results.len() != count {
             return Err(ServiceError::bug(

@@ -12,6 +12,7 @@ use tracing::{Instrument as _, info_span};
 
 use super::results::{PendingResult, deduplication, pending, refused, results};
 use super::retry::Retries;
+use super::trial::{Pass, Trial};
 use super::{EventResult, Request, Slot, size};
 use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
@@ -21,7 +22,7 @@ use crate::messaging::event::{DeduplicationRules, expiry_error};
 use crate::messaging::ordered::{self, keep_order};
 use crate::messaging::retained::id_crc;
 use crate::messaging::transfer::Origin;
-use crate::{Incoming, Messaging, Options, Permit, ServiceError};
+use crate::{Messaging, Options, Permit, ServiceError};
 
 /// Events on their way to a topic.
 #[derive(Clone, Copy)]
@@ -89,20 +90,31 @@ impl<'a> Publishing<'a> {
         let mut retries = Retries::default();
         loop {
             let catalog = context
-                .catalog_with(|it| it.topics.contains_key(name))
+                .catalog_with(|catalog| lookup::live_topic(catalog, name).is_ok())
                 .await?;
-            let route = lookup::topic(&catalog, name)?;
+            let route = lookup::live_topic(&catalog, name)?;
             let snapshot = Snapshot {
                 catalog: &catalog,
                 route,
                 is_repeat: retries.begin(route),
             };
 
-            let admitted = self.admit(snapshot).await?;
+            let (admitted, planned) = match Trial::at(&catalog, route) {
+                // Boxed, so that only publishes during a trial pay for it.
+                Some(trial) => match Box::pin(self.route_in_trial(trial, snapshot)).await {
+                    Ok((admitted, plans)) => (Some(admitted), Some(Ok(plans))),
+                    Err(error) => (None, Some(Err(error))),
+                },
+                None => (self.admit(snapshot).await?, None),
+            };
+            let is_trial = planned.is_some();
             let current = self.with_admitted(route, admitted.as_ref());
             let refusals = current.recheck(snapshot).await?;
-
-            let plans = match current.plan(snapshot).await {
+            let plans = match planned {
+                Some(plans) => plans,
+                None => current.plan(snapshot).await,
+            };
+            let plans = match plans {
                 Err(error) if retries.allows_replanning(&error) => continue,
                 plans => plans?,
             };
@@ -125,9 +137,65 @@ impl<'a> Publishing<'a> {
 
             let has_key = self.options.deduplication.is_some();
             match outcome {
+                Ok(accepted) if is_trial => {
+                    let results = results(pending, accepted, has_key)?;
+                    Box::pin(self.score_refusals(snapshot, &results)).await;
+                    return Ok(results);
+                }
                 Ok(accepted) => return results(pending, accepted, has_key),
                 Err(refusal) => wait(retries.after_refusal(refusal)?).await,
             }
+        }
+    }
+
+    /// Admits and plans each event on the side that it draws.
+    async fn route_in_trial(
+        &self,
+        trial: Trial,
+        snapshot: Snapshot<'_>,
+    ) -> Result<(Request, Vec<Plan>), ServiceError> {
+        let topic = &snapshot.route.topic;
+        let pass = Pass {
+            explain: self.explain,
+            is_repeat: snapshot.is_repeat,
+            is_checked: topic.settings.version == self.topic.settings.version
+                && !topic.settings.config.has_admission()
+                && !topic.is_on_trial(),
+        };
+        let routed = self
+            .messaging
+            .route_in_trial(&trial, &self.request.incoming(), pass)
+            .await?;
+
+        let mut plans = Vec::with_capacity(routed.len());
+        let mut checked = self.request.merge(routed.into_iter().map(|result| {
+            let (event, plan) = result?;
+            plans.push(plan);
+            Ok(event)
+        }));
+        if self.is_ordered() {
+            keep_order(&mut checked);
+        }
+
+        let admitted = Request::from_checked(checked);
+        plans.truncate(admitted.passed.stored.len());
+        Ok((admitted, plans))
+    }
+
+    /// Tells the guard of the events that a full queue has refused.
+    async fn score_refusals(&self, snapshot: Snapshot<'_>, results: &[EventResult]) {
+        let events = self.request.incoming();
+        let mut refused = Vec::new();
+        for (slot, event) in self.request.slots.iter().zip(results) {
+            if let Slot::Passed(index) = slot
+                && let Err(ServiceError::Refused(Refusal::QueueFull(queue))) = &event.result
+            {
+                refused.push((events[*index].clone(), queue.as_str()));
+            }
+        }
+
+        if let Some(trial) = Trial::at(snapshot.catalog, snapshot.route) {
+            self.messaging.score_full_queues(&trial, refused).await;
         }
     }
 
@@ -221,22 +289,16 @@ impl<'a> Publishing<'a> {
             route,
             is_repeat,
         } = snapshot;
-        if !route.topic.settings.config.has_admission() {
+        if !route.topic.settings.config.has_admission() && !route.topic.is_on_trial() {
             return Ok(None);
         }
-        let passed = &self.request.passed;
-        let event = |slot: &Slot| match slot {
-            Slot::Refused(refused) => Err(refused.clone()),
-            Slot::Passed(at) => Ok(Incoming::with_size(
-                passed.events[*at].clone(),
-                passed.bytes[*at],
-            )),
-        };
-        let events = self.request.slots.iter().map(event).collect();
+        let events = self
+            .request
+            .merge(self.request.incoming().into_iter().map(Ok));
+        let mut request = self.messaging.plan_request(catalog, route, Arc::default());
+        request.is_repeat = is_repeat;
         // Boxed, so that publishes without an admission plugin have a small future.
-        let admitting = self
-            .messaging
-            .admit_attempt(catalog, route, events, is_repeat);
+        let admitting = self.messaging.admit_attempt(request, events);
         let mut checked = Box::pin(admitting).await?;
         if self.is_ordered() {
             keep_order(&mut checked);
@@ -368,6 +430,7 @@ pub(crate) fn to_routed(plan: Plan, header: EventHeader, payloads: &mut Vec<Byte
         options,
         id_crc,
         decisions: plan.decisions,
+        is_tried: plan.is_tried,
     };
     payloads.extend(plan.bodies);
     routed

@@ -90,6 +90,9 @@ impl Messaging<'_> {
 
 /// Returns whether a topic's events can reach a trial, or a FIFO queue in another group.
 fn has_trial_or_remote_fifo(catalog: &Catalog, first: &Arc<TopicRoute>) -> bool {
+    if catalog.changes.open_at(first.topic.id).is_some() {
+        return true;
+    }
     let is_spread = catalog.placement.groups().nth(1).is_some();
     let (mut next, mut seen) = (vec![first], BTreeSet::new());
     while let Some(route) = next.pop() {

@@ -87,6 +87,7 @@ impl Observe<'_> {
             self.examine_webhooks(scope),
             self.examine_admissions(scope),
             self.examine_filters(scope),
+            self.examine_changes(scope),
         ]) {
             findings.extend(found);
             unexamined += left;

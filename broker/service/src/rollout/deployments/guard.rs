@@ -142,6 +142,8 @@ fn all_open(catalog: &Catalog) -> Vec<Deployable> {
         let tried = tried.filter(|one| one.settings.config.canary.is_some());
         open.extend(tried.map(|one| Deployable::new(&route.topic, Some(one))));
     }
+    // A change has one guard for all of its members.
+    open.retain(|target| !target.is_tried_in_change());
     open
 }
 

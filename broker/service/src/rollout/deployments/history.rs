@@ -119,7 +119,7 @@ impl Rollout<'_> {
         let (state, end) = Deployment::fate(all, index);
         let (score, newly_failed) = match state {
             State::Running => {
-                let score = self.catalog().score(found.on_trial()).await;
+                let score = self.trial_score(found).await;
                 score.map(|it| (it.figures(), it.newly_failed)).unzip()
             }
             _ => (deployment.score, None),

@@ -27,6 +27,10 @@ impl Rollout<'_> {
         let current = self.changeable(principal, target).await?;
         let (all, which) = (current.history(), ending.deployment);
         let next = match (number, which) {
+            // A member whose version stays has no deployment for the trial that is to end.
+            (None, DeploymentRef::Latest) if current.is_tried_in_change() && !all.is_empty() => {
+                current.with(current.routing(), None)
+            }
             (None, _) => self.undo(principal, &current, which).await?,
             (Some(number), DeploymentRef::Latest) => current.with(
                 current.version(&self.context.log().catalog(), number)?,

@@ -307,6 +307,12 @@ impl Rollout<'_> {
         subscription: &Subscription,
         request: &RedoRequest,
     ) -> Result<Proposed, ServiceError> {
+        if let Some(number) = subscription.open_change() {
+            let detail = format!(
+                "events still take both sides of change {number}: redo them once it has closed"
+            );
+            return Err(ServiceError::problem("", "change_open", detail));
+        }
         let config = &subscription.settings.config;
         let phase = Phase::of(config.canary.as_ref());
         phase.check_distinct(config.stages())?;

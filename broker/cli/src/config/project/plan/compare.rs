@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::Planner;
+use super::{Planner, earlier};
 use crate::config::change::SECRETS_CHANGE;
 use crate::config::difference;
 use crate::config::fields::{Fields, VERSION};
@@ -13,6 +13,7 @@ use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
 use crate::config::project::merge::{Baseline, Merge, VersionState};
 use crate::config::project::record::{Digests, Record, digest, digests};
+use crate::config::project::unit::ChangeState;
 
 /// The members of a field that decide who gets its secrets, as JSON Pointers.
 const RECIPIENTS: [&str; 4] = ["/url", "/ca", "/oauth/token_url", "/oauth/ca"];
@@ -26,7 +27,7 @@ impl Planner<'_> {
         current.record_of(&self.project.name)
     }
 
-    fn overwrites(&self, key: &Key) -> bool {
+    pub(super) fn overwrites(&self, key: &Key) -> bool {
         self.options.overwrites_all || self.options.overwritten.contains(&key.id())
     }
 
@@ -48,7 +49,13 @@ impl Planner<'_> {
                 record.fields == digests(&current.fields)
                     && record.included.contains(resource.included.places)
             };
-            current.fields.trial.is_none() && current.record.as_ref().is_some_and(matches_fields)
+            let is_in_force = current
+                .membership
+                .as_ref()
+                .is_none_or(|member| member.state == ChangeState::Promoted && !member.is_dormant());
+            is_in_force
+                && current.fields.trial.is_none()
+                && current.record.as_ref().is_some_and(matches_fields)
         };
         self.has_same_source(key, resource)
             && self.state.resources.get(key).is_some_and(is_as_applied)
@@ -79,12 +86,18 @@ impl Planner<'_> {
         item.wanted = wanted
             .or_else(|| Some(current?.fields.clone()))
             .unwrap_or_default();
-        let Some(current) = current else {
-            let declared = item.included.mask_fields(&resource.declared(&key.kind));
-            item.differences = difference::between(&key.kind, &Fields::default(), &declared);
-            item.result = item.wanted.clone();
-            return item;
-        };
+        let applied = own_record.filter(|_| !self.overwrites(key));
+        match self.state.live(key) {
+            Some(current) => self.compare_fields(&mut item, resource, current),
+            None if applied.is_some_and(|record| earlier::keep_addition(&mut item, record)) => {}
+            None => create(&mut item, resource),
+        }
+        item
+    }
+
+    fn compare_fields(&self, item: &mut Item, resource: &Resource, current: &StoredResource) {
+        let key = &item.key.clone();
+        let own_record = self.record(current);
         item.action = Action::Keep;
         let takes_over = self.options.overwritten.contains(&key.id());
         if own_record.is_none()
@@ -99,24 +112,32 @@ impl Planner<'_> {
             );
             item.block(Exit::Unsafe, "conflict", detail);
             item.action = Action::Change;
-            return item;
+            return;
         }
-        let baseline = self.baseline(key, resource, own_record);
+
+        let ancestor = own_record.map(|record| earlier::record_in_force(record, current));
+        let baseline = self.baseline(key, resource, ancestor.as_ref());
         item.merge = Merge::compare(&item.record.fields, &current.fields, baseline);
         if self.options.overwrites_all
             && item.merge.version_state.take() == Some(VersionState::OnTrial)
         {
-            // Under the rules of `config apply`, the file's version is in force at once.
+            // Under the rules of `config apply`, the file's version switches.
             item.merge.ends_trial = true;
             item.merge.written.push(VERSION.to_owned());
         }
-        derive_result(&mut item, current);
+        if let Some(record) = own_record {
+            item.is_revert = record.previous.as_ref() == item.record.fields.get(VERSION);
+            if !self.overwrites(key) {
+                earlier::keep_fields(item, record);
+            }
+        }
+
+        derive_result(item, current);
         if item.action == Action::Change
             && let Some(own_record) = own_record
         {
-            note_likely_mistakes(&mut item, current, own_record);
+            note_likely_mistakes(item, current, own_record);
         }
-        item
     }
 
     /// Notes a change to a resource that was last applied in another environment. Blocks the change
@@ -191,13 +212,14 @@ impl Planner<'_> {
         let Some(resource) = self.project.resources.get(&item.key) else {
             return;
         };
-        if !item.blockers.is_empty() {
+        let stays_dormant = item.action == Action::Keep && item.current.is_none();
+        if !item.blockers.is_empty() || stays_dormant {
             return;
         }
         let (mut settings, mut record) = (item.result.clone(), item.record.clone());
         let mut needs_put = item.action != Action::Keep;
         let options = item.strategy.as_ref().and_then(|it| it.options.clone());
-        if let Some(options) = options
+        if let Some(options) = options.filter(|_| item.member_of().is_none())
             && let Some(current) = &item.current
         {
             let mut body = item.result.get(VERSION).clone();
@@ -219,6 +241,7 @@ impl Planner<'_> {
             let stored_record = self.record(current);
             needs_put |= stored_record.is_none_or(|stored| !stored.covers(&record));
         }
+        settings.trial = settings.trial.or_else(|| earlier::shown_trial(item));
         let mut body = settings.body(&item.key.kind);
         let before = item.current.as_ref().map_or(&settings, |it| &it.fields);
         let secrets = &resource.secrets;
@@ -243,6 +266,41 @@ impl Planner<'_> {
         }));
         needs_put |= self.options.is_for_apply && !secrets.is_empty();
         item.put = needs_put.then_some(Write { body, record });
+    }
+}
+
+fn create(item: &mut Item, resource: &Resource) {
+    let declared = item
+        .included
+        .mask_fields(&resource.declared(&item.key.kind));
+    item.differences = difference::between(&item.key.kind, &Fields::default(), &declared);
+    item.result = item.wanted.clone();
+    item.action = Action::Create;
+    item.current = None;
+}
+
+/// Includes in a new change what an earlier apply has left on trial, or what was rolled back.
+pub(super) fn write_again(item: &mut Item, resource: Option<&Resource>) {
+    let Some(state) = item.merge.version_state.take() else {
+        return;
+    };
+    match (resource, item.current.clone()) {
+        (None, _) => {}
+        (Some(resource), None) => create(item, resource),
+        (Some(_), Some(current)) => {
+            if item.merge.pending.is_empty() {
+                item.merge.pending.push(VERSION.to_owned());
+                item.merge.ends_trial = current.fields.trial.is_some();
+            }
+            item.merge.written.append(&mut item.merge.pending);
+            item.blockers.retain(|blocker| blocker.code != "conflict");
+            derive_result(item, &current);
+        }
+    }
+    if state == VersionState::RolledBack {
+        let note =
+            "this was rolled back, and is applied again with the other changes of its topics";
+        item.notes.push(note.to_owned());
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reviews the changes of a plan against the broker's data. A *backtest* runs a changed version on
 //! retained events, and its result decides how the version is rolled out.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -79,10 +80,19 @@ impl Planner<'_> {
                     self.backtest(client, item, &target, resource, &creations, &vocabulary);
                 let facts = backtest.await?;
                 if let Some(change) = routing.of_item(index) {
-                    let has_new_readers = upstream_of_new_readers.contains(&item.key);
-                    let related = routing.met_with(change).find(|other| other.is_written);
+                    let coupled = self.coupled(item, upstream_of_new_readers.contains(&item.key));
+                    // Below format 6, each version has a rollout of its own.
+                    let related = (!self.state.has_changes).then(|| routing.met_with(change));
+                    let related = related.into_iter().flatten().find(|other| other.is_written);
                     let related = related.map(|other| &keys[other.item]);
-                    choose_rollout(item, &resource.rollout, &facts, has_new_readers, related);
+                    choose_rollout(
+                        self,
+                        item,
+                        &resource.rollout,
+                        &facts,
+                        coupled.as_deref(),
+                        related,
+                    );
 
                     let is_alone = routing.connected(change).next().is_none();
                     if is_alone && !facts.stateful && can_redo(item, &current.fields) {
@@ -99,10 +109,23 @@ impl Planner<'_> {
                 _ => loss::cause(&item.key.kind, &current.fields, &item.result),
             };
             if let Some(cause) = cause {
-                item.loss = loss::find(client, &item.key, &current.fields, &cause).await?;
+                item.loss =
+                    loss::find(client, &item.key, &current.fields, &cause, item.backlog()).await?;
             }
         }
+        spare_timers(items);
         Ok(())
+    }
+
+    /// Names what changes together with an item's version, and rules out a trial of it.
+    fn coupled(&self, item: &Item, has_new_readers: bool) -> Option<String> {
+        if self.state.has_changes {
+            return item.merge.writes("run").then(|| "`run`".to_owned());
+        }
+        match COUPLED.into_iter().find(|field| item.merge.writes(field)) {
+            Some(field) => Some(format!("`{field}`")),
+            None => has_new_readers.then(|| "the subscriptions or links after it".to_owned()),
+        }
     }
 
     /// Collects the words of the file and of the versions that it replaces, since the plan shows
@@ -158,6 +181,26 @@ impl Planner<'_> {
     }
 }
 
+/// Lets a subscription that a change replaces fire its timers, instead of asking to destroy them.
+/// Whatever it holds afterwards still needs consent.
+fn spare_timers(items: &mut [Item]) {
+    let staying = items.iter().filter(|item| item.action != Action::Delete);
+    let replacing_units = BTreeSet::from_iter(staying.filter_map(Item::member_of));
+
+    for item in items {
+        let is_replaced = item
+            .member_of()
+            .is_some_and(|unit| replacing_units.contains(&unit));
+        if (is_replaced || item.is_dormant())
+            && item.loss.take_if(|loss| loss.awaits_timers).is_some()
+        {
+            let note = "it is deleted once its timers have fired; `--destroy` drops them at once, \
+                        with the events that they hold";
+            item.notes.push(note.to_owned());
+        }
+    }
+}
+
 /// Starts the backtest of `change`, and retries while the node is busy. The inner error is the
 /// refusal of `change`.
 async fn start_backtest(
@@ -208,30 +251,29 @@ fn can_redo(item: &Item, current: &Fields) -> bool {
 
 /// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
 fn choose_rollout(
+    planner: &Planner<'_>,
     item: &mut Item,
     rollout: &Rollout,
     facts: &VersionFacts,
-    has_new_readers: bool,
+    coupled: Option<&str>,
     related: Option<&Key>,
 ) {
     if !item.merge.writes(VERSION) || !item.blockers.is_empty() {
         return;
     }
     let counts = item.impact.as_ref().and_then(Impact::counts);
-    let coupled = match COUPLED.into_iter().find(|it| item.merge.writes(it)) {
-        Some(field) => Some(format!("`{field}`")),
-        None if has_new_readers => Some("the subscriptions or links after it".to_owned()),
-        None => None,
-    };
     let situation = Situation {
         facts,
         counts,
         is_paused: item.result.is_paused(),
-        coupled: coupled.as_deref(),
+        is_revert: item.is_revert,
+        coupled,
         related,
     };
     let mut strategy = Strategy::choose(rollout, &situation);
-    if !facts.is_known {
+    if planner.options.switches_now {
+        strategy.make_immediate();
+    } else if !facts.is_known {
         "chosen once the broker has the component".clone_into(&mut strategy.text);
     }
     item.notes.extend(strategy.long_wait(&situation));
@@ -252,7 +294,7 @@ fn choose_rollout(
         );
         item.block(Exit::Refused, "conflicting_settings", detail);
     }
-    if let Some(detail) = guard_failure {
+    if let Some(detail) = guard_failure.filter(|_| !planner.accepts(&item.key, "guard_exceeded")) {
         item.block(Exit::Unsafe, "guard_exceeded", detail);
     }
     let is_unfinished = matches!(item.impact, Some(Impact::Unfinished { .. }));

@@ -14,6 +14,7 @@ use crate::config::listing::{self, ACCOUNTS, RESOURCE_POLICIES, SUBSCRIPTIONS, T
 use crate::config::project::file::Project;
 use crate::config::project::item::{StoredResource, Upload};
 use crate::config::project::record::Record;
+use crate::config::project::unit::{ChangeState, Membership};
 use crate::failure;
 use crate::resource::ReadOnly;
 
@@ -30,11 +31,19 @@ pub(super) struct BrokerState {
     pub(super) resources: BTreeMap<Key, StoredResource>,
     /// The project's plugin components that the broker lacks.
     pub(super) missing_components: Vec<Upload>,
+    /// Whether the plan can use changes, which needs format 6.
+    pub(super) has_changes: bool,
+    /// The number of the project's newest change in each account.
+    newest_changes: BTreeMap<Option<String>, u64>,
     read_only: ReadOnly,
 }
 
 impl BrokerState {
-    pub(super) async fn read(client: &mut Client, project: &Project) -> Result<Self> {
+    pub(super) async fn read(
+        client: &mut Client,
+        project: &Project,
+        wants_changes: bool,
+    ) -> Result<Self> {
         // Otherwise the selected account would be read twice, and its second copy be deleted.
         let names_accounts =
             !project.accounts.is_empty() || project.resources.keys().any(|it| it.kind == ACCOUNTS);
@@ -46,6 +55,8 @@ impl BrokerState {
         }
         let mut state = Self {
             resources: BTreeMap::new(),
+            has_changes: wants_changes,
+            newest_changes: BTreeMap::new(),
             missing_components: find_missing_components(client, project).await?,
             read_only: ReadOnly::fetch(client).await,
         };
@@ -71,14 +82,20 @@ impl BrokerState {
         project: &Project,
         account: Option<&String>,
     ) -> Result<()> {
+        if self.has_changes {
+            self.load_newest_change(client, project, account).await?;
+        }
+        let with_dormant = self.has_changes;
+
         let required_kinds = required_kinds(project, account);
         // Credentials that only deploy queues need no permission to list users.
         let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
             let may_skip = kind == ACCOUNTS || failure::has_code(error, "forbidden");
             may_skip && !required_kinds.contains(kind)
         };
-        let list =
-            async |client: &mut Client| listing::read_resources(client, &mut is_optional).await;
+        let list = async |client: &mut Client| {
+            listing::read_listed(client, &mut is_optional, with_dormant).await
+        };
         let mut listing = in_account(client, account, list).await?;
         if account.is_some() || listing::selected_account(client).is_some() {
             // An operator can list the accounts from any account, but they belong to none.
@@ -97,11 +114,75 @@ impl BrokerState {
                     record: Record::from_response(response),
                     tag: format!("\"{}\"", metadata.version),
                     updated_at: metadata.updated_at,
+                    membership: Membership::from_response(response).filter(|_| with_dormant),
                 };
                 self.resources.insert(key, stored);
             }
         }
         Ok(())
+    }
+
+    /// Runs before the listing, so that the broker can refuse a plan that has missed a change.
+    async fn load_newest_change(
+        &mut self,
+        client: &mut Client,
+        project: &Project,
+        account: Option<&String>,
+    ) -> Result<()> {
+        let endpoint = Endpoint::of(["v1", "changes"]).query("project", Some(&project.name));
+        let get = async |client: &mut Client| client.get(endpoint.query("limit", Some(1))).await;
+
+        match in_account(client, account, get).await {
+            Err(error) if ["not_found", "upgrade_first"].contains(&failure::code(&error)) => {
+                self.has_changes = false;
+            }
+            page => {
+                let number = page?["items"][0]["number"].as_u64().unwrap_or(0);
+                self.newest_changes.insert(account.cloned(), number);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn newest_change(&self, account: Option<&String>) -> u64 {
+        self.newest_changes
+            .get(&account.cloned())
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// Looks up a resource, unless it is dormant.
+    pub(super) fn live(&self, key: &Key) -> Option<&StoredResource> {
+        let stored = self.resources.get(key);
+        stored.filter(|stored| {
+            !stored
+                .membership
+                .as_ref()
+                .is_some_and(Membership::is_dormant)
+        })
+    }
+
+    pub(super) fn subscriptions_of(
+        &self,
+        topic: &Key,
+    ) -> impl Iterator<Item = (&Key, &StoredResource)> {
+        let bound = |end: char| {
+            Key::new(
+                topic.account.as_deref(),
+                SUBSCRIPTIONS,
+                &format!("{}{end}", topic.name),
+            )
+        };
+        // `0` is the character after `/`.
+        self.resources.range(bound('/')..bound('0'))
+    }
+
+    /// Returns the members of the changes that only wait for cursors, each with its change.
+    pub(super) fn closing_changes(&self) -> impl Iterator<Item = (&Key, u64)> {
+        self.resources.iter().filter_map(|(key, stored)| {
+            let member = stored.membership.as_ref()?;
+            (member.open && member.state != ChangeState::Running).then_some((key, member.number))
+        })
     }
 
     /// Returns the settings in a response.

@@ -55,7 +55,7 @@ pub(super) fn note_postponed_deletions(items: &mut [Item]) {
     );
     for item in items
         .iter_mut()
-        .filter(|item| item.action == Action::Delete)
+        .filter(|item| item.action == Action::Delete && !item.is_retired_first())
     {
         item.notes.push(note.clone());
     }
@@ -74,7 +74,9 @@ pub(super) fn note_renames(items: &mut [Item]) {
     for item in deletions.filter(|it| creation_scopes.contains(&scope(&it.key))) {
         let effect = match item.key.kind.as_str() {
             "queues" => "its messages and consumers do not move: keep both until it is drained",
-            SUBSCRIPTIONS => "both deliver until it is deleted, so until then events arrive twice",
+            SUBSCRIPTIONS if !item.is_retired_first() => {
+                "both deliver until it is deleted, so until then events arrive twice"
+            }
             _ => continue,
         };
         item.notes.push(format!("if this is a rename, {effect}"));

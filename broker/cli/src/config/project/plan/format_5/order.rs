@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::{Balance, Evidence};
-use super::routing::{Routing, RoutingChange};
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::config::project::impact::{Counts, Impact};
 use crate::config::project::item::{Action, Exit, Item, Prerequisite};
+use crate::config::project::plan::routing::{Routing, RoutingChange};
 use crate::config::project::strategy::Strategy;
 
 /// An acyclic dependency graph. Entry `i` lists the items that must be written before item `i`.
@@ -54,7 +54,7 @@ struct Handover {
 }
 
 /// Gives the items their prerequisites, and sorts them. That invalidates the indexes in `routing`.
-pub(super) fn arrange(items: &mut [Item], routing: &Routing) {
+pub(in crate::config::project::plan) fn arrange(items: &mut [Item], routing: &Routing) {
     // Deletions need no order, since they come after everything else.
     let mut readers = BTreeMap::new();
     for change in routing

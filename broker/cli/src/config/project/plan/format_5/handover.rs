@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::routing::{RoutingChange, Side};
 use crate::config::project::impact::{Counts, Impact};
 use crate::config::project::item::Item;
+use crate::config::project::plan::routing::{RoutingChange, Side};
 use crate::input::stages;
 
 /// The evidence that events move, from the weakest to the strongest.

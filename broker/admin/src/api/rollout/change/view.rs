@@ -1,0 +1,191 @@
+//! The JSON form of a change.
+
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::rfc3339;
+use millrace_model::Name;
+use millrace_model::auth::audit::Actor;
+use millrace_model::catalog::{ChangeMember, RoutingChange};
+use millrace_model::config::guard::Guard;
+use millrace_model::rollout::change::{ChangeState, MemberName, Transition};
+use millrace_model::rollout::deployment::Mode;
+use millrace_model::rollout::score::{Figures, Score};
+use millrace_service::ChangeStatus;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::api::rollout::deployment::actor_name;
+
+/// Routing writes that take effect together.
+#[derive(Serialize, ToSchema)]
+#[schema(as = RoutingChange)]
+pub(crate) struct ChangeView<'a> {
+    /// Its number, counted from 1 in each account.
+    number: u64,
+    /// The project that made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    project: Option<&'a Name>,
+    /// Its state.
+    state: ChangeState,
+    /// Whether it is on trial, or subscriptions still process events of its losing side.
+    open: bool,
+    /// Its opening.
+    opened: TransitionView,
+    /// The end of its trial, or its rollback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended: Option<TransitionView>,
+    /// How the new side replaces the old one.
+    mode: Mode,
+    /// The share of new events that take the new side.
+    share_percent: u8,
+    /// The shares through which the broker takes it.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(value_type = Vec<u32>, required = false)]
+    steps: &'a [u8],
+    /// The conditions for an automatic rollback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guard: Option<&'a Guard>,
+    /// Whether an event on which the new side fails gets the old result.
+    fallback: bool,
+    /// A comparison of both sides in the last step. Absent in a list while the step runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    score: Option<Figures>,
+    /// While a step runs, the events of `score` on which only the new side has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    newly_failed: Option<u64>,
+    /// The number of members.
+    member_count: usize,
+    /// The members; in a list, the first ten.
+    members: Vec<MemberView>,
+    /// The subscriptions that keep it open after its end, as `TOPIC/NAME`. Absent in a list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    waits_for: Vec<String>,
+}
+
+/// When a change was opened or ended, by whom, and why.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ChangeTransition)]
+pub(crate) struct TransitionView {
+    /// The time.
+    #[schema(format = DateTime)]
+    at: String,
+    /// The author, as in a deployment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<String>,
+    /// The reason given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+/// A topic or subscription of a change.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ChangeMember)]
+pub(crate) struct MemberView {
+    /// `topic` or `subscription`.
+    kind: &'static str,
+    /// The name; for a subscription, `TOPIC/NAME`.
+    name: String,
+    /// `added`, `changed` or `removed`.
+    effect: &'static str,
+    /// The fields that change. `version` stands for the filter, plugins and destinations.
+    fields: Vec<&'static str>,
+}
+
+impl<'a> ChangeView<'a> {
+    pub(super) fn new(call: &Call, status: &'a ChangeStatus, members_max: usize) -> Self {
+        let change = &*status.change;
+        let canary = change.trial.as_ref().map(|terms| &terms.canary);
+        let is_running = change.state == ChangeState::Running;
+        let has_ended = !is_running && change.latest.revision != change.opened.revision;
+        let steps = canary.map_or(&[][..], |canary| &canary.steps);
+
+        let mut members = Vec::from_iter(change.members.values().filter(|_| status.is_readable));
+        members.sort_by_key(|member| &member.name);
+        members.truncate(members_max);
+
+        Self {
+            number: change.number,
+            project: change.project.as_ref(),
+            state: change.state,
+            open: change.is_open,
+            opened: TransitionView::new(call, change, &change.opened),
+            ended: has_ended.then(|| TransitionView::new(call, change, &change.latest)),
+            mode: if steps.is_empty() {
+                Mode::of(canary)
+            } else {
+                Mode::Canary
+            },
+            share_percent: match change.state {
+                ChangeState::Running => canary.map_or(0, |canary| canary.share_percent),
+                ChangeState::Promoted => 100,
+                ChangeState::RolledBack => 0,
+            },
+            steps,
+            guard: canary.map(|canary| &canary.guard),
+            fallback: canary.is_some_and(|canary| canary.fallback),
+            score: status
+                .score
+                .as_ref()
+                .map(Score::figures)
+                .or(change.score.filter(|_| has_ended)),
+            newly_failed: status.score.as_ref().map(|score| score.newly_failed),
+            member_count: change.members.len(),
+            members: members
+                .into_iter()
+                .map(|member| MemberView::new(change, member))
+                .collect(),
+            waits_for: status.waits_for.iter().map(path).collect(),
+        }
+    }
+}
+
+impl TransitionView {
+    fn new(call: &Call, change: &RoutingChange, transition: &Transition) -> Self {
+        let actor = transition.by.as_deref().map(|actor| Actor {
+            user: actor.user.as_ref().map(|user| user.short(change.account)),
+            ..actor.clone()
+        });
+        // A guard can name a subscription that is not a member.
+        let reason = transition.reason.as_ref().map(|reason| match actor {
+            Some(_) => reason.clone(),
+            None => call
+                .service()
+                .auth()
+                .redact_names(call.principal, reason, None),
+        });
+
+        Self {
+            at: rfc3339::text(transition.at),
+            by: actor_name(actor.as_ref()).map(str::to_owned),
+            reason,
+        }
+    }
+}
+
+impl MemberView {
+    fn new(change: &RoutingChange, member: &ChangeMember) -> Self {
+        let mut name = member.name.clone();
+        change.account.shorten(&mut name);
+        Self {
+            kind: if name.subscription.is_some() {
+                "subscription"
+            } else {
+                "topic"
+            },
+            name: path(&name),
+            effect: match (&member.old, &member.new) {
+                (_, None) => "removed",
+                (None, _) => "added",
+                _ => "changed",
+            },
+            fields: member.fields(),
+        }
+    }
+}
+
+fn path(name: &MemberName) -> String {
+    match &name.subscription {
+        Some(subscription) => format!("{}/{subscription}", name.topic),
+        None => name.topic.to_string(),
+    }
+}

@@ -1,0 +1,228 @@
+//! `millrace changes`, `promote` and `rollback`, which work on whole changes.
+
+pub(super) mod status;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use millrace_trust::text;
+use serde_json::{Value, json};
+
+use super::file::{DEFAULT_FILE, Project};
+use super::unit::{self, ChangeState};
+use crate::client::response::{Pages, decode};
+use crate::client::{Client, ClientArgs, Endpoint};
+use crate::config::key::in_account;
+use crate::failure::{self, Usage};
+use crate::output::{self, Output};
+use status::ChangeStatus;
+
+const MISSING_RESOURCES: [&str; 3] = ["topic_not_found", "queue_not_found", "plugin_not_found"];
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Each `apply` makes one change for each group of connected topics whose routing it alters.
+
+Examples:
+  millrace changes
+  millrace changes 12")]
+pub(crate) struct ChangesArgs {
+    /// Change to show, with its members and progress
+    number: Option<u64>,
+    /// List only the changes of this project
+    #[arg(long, value_name = "NAME", conflicts_with = "number")]
+    project: Option<String>,
+    /// Stop waiting for subscriptions: their backlog gets the routing in force, and so a mixture
+    #[arg(long, requires = "number")]
+    close: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+impl ChangesArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        let (mut client, out) = self.client.open()?;
+        if let Some(endpoint) = self.number.map(unit::endpoint) {
+            let response = if self.close {
+                client.post(endpoint.then("close"), &json!({})).await?
+            } else {
+                client.get(endpoint).await?
+            };
+            return show(out, &response);
+        }
+
+        let mut items = list(&mut client, self.project.as_deref()).await?;
+        if !out.is_json() {
+            for item in &mut items {
+                *item = row(&decode(item)?);
+            }
+        }
+        let columns = [
+            "number", "at", "project", "by", "state", "members", "reason",
+        ];
+        out.items(&json!({ "items": items }), &columns, "there are no changes")
+    }
+}
+
+/// The arguments of `promote` and `rollback`.
+#[derive(Debug, Args)]
+pub(crate) struct EndChangeArgs {
+    /// Change, as `millrace changes` lists it [default: the project's latest]
+    number: Option<u64>,
+    /// Project whose latest change to take [default: that of ./millrace.yaml, or the only one]
+    #[arg(long, value_name = "NAME", conflicts_with = "number")]
+    project: Option<String>,
+    /// Reason to record with the change
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+impl EndChangeArgs {
+    pub(crate) async fn promote(self) -> Result<()> {
+        self.end("promote", ChangeState::Promoted).await
+    }
+
+    pub(crate) async fn roll_back(self) -> Result<()> {
+        self.end("rollback", ChangeState::RolledBack).await
+    }
+
+    async fn end(self, action: &str, goal: ChangeState) -> Result<()> {
+        let (mut client, out) = self.client.open()?;
+        let (account, number) = match self.number {
+            Some(number) => (None, number),
+            None => find_latest(&mut client, self.project, goal).await?,
+        };
+
+        let body = json!({"reason": self.reason});
+        let endpoint = unit::endpoint(number).then(action);
+        let send = async |client: &mut Client| client.post(endpoint, &body).await;
+        match in_account(&mut client, account.as_ref(), send).await {
+            Err(error) if MISSING_RESOURCES.contains(&failure::code(&error)) => bail!(
+                "change {number} needs a resource that was deleted: {error}\n  Revert the file, \
+                 and run `millrace apply --now`."
+            ),
+            response => show(out, &response?)?,
+        }
+
+        failure::note(match goal {
+            ChangeState::Promoted => {
+                "`millrace apply` makes any writes and deletions that waited for this"
+            }
+            _ => "fix or revert the project file: `millrace apply` does not repeat this change",
+        });
+        Ok(())
+    }
+}
+
+/// Finds the account and number of a project's latest change. A promotion prefers one on trial.
+async fn find_latest(
+    client: &mut Client,
+    given: Option<String>,
+    goal: ChangeState,
+) -> Result<(Option<String>, u64)> {
+    let (project, sections) = match (given, text::read(Path::new(DEFAULT_FILE))) {
+        (None, Ok(file)) => Project::name_and_accounts(&file),
+        (given, _) => (given, Vec::new()),
+    };
+
+    let mut changes = Vec::new();
+    for account in sections.into_iter().map(Some).chain([None]) {
+        let read = async |client: &mut Client| list(client, project.as_deref()).await;
+        for item in in_account(client, account.as_ref(), read).await? {
+            changes.push((account.clone(), decode::<ChangeStatus>(&item)?));
+        }
+    }
+    if BTreeSet::from_iter(changes.iter().map(|(_, change)| &change.project)).len() > 1 {
+        let why = "several projects have changes: give the change's number, or --project";
+        return Err(Usage::new(why.to_owned()).into());
+    }
+
+    changes.sort_by_cached_key(|(_, change)| {
+        let is_preferred = goal == ChangeState::Promoted && change.state == ChangeState::Running;
+        (is_preferred, change.opened.at.clone(), change.number)
+    });
+    let Some((account, latest)) = changes.pop() else {
+        bail!("the project has no change: `millrace changes` lists those of all projects");
+    };
+
+    let name = |account: Option<&String>, number: u64| match account {
+        Some(account) => format!("change {number} of account {account}"),
+        None => format!("change {number}"),
+    };
+    if goal == ChangeState::RolledBack && latest.state != goal && latest.is_creation() {
+        let why = format!(
+            "the latest change of routing, {}, created {}. Without their topics, publishes get \
+             404: give its number to roll it back. To undo other settings, revert the file",
+            name(account.as_ref(), latest.number),
+            latest.member_names()
+        );
+        return Err(Usage::new(why).into());
+    }
+
+    let done = if latest.state == goal {
+        format!(", which is already {}", latest.phase())
+    } else {
+        String::new()
+    };
+    failure::note(&format!(
+        "taking {}{done}",
+        name(account.as_ref(), latest.number)
+    ));
+
+    // One apply can make several changes, so a rollback also names the one before.
+    for (age, (account, other)) in changes.iter().rev().enumerate() {
+        let is_previous = age == 0 && goal == ChangeState::RolledBack && !other.is_creation();
+        let state = match other.state {
+            ChangeState::Running => "on trial",
+            ChangeState::Promoted if is_previous => "in force",
+            _ => continue,
+        };
+        let title = name(account.as_ref(), other.number);
+        failure::note(&format!(
+            "{title} stays {state}: {}, opened {}",
+            other.member_names(),
+            other.opened.at
+        ));
+    }
+    Ok((account, latest.number))
+}
+
+async fn list(client: &mut Client, project: Option<&str>) -> Result<Vec<Value>> {
+    let mut pages = Pages::new(Endpoint::of(["v1", "changes"]).query("project", project));
+    let mut changes = Vec::new();
+    loop {
+        match pages.next(client).await {
+            Ok(Some(items)) => changes.extend(items),
+            Ok(None) => return Ok(changes),
+            Err(error) if failure::has_code(&error, "not_found") => {
+                bail!("the broker is too old for changes: use `millrace plugin history` instead")
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn row(change: &ChangeStatus) -> Value {
+    let is_closing = change.open && change.state != ChangeState::Running;
+    json!({
+        "number": change.number,
+        "at": change.opened.at,
+        "project": change.project,
+        "by": change.opened.by,
+        "state": change.phase() + if is_closing { ", closing" } else { "" },
+        "members": change.member_names(),
+        "reason": change.opened.reason,
+    })
+}
+
+fn show(out: Output, response: &Value) -> Result<()> {
+    if out.is_json() {
+        return out.object(response);
+    }
+    let lines = decode::<ChangeStatus>(response)?.details();
+    output::write(output::sanitize_text(&(lines.join("\n") + "\n")).as_bytes())
+}

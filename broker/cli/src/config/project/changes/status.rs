@@ -1,0 +1,176 @@
+//! A change as the broker shows it, and its description for people.
+
+use serde::Deserialize;
+
+use crate::config::project::unit::ChangeState;
+use crate::output::{count, one_line};
+
+#[derive(Deserialize)]
+pub(in crate::config::project) struct ChangeStatus {
+    pub(in crate::config::project) number: u64,
+    pub(in crate::config::project) state: ChangeState,
+    pub(in crate::config::project) open: bool,
+    pub(super) project: Option<String>,
+    pub(super) opened: Transition,
+    ended: Option<Transition>,
+    mode: String,
+    share_percent: u8,
+    guard: Option<Guard>,
+    score: Option<Score>,
+    newly_failed: Option<u64>,
+    member_count: u64,
+    members: Vec<Member>,
+    #[serde(default)]
+    waits_for: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Transition {
+    pub(super) at: String,
+    pub(super) by: Option<String>,
+    pub(super) reason: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Guard {
+    min_events: u64,
+    seconds: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Score {
+    events: u64,
+    drifted: u64,
+}
+
+#[derive(Deserialize)]
+struct Member {
+    kind: String,
+    name: String,
+    effect: String,
+    fields: Vec<String>,
+}
+
+impl Transition {
+    /// Returns who made it and why, as in " by ann: too slow".
+    fn cause(&self) -> String {
+        let mut text = String::new();
+        text.extend(self.by.as_ref().map(|by| format!(" by {}", one_line(by))));
+        text.extend(
+            self.reason
+                .as_ref()
+                .map(|reason| format!(": {}", one_line(reason))),
+        );
+        text
+    }
+}
+
+impl ChangeStatus {
+    /// Describes the state, as in "canary at 10 %".
+    pub(in crate::config::project) fn phase(&self) -> String {
+        match (self.state, self.mode.as_str()) {
+            (ChangeState::Promoted, _) => "promoted".to_owned(),
+            (ChangeState::RolledBack, _) => "rolled back".to_owned(),
+            (_, "shadow") => "shadow".to_owned(),
+            (_, "switch") => "guarded switch".to_owned(),
+            _ => format!("canary at {} %", self.share_percent),
+        }
+    }
+
+    /// Describes the state, with who caused it and why.
+    pub(in crate::config::project) fn outcome(&self) -> String {
+        self.phase()
+            + &self
+                .ended
+                .as_ref()
+                .map(Transition::cause)
+                .unwrap_or_default()
+    }
+
+    pub(in crate::config::project) fn promotes_itself(&self) -> bool {
+        self.guard
+            .as_ref()
+            .is_some_and(|guard| guard.seconds.is_some())
+    }
+
+    /// Returns the events that the step has had, and those that its guard needs.
+    pub(in crate::config::project) fn progress(&self) -> Option<(u64, u64)> {
+        Some((self.score.as_ref()?.events, self.guard.as_ref()?.min_events))
+    }
+
+    /// Says which cursors keep an ended change open.
+    pub(in crate::config::project) fn backlog(&self) -> String {
+        let names = match self.waits_for.join(", ") {
+            names if names.is_empty() => "asynchronous subscriptions".to_owned(),
+            names => names,
+        };
+        format!("waiting for {names} to finish earlier events, each on the side that it took")
+    }
+
+    /// Returns whether it creates topics and alters nothing, as a project's first apply does.
+    pub(super) fn is_creation(&self) -> bool {
+        self.members.iter().all(|member| member.effect == "added")
+            && self.members.iter().any(|member| member.kind == "topic")
+    }
+
+    /// Names the first members, and counts the rest.
+    pub(super) fn member_names(&self) -> String {
+        let first = Vec::from_iter(
+            self.members
+                .iter()
+                .take(3)
+                .map(|member| member.name.as_str()),
+        );
+        match self.member_count - first.len() as u64 {
+            0 => first.join(", "),
+            _ if first.is_empty() => count(self.member_count, "member"),
+            more => format!("{} and {more} more", first.join(", ")),
+        }
+    }
+
+    /// Returns the lines that show the whole change.
+    pub(super) fn details(&self) -> Vec<String> {
+        let project = self
+            .project
+            .as_ref()
+            .map(|name| format!(" of project {name}"));
+        let mut lines = vec![
+            format!(
+                "change {}{}: {}",
+                self.number,
+                project.unwrap_or_default(),
+                self.phase()
+            ),
+            format!("opened {}{}", self.opened.at, self.opened.cause()),
+        ];
+        if let Some(ended) = &self.ended {
+            lines.push(format!("{} {}{}", self.phase(), ended.at, ended.cause()));
+        }
+        if let Some((Score { events, drifted }, failed)) =
+            self.score.as_ref().zip(self.newly_failed)
+        {
+            let compared = count(*events, "event");
+            lines.push(format!(
+                "this step: {compared}, {drifted} seen to differ, {failed} newly failed"
+            ));
+        }
+        if !self.waits_for.is_empty() {
+            lines.push(self.backlog());
+        }
+
+        for Member {
+            kind,
+            name,
+            effect,
+            fields,
+        } in &self.members
+        {
+            lines.push(match effect.as_str() {
+                "added" => format!("  + {kind} {name}"),
+                "removed" => format!("  - {kind} {name}"),
+                _ => format!("  ~ {kind} {name}: {}", fields.join(", ")),
+            });
+        }
+        lines
+    }
+}

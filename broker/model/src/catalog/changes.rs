@@ -1,0 +1,211 @@
+//! The stored changes of all accounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ProjectRecord, SharedMap};
+use crate::base::account::Account;
+use crate::base::id::{Revision, SubscriptionId, TopicId};
+use crate::base::name::Name;
+use crate::base::refusal::Refusal;
+use crate::rollout::change::{
+    Acceptance, ChangeState, MemberConfig, MemberName, Rules, Side, Transition, TrialTerms,
+};
+use crate::rollout::score::Figures;
+
+/// A numbered change of routing. Its names are full names, also in an account's view.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoutingChange {
+    /// The account of all members.
+    pub account: Account,
+    /// Its number: the first of an account is 1.
+    pub number: u64,
+    /// The project that made it.
+    pub project: Option<Name>,
+    /// Its state.
+    pub state: ChangeState,
+    /// Whether events can still take the side that is not in force.
+    pub is_open: bool,
+    /// Whether it only records the deployment of one subscription, which runs by itself.
+    pub is_self_contained: bool,
+    /// The terms of its last step; `None` for a switch.
+    pub trial: Option<TrialTerms>,
+    /// Its opening.
+    pub opened: Transition,
+    /// Its last step, promotion or rollback, or else its opening.
+    pub latest: Transition,
+    /// The revision that promoted it, even if that was undone.
+    pub promoted: Option<Revision>,
+    /// The score with which its trial ended.
+    pub score: Option<Figures>,
+    /// The topics whose events can reach a member.
+    pub entries: BTreeSet<TopicId>,
+    /// While it is open, the cursors whose events can reach a member.
+    pub cursors: BTreeMap<SubscriptionId, ChangeCursor>,
+    /// The stored size of the members, in bytes.
+    pub bytes: usize,
+    /// The members by id, which for a topic is its admission id. They have a row of their own.
+    #[serde(skip)]
+    pub members: Arc<BTreeMap<SubscriptionId, ChangeMember>>,
+}
+
+/// Both sides of one topic or subscription.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeMember {
+    /// The resource.
+    pub name: MemberName,
+    /// Its position among the writes. Only that order is known to be valid.
+    pub position: usize,
+    /// `None` if the change adds it.
+    pub old: Option<Rules>,
+    /// `None` if the change removes it.
+    pub new: Option<Rules>,
+    /// A subscription that the change removes, for a rollback after its deletion.
+    pub removed: Option<(MemberConfig, Option<Arc<ProjectRecord>>)>,
+}
+
+/// An asynchronous subscription that gives each event the side on which it was published.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeCursor {
+    /// The subscription.
+    pub name: MemberName,
+    /// Whether its events from before the change take the side in force instead.
+    pub hands_over: bool,
+}
+
+impl ChangeMember {
+    /// Its rules on a side, if it exists there.
+    #[must_use]
+    pub fn on(&self, side: Side) -> Option<&Rules> {
+        match side {
+            Side::Old => self.old.as_ref(),
+            Side::New => self.new.as_ref(),
+        }
+    }
+
+    /// The fields in which its sides differ; none if it is added or removed.
+    #[must_use]
+    pub fn fields(&self) -> Vec<&'static str> {
+        let sides = self.old.as_ref().zip(self.new.as_ref());
+        sides.map_or_else(Vec::new, |(old, new)| old.differences(new))
+    }
+}
+
+impl RoutingChange {
+    /// The terms of the trial, while it runs.
+    #[must_use]
+    pub fn running_trial(&self) -> Option<&TrialTerms> {
+        self.trial
+            .as_ref()
+            .filter(|_| self.state == ChangeState::Running)
+    }
+
+    /// The names of the members, as their account writes them.
+    pub fn short_names(&self) -> impl Iterator<Item = MemberName> {
+        self.members.values().map(|member| MemberName {
+            topic: member.name.topic.short(self.account),
+            subscription: member.name.subscription.clone(),
+        })
+    }
+
+    /// The state that it had at a revision; `None` before it was opened.
+    #[must_use]
+    pub fn state_at(&self, revision: Revision) -> Option<ChangeState> {
+        if revision < self.opened.revision {
+            None
+        } else if revision >= self.latest.revision {
+            Some(self.state)
+        } else if self.promoted.is_some_and(|promoted| promoted <= revision) {
+            Some(ChangeState::Promoted)
+        } else {
+            Some(ChangeState::Running)
+        }
+    }
+
+    /// The side on which an event was published.
+    #[must_use]
+    pub fn side_of(&self, event: Acceptance) -> Side {
+        match self.state_at(event.revision) {
+            None => Side::Old,
+            Some(ChangeState::Running) if event.is_tried => Side::New,
+            Some(state) => state.in_force(),
+        }
+    }
+
+    /// The refusal to undo its promotion, because of `obstacle`.
+    #[must_use]
+    pub fn refuse_undo(&self, obstacle: &str) -> Refusal {
+        let detail = format!(
+            "change {} cannot be rolled back, because {obstacle}: undo that first, or apply the \
+             routing that you want with `millrace apply --now`",
+            self.number
+        );
+        Refusal::with_code("change_superseded", detail)
+    }
+
+    /// Selects a side for planning: the change's number, unless that side is in force.
+    #[must_use]
+    pub fn select(&self, side: Side) -> Option<u64> {
+        (side != self.state.in_force()).then_some(self.number)
+    }
+}
+
+/// The changes that are open or kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    all: SharedMap<(Account, u64), Arc<RoutingChange>>,
+    /// The open change of each entry topic, apart from self-contained ones.
+    by_entry: SharedMap<TopicId, Arc<RoutingChange>>,
+}
+
+impl Changes {
+    /// Adds a change, or replaces its earlier state.
+    pub fn insert(&mut self, change: RoutingChange) {
+        self.remove(change.account, change.number);
+
+        let change = Arc::new(change);
+        if change.is_open && !change.is_self_contained {
+            for topic in &change.entries {
+                self.by_entry.insert(*topic, Arc::clone(&change));
+            }
+        }
+        self.all.insert((change.account, change.number), change);
+    }
+
+    /// Removes a change, if it is kept.
+    pub fn remove(&mut self, account: Account, number: u64) {
+        if let Some(change) = self.all.remove(&(account, number))
+            && change.is_open
+            && !change.is_self_contained
+        {
+            for topic in &change.entries {
+                self.by_entry.remove(topic);
+            }
+        }
+    }
+
+    /// Looks up a change.
+    #[must_use]
+    pub fn get(&self, account: Account, number: u64) -> Option<&Arc<RoutingChange>> {
+        self.all.get(&(account, number))
+    }
+
+    /// The changes of an account, newest first.
+    pub fn of(&self, account: Account) -> impl Iterator<Item = &Arc<RoutingChange>> {
+        let own = self.all.range((account, 0)..=(account, u64::MAX));
+        own.rev().map(|(_, change)| change)
+    }
+
+    /// The changes of all accounts.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<RoutingChange>> {
+        self.all.values()
+    }
+
+    /// The open change whose sides the events of a topic take.
+    #[must_use]
+    pub fn open_at(&self, topic: TopicId) -> Option<&Arc<RoutingChange>> {
+        self.by_entry.get(&topic)
+    }
+}

@@ -1,0 +1,136 @@
+//! What the guard of a change knows: the traces of events, and their sums.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{Revision, SubscriptionId, TopicId};
+use crate::messaging::decision::Verdict;
+use crate::rollout::score::Score;
+
+/// The path of one event through one side.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trace {
+    /// The topics that it reached.
+    pub topics: Vec<TracedTopic>,
+    /// The decisions of the subscriptions whose filters took it.
+    pub decisions: Vec<TracedDecision>,
+    /// The subscriptions that failed on it, whatever their `on_failure` made of that.
+    pub failed: Vec<SubscriptionId>,
+}
+
+/// An event at a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TracedTopic {
+    /// The topic.
+    pub id: TopicId,
+    /// Whether no subscription took the event.
+    pub is_unmatched: bool,
+}
+
+/// An event at a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TracedDecision {
+    /// The topic of the subscription.
+    pub topic: TopicId,
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// Its decision.
+    pub outcome: Verdict,
+    /// The instructions that its plugins used.
+    pub fuel: u64,
+}
+
+/// How the new side has done at one subscription or admission.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failures {
+    /// The events that reached it.
+    pub events: u64,
+    /// Those on which only the new side failed.
+    pub newly_failed: u64,
+}
+
+impl Failures {
+    /// Counts one event.
+    pub fn count(&mut self, has_newly_failed: bool) {
+        self.events += 1;
+        self.newly_failed += u64::from(has_newly_failed);
+    }
+}
+
+/// The counters of one step of a trial, on one node or summed over all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeScore {
+    /// The published events that reached a member on either side, by their whole outcome.
+    pub published: Score,
+    /// The number of those on which only the new side failed, which [`Score`] does not serialize.
+    pub newly_failed: u64,
+    /// For each cursor, the events of the new side that it took through a member.
+    pub cursors: BTreeMap<SubscriptionId, Failures>,
+    /// The events at each subscription, changed or not. A topic has its admission id.
+    pub subscriptions: BTreeMap<SubscriptionId, Failures>,
+    /// For each cursor, the fired timers that its version on the new side has set.
+    pub timers: BTreeMap<SubscriptionId, Failures>,
+}
+
+impl ChangeScore {
+    /// Adds the counters of other events.
+    pub fn add(&mut self, other: &Self) {
+        self.published.add(&other.published);
+        self.newly_failed += other.newly_failed;
+
+        for (sums, others) in [
+            (&mut self.cursors, &other.cursors),
+            (&mut self.subscriptions, &other.subscriptions),
+            (&mut self.timers, &other.timers),
+        ] {
+            for (id, failures) in others {
+                let sum = sums.entry(*id).or_default();
+                sum.events += failures.events;
+                sum.newly_failed += failures.newly_failed;
+            }
+        }
+    }
+
+    /// The score of the whole change. Publishes and cursors can see the same events, so each figure
+    /// is the largest of theirs.
+    #[must_use]
+    pub fn overall(&self) -> Score {
+        let mut score = self.published.clone();
+        score.newly_failed = self.newly_failed;
+
+        for cursor in self.cursors.values() {
+            score.events = score.events.max(cursor.events);
+            score.newly_failed = score.newly_failed.max(cursor.newly_failed);
+        }
+        score.to.failed = score.to.failed.max(score.newly_failed);
+        score
+    }
+}
+
+/// The scores on one node, by the revision that began their step.
+#[derive(Debug, Default)]
+pub struct ChangeScores(Mutex<BTreeMap<Revision, ChangeScore>>);
+
+impl ChangeScores {
+    /// Adds to the score of a step.
+    pub fn add(&self, step: Revision, score: &ChangeScore) {
+        self.lock().entry(step).or_default().add(score);
+    }
+
+    /// The score of a step; an empty one if nothing was compared here.
+    #[must_use]
+    pub fn get(&self, step: Revision) -> ChangeScore {
+        self.lock().get(&step).cloned().unwrap_or_default()
+    }
+
+    /// Drops the scores of the steps that have ended.
+    pub fn retain(&self, is_running: impl Fn(Revision) -> bool) {
+        self.lock().retain(|step, _| is_running(*step));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Revision, ChangeScore>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
