@@ -1,0 +1,142 @@
+//! Reads outcomes from a broker. One that has only ever had one side gives the allowed outcomes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use millrace_tests::{Client, Cluster};
+use serde_json::Value;
+
+use crate::operator::Operator;
+use crate::routing::{BYSTANDER, EDITED, Routing, queues};
+use crate::traffic::{PATIENCE, Promise, Published, SAMPLES, Traffic};
+
+/// What became of one event.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Outcome {
+    pub(crate) refusal: Option<String>,
+    /// The queue and data of each message, sorted.
+    pub(crate) messages: Vec<String>,
+    /// The subscriptions that parked it, sorted.
+    pub(crate) parks: Vec<String>,
+}
+
+impl Outcome {
+    pub(crate) fn without_parks_of(&self, subscriptions: &BTreeSet<String>) -> Self {
+        let mut outcome = self.clone();
+        outcome.parks.retain(|name| !subscriptions.contains(name));
+        outcome
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = self.messages.clone();
+        parts.extend(self.parks.iter().map(|name| format!("parked at {name}")));
+        parts.extend(self.refusal.iter().map(|code| format!("refused: {code}")));
+        write!(formatter, "[{}]", parts.join("; "))
+    }
+}
+
+pub(crate) struct Message {
+    pub(crate) queue: &'static str,
+    pub(crate) event: usize,
+    /// The readers that it has passed.
+    pub(crate) via: String,
+}
+
+pub(crate) struct Observed {
+    /// Indexed by the event's number.
+    pub(crate) outcomes: Vec<Outcome>,
+    /// In the order of each queue.
+    pub(crate) messages: Vec<Message>,
+}
+
+/// The outcome of each sample. The broker must have one group, so that no message is in transit.
+pub(crate) fn outcomes(broker: &Cluster, routing: &Routing) -> Vec<Outcome> {
+    let mut operator = Operator::new(broker);
+    operator.write(&routing.file());
+    operator.run("apply").exits(0);
+
+    let client = broker.client(1);
+    let mut traffic = Traffic::new(broker, routing);
+    traffic.publish(SAMPLES, Promise::Either);
+    await_cursors(&client, routing);
+    observe(&client, &[routing], &traffic.events).outcomes
+}
+
+pub(crate) fn await_cursors(client: &Client, routing: &Routing) {
+    for cursor in routing.cursors() {
+        let path = format!("{}/cursor", routing.path(cursor));
+        PATIENCE.value(&path, || {
+            let position = client.read(&path);
+            (position["lag"] == 0).then_some(()).ok_or(position)
+        });
+    }
+}
+
+/// Reads the queues and parked lists of these sides, and consumes nothing.
+pub(crate) fn observe(client: &Client, sides: &[&Routing], events: &[Published]) -> Observed {
+    let mut outcomes = Vec::from_iter(events.iter().map(|event| Outcome {
+        refusal: event.refusal.clone(),
+        ..Outcome::default()
+    }));
+
+    let mut messages = Vec::new();
+    for queue in queues() {
+        // The edit by hand is in neither file, and has a check of its own.
+        let counted_as = if queue == EDITED { BYSTANDER } else { queue };
+        let path = format!("/v1/queues/{}/messages", sides[0].scoped(queue));
+        for (event, data) in list_events(client, &path) {
+            outcomes[event]
+                .messages
+                .push(format!("{counted_as} {data}"));
+            messages.push(Message {
+                queue,
+                event,
+                via: data["via"].to_string(),
+            });
+        }
+    }
+    for outcome in &mut outcomes {
+        outcome.messages.sort();
+    }
+
+    let mut subscriptions = BTreeMap::new();
+    for side in sides {
+        for subscription in &side.subscriptions {
+            subscriptions.insert(side.full_name(subscription), side.path(subscription));
+        }
+    }
+    for (name, path) in subscriptions {
+        for (event, _) in list_events(client, &format!("{path}/parked")) {
+            outcomes[event].parks.push(name.clone());
+        }
+    }
+
+    Observed { outcomes, messages }
+}
+
+/// The number and data of each event in a list. A deleted resource has none.
+fn list_events(client: &Client, path: &str) -> Vec<(usize, Value)> {
+    let mut events = Vec::new();
+    let mut after = String::new();
+    loop {
+        let response = client.get(&format!("{path}?limit=1000{after}"));
+        if response.status == 404 {
+            return events;
+        }
+
+        let page = response.with(200).json();
+        for item in page["items"].as_array().expect("a page has items") {
+            let number = item["event"]["id"].as_str().and_then(|id| id.parse().ok());
+            events.push((
+                number.expect("an event keeps its id"),
+                item["event"]["data"].clone(),
+            ));
+        }
+        match page["next"].as_str() {
+            Some(next) => after = format!("&after={next}"),
+            None => return events,
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Scenarios that make the broker violate an invariant, which the checks must then report.
+
+use serde_json::json;
+
+use super::{Run, Scenario, Trial};
+use crate::traffic::Promise;
+
+pub(crate) const PLANTS: [(&str, Scenario); 3] = [
+    ("invariant 1", |run| run.two_writes()),
+    ("invariant 3", |run| run.canary_without_fallback()),
+    ("invariant 6", |run| run.deletion_in_a_trial()),
+];
+
+impl Run<'_> {
+    /// Removes the subscriptions that change, and only then applies their new forms.
+    fn two_writes(&mut self) {
+        let new = self.pair.new.file();
+        let mut halfway = self.pair.old.file();
+        let subscriptions = halfway["subscriptions"].as_object_mut().expect("a map");
+        subscriptions.retain(|name, config| new["subscriptions"][name] == *config);
+        self.operator.write(&halfway);
+        self.operator.apply("--wait 120").exits(0);
+
+        self.publish(Promise::Either);
+        self.switch();
+    }
+
+    fn canary_without_fallback(&mut self) {
+        let mut rollout = Trial::Canary.rollout();
+        rollout["fallback"] = json!(false);
+        self.write_new(rollout);
+        self.start_change("", Promise::Either);
+
+        for _ in 0..3 {
+            self.publish(Promise::Canary);
+        }
+    }
+
+    fn deletion_in_a_trial(&mut self) {
+        if self.open(Trial::Canary) {
+            for path in self.pair.old.paths().difference(&self.pair.new.paths()) {
+                self.client.delete(path);
+            }
+            self.finish_on_old();
+        }
+    }
+}
