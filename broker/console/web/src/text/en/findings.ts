@@ -89,6 +89,14 @@ export const findings: Record<Cause, Words> = {
     title: 'The plugin is failing',
     why: `It failed on ${percent(it.ratio ?? 0)} of recent events.${names(it) && ` Events were dropped or rejected by ${names(it)}.`}`,
   }),
+  change_rolled_back: () => ({
+    title: 'A change was rolled back',
+    why: 'Run millrace changes to see why.',
+  }),
+  change_open: () => ({
+    title: 'A change is open',
+    why: 'It is on trial, or waits for a backlog. Run millrace changes to see its progress.',
+  }),
   link_fails: (it) => ({ title: 'The link is failing', why: it.cause ?? '' }),
   link_paused: () => ({ title: 'Paused', why: 'Events stay at the source of the link.' }),
   link_rejected: (it) => ({ title: 'Events were rejected', why: it.cause ?? '' }),

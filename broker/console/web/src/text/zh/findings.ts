@@ -79,6 +79,11 @@ export const findings: Record<Cause, Words> = {
     title: '插件正在失败',
     why: `最近的事件中有 ${percent(it.ratio ?? 0)} 处理失败。${names(it) && `丢弃或拒绝了事件的订阅：${names(it)}。`}`,
   }),
+  change_rolled_back: () => ({ title: '变更已回滚', why: '运行 millrace changes 查看原因。' }),
+  change_open: () => ({
+    title: '变更尚未结束',
+    why: '它正在试运行，或在等待积压的事件。运行 millrace changes 查看进度。',
+  }),
   link_fails: (it) => ({ title: '链接正在失败', why: it.cause ?? '' }),
   link_paused: () => ({ title: '已暂停', why: '事件留在链接的源端。' }),
   link_rejected: (it) => ({ title: '事件被拒绝', why: it.cause ?? '' }),
