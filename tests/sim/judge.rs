@@ -12,6 +12,7 @@ use crate::scene::{Audited, Scene};
 pub(crate) fn is_settled(scene: &Scene) -> bool {
     if scene.left.get() != Some(0)
         || scene.change.borrow().is_some()
+        || scene.changed.borrow().is_open
         || scene.linked.borrow().is_open
     {
         return false;

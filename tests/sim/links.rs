@@ -160,7 +160,7 @@ impl Client {
         }
     }
 
-    async fn put<R: NamedResource>(
+    pub(crate) async fn put<R: NamedResource>(
         &self,
         own: &str,
         config: R::Config,

@@ -19,6 +19,8 @@ mod batches;
 #[cfg(simulation)]
 mod catalog;
 #[cfg(simulation)]
+mod changes;
+#[cfg(simulation)]
 mod client;
 #[cfg(simulation)]
 mod consumer;

@@ -132,6 +132,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().spread()),
         tokio::task::spawn_local(client().watch_full_disks()),
         tokio::task::spawn_local(client().use_link()),
+        tokio::task::spawn_local(client().use_changes()),
         tokio::task::spawn_local(client().use_flow_control()),
     ];
     let (jobs, pushes) = supervise(&service);
@@ -168,6 +169,7 @@ fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     service.jobs().run_cursors(&jobs);
     service.jobs().run_handovers(&jobs);
     service.rollout().run_redos(&jobs);
+    service.rollout().run_changes(&jobs);
     let pushes = Supervisor::new(service.context(), registry).without_restarts();
     Pusher::new(service, &Outgoing::default(), Arc::default(), registry).run(&pushes);
     let links = Links::new(service, Outgoing::default().route(), Arc::default());

@@ -91,6 +91,8 @@ pub(crate) enum Plant {
     Repair,
     /// The retry of an accepted request is refused by a limit.
     Retry,
+    /// A publish ignores the side of a change that its event has drawn.
+    Mixture,
     /// A link's target drops an event that it confirms.
     Link,
     /// A link's target stores an event before earlier ones.
@@ -179,6 +181,7 @@ impl Plant {
             Self::Drain,
             Self::Repair,
             Self::Retry,
+            Self::Mixture,
             Self::Link,
             Self::Crossed,
         ];

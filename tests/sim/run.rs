@@ -144,6 +144,10 @@ fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) 
         None => seed % 4 == 3,
         Some(plant) => matches!(plant, Plant::Link | Plant::Crossed),
     };
+    scene.changed.borrow_mut().is_open = match plant {
+        None => seed % 4 == 3 || seed % 8 == 6,
+        Some(plant) => plant == Plant::Mixture,
+    };
     simulation::DELETES_GROUPS_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
 }

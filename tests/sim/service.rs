@@ -87,6 +87,10 @@ impl Router for Plugins {
             let plans = crate::links::plan(&request, cursor.map(|it| &**it));
             return Box::pin(async { Ok(plans) });
         }
+        if request.route.topic.name.as_str() == crate::changes::CHANGED {
+            let plans = crate::changes::plan(&request);
+            return Box::pin(async { Ok(plans) });
+        }
         if let Scope::Follow(subscription) | Scope::Repeat(subscription) = &request.scope {
             let subscription = Arc::clone(subscription);
             return Box::pin(counter::plan(request, subscription));
