@@ -11,13 +11,13 @@ use clap::builder::StyledStr;
 const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run and configure a broker",
-        "serve plan apply rollback test queue topic subscription plugin cluster",
-        "changes promote schedule alarm",
+        "serve plan apply test queue topic subscription plugin cluster",
+        "changes promote rollback schedule alarm",
     ),
     (
         "Events",
         "publish send receive ack nack explain parked",
-        "reject extend",
+        "reject extend release",
     ),
     (
         "Access",
