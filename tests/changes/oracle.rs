@@ -74,7 +74,7 @@ pub(crate) fn await_cursors(client: &Client, routing: &Routing) {
     }
 }
 
-/// Reads the queues and parked lists of these sides, and consumes nothing.
+/// Reads the queues and parked events of these routings without consuming them.
 pub(crate) fn observe(client: &Client, sides: &[&Routing], events: &[Published]) -> Observed {
     let mut outcomes = Vec::from_iter(events.iter().map(|event| Outcome {
         refusal: event.refusal.clone(),

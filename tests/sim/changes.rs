@@ -149,7 +149,7 @@ impl Client {
         Ok(())
     }
 
-    /// Commits the command itself, because the service needs the dry run of the HTTP handlers.
+    /// Commits directly to the log, because the simulation has no HTTP handlers for a dry run.
     async fn open_change(&self, trial: Option<TrialTerms>) -> Result<(), ServiceError> {
         let queue = QUEUES[usize::from(percent(50))];
         let write = |run: &str| {

@@ -51,7 +51,7 @@ impl Trial {
 }
 
 impl Messaging<'_> {
-    /// Returns the whole result of one side for each event.
+    /// Routes each event entirely by either the old or the new routing.
     pub(crate) async fn route_in_trial(
         self,
         trial: &Trial,

@@ -11,7 +11,7 @@ use crate::config::project::merge::VersionState;
 use crate::config::project::record::{Record, digest};
 use crate::config::project::unit::{ChangeState, Membership, ROUTING_FIELDS};
 
-/// Returns the fields and the state of such a change.
+/// Returns the fields and state of a change that is on trial or rolled back.
 fn unpromoted(membership: Option<&Membership>) -> Option<(&[String], VersionState)> {
     let member = membership?;
     match member.state {
@@ -21,7 +21,7 @@ fn unpromoted(membership: Option<&Membership>) -> Option<(&[String], VersionStat
     }
 }
 
-/// Returns the record as it would be without that change.
+/// Returns the record as it would be without the unpromoted change.
 pub(super) fn record_in_force(record: &Record, current: &StoredResource) -> Record {
     let mut record = record.clone();
     let fields = unpromoted(current.membership.as_ref()).map(|(fields, _)| fields);
@@ -39,7 +39,7 @@ fn has_same_routing(item: &Item, applied: &Record) -> bool {
     ROUTING_FIELDS.iter().all(is_same)
 }
 
-/// Leaves the routing fields to that change, if the file still has its new side.
+/// Skips the fields that the unpromoted change already sets, if the file still matches it.
 pub(super) fn keep_fields(item: &mut Item, applied: &Record) {
     let Some((fields, state)) = unpromoted(item.membership.as_ref()) else {
         return;
@@ -57,25 +57,40 @@ pub(super) fn keep_fields(item: &mut Item, applied: &Record) {
 
 /// Leaves a dormant resource to the change that adds it, unless the file has changed its routing.
 pub(super) fn keep_addition(item: &mut Item, applied: &Record) -> bool {
-    let change = unpromoted(item.membership.as_ref()).filter(|_| has_same_routing(item, applied));
-    item.merge.version_state = change.map(|(_, state)| state);
     item.action = Action::Keep;
     item.current = None;
-    item.merge.version_state.is_some()
+
+    let Some((_, state)) = unpromoted(item.membership.as_ref()) else {
+        return false;
+    };
+    if !has_same_routing(item, applied) {
+        return false;
+    }
+
+    item.merge.version_state = Some(state);
+    true
 }
 
-/// Notes that a resource which the file deletes is already removed by that change.
+/// Marks a deletion that is already part of the unpromoted change.
 pub(super) fn keep_removal(item: &mut Item) {
-    if let Some(([], state)) = unpromoted(item.membership.as_ref()).filter(|_| !item.is_dormant()) {
+    let Some((changed_fields, state)) = unpromoted(item.membership.as_ref()) else {
+        return;
+    };
+
+    // Additions and removals have no changed fields, and an addition is still dormant.
+    let is_removal = changed_fields.is_empty() && !item.is_dormant();
+    if is_removal {
         item.merge.version_state = Some(state);
     }
 }
 
-/// Returns the canary that shows a change which goes on. A `PUT` without it would roll that back.
+/// Returns the canary of a running change. A `PUT` without it would roll the change back.
 pub(super) fn shown_trial(item: &Item) -> Option<Value> {
-    let member = item.membership.as_ref().filter(|_| !item.is_replaced)?;
-    let canary = member.response.get(trial_field(&item.key.kind)?);
-    canary
-        .filter(|_| member.state == ChangeState::Running)
-        .cloned()
+    let member = item.membership.as_ref()?;
+    if item.is_replaced || member.state != ChangeState::Running {
+        return None;
+    }
+
+    let field = trial_field(&item.key.kind)?;
+    member.response.get(field).cloned()
 }

@@ -26,7 +26,7 @@ use crate::output::count;
 
 const MIXED: &str = "mixed";
 
-/// An existing asynchronous subscription that is a member, or leads to one.
+/// The state of an asynchronous subscription that is in the change, or upstream of it.
 struct CursorFacts {
     cursor: Cursor,
     is_paused: bool,
@@ -307,7 +307,7 @@ impl CursorFacts {
             .is_some_and(|obstacle| obstacle.plugin.is_some())
     }
 
-    /// Returns whether it has a backlog that it will not finish by itself.
+    /// Returns whether the subscription has a backlog, and is paused or stopped.
     fn is_held(&self) -> bool {
         self.cursor.lag > 0 && (self.is_paused || self.is_stopped())
     }

@@ -177,7 +177,7 @@ impl BrokerState {
         self.resources.range(bound('/')..bound('0'))
     }
 
-    /// Returns the members of the changes that only wait for cursors, each with its change.
+    /// Returns each resource whose change has ended but still has a backlog, with its number.
     pub(super) fn closing_changes(&self) -> impl Iterator<Item = (&Key, u64)> {
         self.resources.iter().filter_map(|(key, stored)| {
             let member = stored.membership.as_ref()?;
