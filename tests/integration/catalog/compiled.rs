@@ -90,22 +90,26 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
     ["calm", "t"].iter().for_each(|name| topic(&client, name));
     queue(&client, "q");
     let component = padded(LARGEST);
+    let catalog_entries = || client.metric(r#"millrace_group_applied_index{group="0"}"#);
+    let entries_before = catalog_entries();
     let published = std::thread::scope(|scope| {
         // The compiler has a low priority, and other tests keep the cores busy.
         let patient = Client::patient(broker.url(), Duration::from_secs(300));
         let component = &component;
         let upload = scope.spawn(move || upload_version(&patient, "p", "1.0.0", component));
         let mut published = 0;
-        // Only those count that end between the compilation and the end of the upload, which
-        // writes the component to the log.
         while !upload.is_finished() {
             publish(&client, "calm", &json!(1));
-            published += usize::from(compilations(&client) > 0 && !upload.is_finished());
+            published += usize::from(!upload.is_finished());
         }
         upload.join().expect("a response").expect(201);
         published
     });
     assert!(published > 0, "the upload held up all publishes");
+    // A publish waits for the log entry that is being written, so none may exceed 4 MiB. The metric
+    // can lack the last entry.
+    let entries = catalog_entries() - entries_before + 1;
+    assert!(entries >= LARGEST as u64 >> 22, "{entries} log entries");
     let path = "/v1/plugins/p/versions/1.0.0?format=wasm";
     assert!(client.get(path).with(200).body == component, "other bytes");
     upload_version(&client, "p", "1.0.1", &padded(LARGEST + 1)).refused(413, "component_too_large");
