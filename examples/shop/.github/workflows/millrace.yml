@@ -1,4 +1,5 @@
 # Tests the project file, posts its plan on each pull request, and applies it after the merge.
+# Each night, it checks that the broker still matches the file.
 # README.md lists the variables and secrets that the repository needs.
 name: Millrace
 
@@ -6,6 +7,14 @@ on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: '17 3 * * *'
+
+# Merges run one at a time, so a later one waits for the running rollout. GitHub keeps only one
+# waiting run of a group, so other events must not share theirs.
+concurrency:
+  group: millrace-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: false
 
 permissions:
   contents: read
@@ -77,19 +86,39 @@ jobs:
     needs: test
     runs-on: ubuntu-24.04
     environment: prod
-    # One at a time. A later merge waits for the running rollout.
-    concurrency:
-      group: millrace-prod
-      cancel-in-progress: false
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
       - *install
       - *download
+      - name: Find the head of main
+        id: head
+        run: |
+          sha=$(gh api "repos/$GITHUB_REPOSITORY/git/ref/heads/main" --jq .object.sha)
+          echo "sha=$sha" >>"$GITHUB_OUTPUT"
+          [[ $sha == "$GITHUB_SHA" ]] || echo "::warning::Not applied: main is now at $sha."
+        env:
+          GH_TOKEN: ${{ github.token }}
       - name: Apply, with the commit's subject as the reason
+        # A late or repeated run of an older commit would undo the newer ones.
+        if: steps.head.outputs.sha == github.sha
         run: millrace apply --env prod --reason="${MESSAGE%%$'\n'*}"
         env:
           MILLRACE_TOKEN: ${{ secrets.MILLRACE_APPLY_TOKEN }}
           # In the environment, because the shell would run a message that is pasted into the script.
           MESSAGE: ${{ github.event.head_commit.message }}
+
+  drift:
+    if: github.event_name == 'schedule'
+    needs: test
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - *install
+      - *download
+      - run: millrace plan --env prod --check
+        env:
+          MILLRACE_TOKEN: ${{ secrets.MILLRACE_PLAN_TOKEN }}
