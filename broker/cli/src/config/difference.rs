@@ -1,5 +1,7 @@
 //! Compares two configurations field by field, and formats the differences.
 
+mod hunks;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
@@ -142,33 +144,20 @@ impl Difference {
         } else {
             [before, after]
         };
-        // The lines that both sides have at the start and at the end are context.
-        let is_equal = |(old, new): &(&String, &String)| old == new;
-        let head = before.iter().zip(&after).take_while(is_equal).count();
-        let (old, new) = (&before[head..], &after[head..]);
-        let pairs_from_end = old.iter().rev().zip(new.iter().rev());
-        let tail = pairs_from_end.take_while(is_equal).count();
-        let parts = [
-            (' ', &before[..head]),
-            ('-', &old[..old.len() - tail]),
-            ('+', &new[..new.len() - tail]),
-            (' ', &old[old.len() - tail..]),
-        ];
+
         let mut lines = vec![format!("{field}:")];
-        for (sign, part) in parts {
-            lines.extend(part.iter().map(|line| format!("  {sign} {line}")));
-        }
+        lines.extend(hunks::lines(&before, &after));
         lines
     }
 }
 
-/// Splits a value into lines for a diff. Text keeps its lines, a list of objects gets lines for
-/// each item, a stage is shown by name, and anything else as JSON.
+/// Splits a value into lines for a diff. Text keeps its lines, a pipeline gets lines for each
+/// stage, a stage is shown by name, and anything else as JSON.
 fn text_lines(value: Option<&Value>) -> Vec<String> {
     match value {
         None => Vec::new(),
         Some(Value::String(text)) if !text.is_empty() => text.split('\n').map(one_line).collect(),
-        Some(Value::Array(items)) if items.first().is_some_and(Value::is_object) => {
+        Some(Value::Array(items)) if items.first().is_some_and(is_stage) => {
             items.iter().flat_map(|it| text_lines(Some(it))).collect()
         }
         Some(stage)
@@ -179,23 +168,49 @@ fn text_lines(value: Option<&Value>) -> Vec<String> {
                 .map(|(index, it)| format!("{}{it}", if index == 0 { "jq: " } else { "    " }));
             lines.collect()
         }
-        Some(stage) if let Some(line) = stage_line(stage) => vec![line],
-        Some(other) => match other.to_string() {
-            line if line.len() <= JSON_LINE_BYTES_MAX => vec![one_line(&line)],
-            _ => format!("{other:#}").lines().map(one_line).collect(),
-        },
+        Some(stage) if let Some(lines) = stage_lines(stage) => lines,
+        Some(other) => json_lines(other),
     }
 }
 
+fn is_stage(value: &Value) -> bool {
+    value["jq"].is_string() || (value["name"].is_string() && value["version"].is_string())
+}
+
+/// Formats JSON on one line if it is short. A long list gets a line for each short item.
+fn json_lines(value: &Value) -> Vec<String> {
+    let compact = value.to_string();
+    if compact.len() <= JSON_LINE_BYTES_MAX {
+        return vec![one_line(&compact)];
+    }
+    let Value::Array(items) = value else {
+        return format!("{value:#}").lines().map(one_line).collect();
+    };
+
+    let mut lines = vec!["[".to_owned()];
+    lines.extend(
+        items
+            .iter()
+            .flat_map(json_lines)
+            .map(|line| format!("  {line}")),
+    );
+    lines.push("]".to_owned());
+    lines
+}
+
 /// Formats a stage as `NAME@VERSION`, followed by its configuration if it has one.
-fn stage_line(stage: &Value) -> Option<String> {
+fn stage_lines(stage: &Value) -> Option<Vec<String>> {
     let mut rest = stage.as_object()?.clone();
     let (name, version) = (rest.remove("name")?, rest.remove("version")?);
-    let mut line = format!("{}@{}", name.as_str()?, version.as_str()?);
-    if let Some(config) = rest.remove("config").filter(|it| *it != json!({})) {
-        line += &format!(" {config}");
+    let label = one_line(&format!("{}@{}", name.as_str()?, version.as_str()?));
+    let config = rest.remove("config").filter(|config| *config != json!({}));
+
+    let mut lines = config.as_ref().map(json_lines).unwrap_or_default();
+    match lines.first_mut() {
+        Some(first) => *first = format!("{label} {first}"),
+        None => lines.push(label),
     }
-    rest.is_empty().then(|| one_line(&line))
+    rest.is_empty().then_some(lines)
 }
 
 #[cfg(test)]
@@ -229,6 +244,29 @@ mod tests {
         let redacting = json!({"admission": {"plugin": jq_stage("del(.card)")}});
         let expected = "- admission: jq: del(.card)";
         assert_eq!(lines("topics", &redacting, &json!({})), expected);
+    }
+
+    #[test]
+    fn only_the_surroundings_of_distant_changes_are_shown() {
+        let pipeline = |removed: &[u32]| {
+            let ids = Vec::from_iter((0..3_000).filter(|id| !removed.contains(id)));
+            let table = json!({"name": "table", "version": "1", "config": {"ids": ids}});
+            json!({ "plugins": [table, jq_stage(".")] })
+        };
+
+        let text = lines("subscriptions", &pipeline(&[]), &pipeline(&[500, 2_500]));
+        let removed = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("  -")));
+        assert_eq!(removed, ["     500,", "     2500,"]);
+        assert_eq!(text.lines().count(), 18, "{text}");
+        assert!(text.contains("  … 499 unchanged lines\n"), "{text}");
+    }
+
+    #[test]
+    fn a_list_of_objects_keeps_its_brackets() {
+        let before = json!({"data": ["t1"]});
+        let after = json!({"data": [{"prefix": "t1"}]});
+        let expected = r#"data: ["t1"] -> [{"prefix":"t1"}]"#;
+        assert_eq!(lines("schedules", &before, &after), expected);
     }
 
     #[test]
