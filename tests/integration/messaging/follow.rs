@@ -106,6 +106,31 @@ fn a_broken_line_is_named_and_stops_only_an_ordered_pipe() {
 }
 
 #[test]
+fn a_line_that_is_too_long_is_skipped() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+
+    // The end of the first long line is the byte that exceeds the limit.
+    let lines = format!(
+        "1\n{}\n2\n{}\n3\n",
+        "x".repeat(3 << 20),
+        "x".repeat(4 << 20)
+    );
+    let errors = broker
+        .cli("send q --follow")
+        .input(lines.as_bytes())
+        .run()
+        .failed();
+
+    assert!(
+        errors.contains("line 4 was rejected: it is longer"),
+        "{errors}"
+    );
+    assert_eq!(data(&receive(&client, "q", 10)), json!([1, 2, 3]));
+}
+
+#[test]
 fn a_line_that_never_ends_is_an_error() {
     let broker = Broker::start();
     queue(&broker.client(), "q");

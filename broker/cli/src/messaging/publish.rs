@@ -184,7 +184,10 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
     }
     let Published { messages } = decode(json)?;
     if is_topic && messages.iter().any(|it| it.deliveries == Some(0)) {
-        failure::note("0 deliveries: the event was filtered out, dropped or parked; see --explain");
+        failure::note(
+            "0 deliveries: the event was filtered out, dropped or parked, or an asynchronous \
+             subscription takes it later; see `millrace explain TOPIC ID`",
+        );
     }
     note_duplicates(messages.iter().filter(|it| it.duplicate).count() as u64);
     Ok(())

@@ -201,6 +201,12 @@ impl Follower<'_> {
     }
 
     fn add(&mut self, (line, bytes): Line) {
+        let Some(bytes) = bytes else {
+            let event = Err(anyhow!("it is longer than {} MiB", REQUEST_BYTES_MAX >> 20));
+            self.pending.push_back(Pending { line, event });
+            return;
+        };
+
         let text = str::from_utf8(&bytes).map(|it| it.trim_start_matches(BOM));
         let event = match (text, &self.options.template) {
             (Ok(text), _) if text.trim().is_empty() => return,

@@ -11,8 +11,11 @@ use crate::messaging::publish::batch::REQUEST_BYTES_MAX;
 const READ_BYTES: usize = 64 << 10;
 const READS_MAX: usize = 8;
 
-/// A line without its end, and its number from 1.
-pub(super) type Line = (u64, Vec<u8>);
+/// An input without a line break in this many bytes is taken to have none at all.
+const SKIPPED_BYTES_MAX: usize = 1 << 30;
+
+/// The number of a line from 1, and its bytes without the end; `None` if it is too long to send.
+pub(super) type Line = (u64, Option<Vec<u8>>);
 
 /// The lines that one read has completed. An error is the last item.
 pub(super) type Lines = mpsc::Receiver<Result<Vec<Line>>>;
@@ -39,20 +42,35 @@ fn read(input: impl Read, mut pass: impl FnMut(Vec<Line>) -> bool) -> Result<()>
             .read_until(b'\n', &mut line)
             .context("cannot read standard input")?;
         if length > REQUEST_BYTES_MAX {
-            bail!(
-                "line {number} has no end within {} MiB",
-                REQUEST_BYTES_MAX >> 20
-            );
+            lines.push((number, None));
+            if !pass(std::mem::take(&mut lines)) {
+                break;
+            }
+            if !line.ends_with(b"\n") {
+                skip_rest(&mut input, number)?;
+            }
+            continue;
         }
         if length == 0 {
             break;
         }
         line.pop_if(|it| *it == b'\n');
         line.pop_if(|it| *it == b'\r');
-        lines.push((number, line));
+        lines.push((number, Some(line)));
         if !input.buffer().contains(&b'\n') && !pass(std::mem::take(&mut lines)) {
             break;
         }
+    }
+    Ok(())
+}
+
+fn skip_rest(input: impl BufRead, number: u64) -> Result<()> {
+    let skipped = input.take(SKIPPED_BYTES_MAX as u64).skip_until(b'\n');
+    if skipped.context("cannot read standard input")? == SKIPPED_BYTES_MAX {
+        bail!(
+            "line {number} has no end within {} GiB",
+            SKIPPED_BYTES_MAX >> 30
+        );
     }
     Ok(())
 }
@@ -71,9 +89,14 @@ mod tests {
         });
         assert_eq!(
             passed,
-            [(1, b"a".to_vec()), (2, Vec::new()), (3, b"b".to_vec())]
+            [
+                (1, Some(b"a".to_vec())),
+                (2, Some(Vec::new())),
+                (3, Some(b"b".to_vec())),
+                (4, None)
+            ]
         );
         let error = result.expect_err("no end").to_string();
-        assert_eq!(error, "line 4 has no end within 3 MiB");
+        assert_eq!(error, "line 4 has no end within 1 GiB");
     }
 }
