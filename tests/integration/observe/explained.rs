@@ -157,3 +157,21 @@ fn the_command_finds_an_event_by_its_number_and_by_its_id() {
         assert!(told.contains("q 1 (ready)"), "{told}");
     }
 }
+
+#[test]
+fn a_filter_behind_a_second_topic_has_its_reason() {
+    let broker = Broker::start();
+    let client = broker.client();
+    for path in ["/v1/topics/first", "/v1/topics/second", "/v1/queues/q"] {
+        client.create(path, &json!({}));
+    }
+    let onward = json!({"to": {"topic": "second"}});
+    client.create("/v1/topics/first/subscriptions/onward", &onward);
+    let paid = json!({"to": {"queue": "q"}, "filter": {"match": {"type": ["paid"]}}});
+    client.create("/v1/topics/second/subscriptions/paid", &paid);
+
+    broker.cli("publish first 1 --type created").run().ok();
+    let explained = client.read("/v1/topics/first/events/1?explain=true");
+    let reason = explained["subscriptions"][1]["reason"].to_string();
+    assert!(reason.contains("type"), "{explained}");
+}

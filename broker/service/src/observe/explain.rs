@@ -40,6 +40,10 @@ const LINES_MAX: u32 = 100;
 const SKIPPED: &str = "a replay moved the cursor past the event, or the filter changed before \
                        the cursor reached it";
 
+/// Why a filter behind a plugin has no exact reason.
+const FILTERED_BEHIND_PLUGIN: &str =
+    "the filter did not match the output of an earlier plugin, which is not retained";
+
 impl Observe<'_> {
     /// Shows one event that a topic keeps, with what became of it.
     ///
@@ -291,10 +295,12 @@ impl Explainer<'_> {
         let is_to_come = self.to_come.contains(&subscription.id);
         let config = &subscription.settings.config;
         // A plugin may have changed the event on the way to another topic.
-        let event = self
-            .event
-            .as_ref()
-            .filter(|_| stop.id == self.route.topic.id && !is_to_come);
+        let is_behind_plugin = self.is_behind_plugin(stop);
+        let event = if is_behind_plugin || is_to_come {
+            None
+        } else {
+            self.event.as_ref()
+        };
         let filter = event.map_or(config.filter.as_ref(), |it| config.filter_for(it));
         let mut has_matched = filter.is_none();
         let reason = filter.zip(event).and_then(|(filter, event)| {
@@ -310,6 +316,8 @@ impl Explainer<'_> {
             (Verdict::Waiting, reason)
         } else if has_matched && subscription.is_follower() {
             (Verdict::Skipped, Some(SKIPPED.to_owned()))
+        } else if is_behind_plugin && filter.is_some() && reason.is_none() {
+            (Verdict::Filtered, Some(FILTERED_BEHIND_PLUGIN.to_owned()))
         } else {
             (Verdict::Filtered, reason)
         };
@@ -325,6 +333,16 @@ impl Explainer<'_> {
             to: Vec::new(),
             log: Vec::new(),
         }
+    }
+
+    /// Returns whether a plugin may have run between the topic of the publish and `stop`.
+    fn is_behind_plugin(&self, stop: &VisitedTopic) -> bool {
+        let with_plugin = self
+            .explained
+            .iter()
+            .filter(|decision| decision.plugin.is_some());
+        let mut outputs = with_plugin.flat_map(|decision| &decision.to);
+        stop.id != self.route.topic.id && outputs.any(|output| output.topic.is_some())
     }
 
     async fn decided(
