@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use hyper::Method;
@@ -20,6 +21,10 @@ use crate::{failure, output};
 
 /// Describes a change in which no visible field differs.
 pub(super) const SECRETS_CHANGE: &str = "its secrets change";
+
+/// How long a request is repeated while its queue or topic moves to another group.
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(60);
+const MOVE_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A request that removes a difference between the file and the broker.
 #[derive(Debug, PartialEq)]
@@ -112,11 +117,25 @@ impl Change {
         }
     }
 
+    /// Sends the request, and waits out a move of its resource.
     pub(super) async fn send(
         &self,
         client: &mut Client,
         condition: &Condition,
     ) -> Result<HttpResponse> {
+        let deadline = Instant::now() + MOVE_WAIT_MAX;
+        loop {
+            let result = self.send_once(client, condition).await;
+            let code = result.as_ref().err().map(failure::code);
+            if !matches!(code, Some("queue_moving" | "topic_moving")) || Instant::now() >= deadline
+            {
+                return result;
+            }
+            tokio::time::sleep(MOVE_RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn send_once(&self, client: &mut Client, condition: &Condition) -> Result<HttpResponse> {
         if matches!(self.verb, Verb::Refused(_)) {
             bail!("a refused change cannot be sent");
         }
@@ -325,4 +344,24 @@ fn names_all(wanted: &Value, current: &Value) -> bool {
         // A `PUT` keeps these settings, and `with_pause` has already copied an active pause.
         None => name == "paused" || KEPT_IF_OMITTED.contains(&name.as_str()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::scripted::{Scripted, reply};
+
+    #[tokio::test]
+    async fn a_request_is_repeated_while_its_queue_moves() {
+        let moving = reply(503, r#"{"code": "queue_moving"}"#);
+        let server = Scripted::start(vec![moving, reply(200, "{}")]).await;
+        let mut client = Client::new(&server.url).expect("a URL");
+
+        let deletion = Change::new(&Key::new(None, "queues", "q"), Verb::DeleteIfEmpty);
+        deletion
+            .send(&mut client, &Condition::Any)
+            .await
+            .expect("deleted");
+        assert_eq!(server.requests().len(), 2);
+    }
 }
