@@ -41,6 +41,8 @@ pub struct Problem {
     pub status: u16,
     /// Stable code in snake_case.
     pub code: String,
+    /// Tells errors of one code apart. Brokers before release 0.5.0 omit it.
+    pub condition: Option<String>,
     /// A human-readable description.
     pub detail: String,
     /// The JSON Pointer of the invalid part of the request, if there is exactly one.
@@ -63,6 +65,22 @@ pub struct Cause {
 }
 
 impl Problem {
+    /// Returns whether the problem has this `condition`.
+    pub(crate) fn has_condition(&self, condition: &str) -> bool {
+        if let Some(stated) = &self.condition {
+            return stated == condition;
+        }
+
+        // Brokers before release 0.5.0 lack the field, and their sentences can no longer change.
+        let released_phrase = match (self.code.as_str(), condition) {
+            ("in_use", "earlier_versions") => "its earlier versions",
+            ("in_use", "has_subscriptions") => "cascade=true",
+            ("plugin_unavailable", "compiling") => "still being compiled",
+            _ => return false,
+        };
+        self.detail.contains(released_phrase)
+    }
+
     /// Creates a problem that the command has detected itself. Its status is 0.
     pub fn local(code: &str, detail: impl Into<String>) -> Self {
         Self {

@@ -92,6 +92,20 @@ impl ClientTls {
             .connect(name, stream)
             .await
     }
+
+    /// Returns whether [`Self::connect`] failed because the server's certificate has expired.
+    #[must_use]
+    pub fn is_expired(error: &io::Error) -> bool {
+        use rustls::CertificateError::{Expired, ExpiredContext};
+
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        matches!(
+            cause,
+            Some(rustls::Error::InvalidCertificate(
+                Expired | ExpiredContext { .. }
+            ))
+        )
+    }
 }
 
 impl fmt::Debug for ClientTls {

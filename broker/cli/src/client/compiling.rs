@@ -57,7 +57,7 @@ pub(super) fn is_still_compiling(response: &HttpResponse) -> bool {
     }
     // The same code reports permanent failures, such as a lack of memory.
     let problem = Problem::read(response.status.as_u16(), &response.body);
-    problem.code == "plugin_unavailable" && problem.detail.contains("still being compiled")
+    problem.has_condition("compiling")
 }
 
 /// Awaits `response`, and shows progress on standard error. `upload` is the progress bar of the
@@ -134,11 +134,13 @@ mod tests {
         };
         let compiling = unavailable("p@1: it is still being compiled on this node: retry shortly");
         let failed = unavailable("p@1: the compiler was killed");
-        let server = Scripted::start(vec![compiling, failed]).await;
+        let reworded = json!({"code": "plugin_unavailable", "condition": "compiling"});
+        let reworded = reply(503, &reworded.to_string());
+        let server = Scripted::start(vec![compiling, reworded, failed]).await;
         let mut client = Client::new(&server.url).expect("a URL");
         let events = Endpoint::of(["v1", "topics", "t", "events"]);
         let error = client.post(events, &json!({})).await.expect_err("failed");
         assert!(error.to_string().contains("killed"), "{error}");
-        assert_eq!(server.requests().len(), 2);
+        assert_eq!(server.requests().len(), 3);
     }
 }

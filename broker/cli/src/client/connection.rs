@@ -65,9 +65,9 @@ impl Client {
     }
 
     /// Builds the error for a failed TLS handshake, with advice.
-    fn tls_error(&self, cause: &dyn std::fmt::Display) -> anyhow::Error {
-        let (url, cause) = (self.url(), cause.to_string());
-        if cause.contains("certificate expired") {
+    fn tls_error(&self, cause: &std::io::Error) -> anyhow::Error {
+        let url = self.url();
+        if millrace_trust::ClientTls::is_expired(cause) {
             return anyhow!(
                 "TLS connection to {url} failed: its certificate has expired
   Replace the broker's certificate files; no restart is needed"

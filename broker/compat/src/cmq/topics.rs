@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::condition::OR_CASCADE;
 use millrace_model::catalog::Topic;
 use millrace_model::{TopicConfig, limit};
 use millrace_service::Precondition;
@@ -132,7 +133,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         Err(error) if error.code() == "in_use" => {
             let fault = Fault::from(error).with_kind(&Kind::HAS_SUBSCRIPTIONS);
             // CMQ has no such parameter.
-            Err(fault.without_advice(", or use cascade=true"))
+            Err(fault.without_advice(OR_CASCADE))
         }
         Err(error) => Err(error.into()),
     }

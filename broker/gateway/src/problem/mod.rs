@@ -12,6 +12,7 @@ use crate::response::{Body, Response};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use millrace_model::Problem;
+use millrace_model::base::condition;
 use millrace_model::problem::excerpt;
 use millrace_service::ServiceError;
 use serde::Serialize;
@@ -60,6 +61,9 @@ pub struct ProblemDocument {
     /// Stable code in snake_case; `millrace error CODE` and the page of `type` explain it.
     #[schema(schema_with = code_schema)]
     code: String,
+    /// Tells errors of one code apart: `compiling`, `earlier_versions` or `has_subscriptions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    condition: Option<&'static str>,
     /// The location: a JSON Pointer into the request body, or the name of a header or parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pointer: Option<String>,
@@ -197,6 +201,7 @@ impl Failure {
             status: status.as_u16(),
             detail: details.detail.clone(),
             code: details.code.to_string(),
+            condition: condition::of(&details.code, &details.detail),
             pointer: details.pointer.clone(),
             errors: details.errors.clone(),
         }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use millrace_model::base::condition::{EARLIER_VERSIONS, OR_CASCADE};
 use millrace_model::base::row;
 use millrace_model::catalog::{SharedMap, Subscription, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
@@ -169,7 +170,7 @@ impl CatalogEdit<'_> {
         let count = route.subscriptions.len();
         if count > 0 && !cascade {
             return Err(Refusal::InUse(format!(
-                "topic {name:?} has {count} subscriptions: delete them, or use cascade=true"
+                "topic {name:?} has {count} subscriptions: delete them{OR_CASCADE}"
             )));
         }
         self.start_revision();
@@ -234,14 +235,14 @@ impl CatalogEdit<'_> {
 pub(super) fn describe_user(topic: &Name, user: &Subscription, is_current: bool) -> String {
     let name = qualified_name(topic, &user.name);
     if let Some(number) = user.open_change().filter(|_| !is_current) {
-        format!("subscription {name:?}, until its earlier versions of change {number} have ended")
+        format!("subscription {name:?}, until {EARLIER_VERSIONS} of change {number} have ended")
     } else if user.is_dormant() {
         format!("the dormant subscription {name:?}")
     } else if is_current {
         format!("subscription {name:?}")
     } else {
         format!(
-            "subscription {name:?}, until the timers of its earlier versions have fired \
+            "subscription {name:?}, until the timers of {EARLIER_VERSIONS} have fired \
              (`millrace plugin versions` counts them)"
         )
     }

@@ -10,6 +10,7 @@ pub struct Fault {
     context: Arc<str>,
     reason: Arc<str>,
     is_damage: bool,
+    is_disk_full: bool,
 }
 
 impl Fault {
@@ -19,6 +20,7 @@ impl Fault {
             context: context.into(),
             reason: reason.to_string().into(),
             is_damage: false,
+            is_disk_full: false,
         }
     }
 
@@ -28,6 +30,20 @@ impl Fault {
             is_damage: true,
             ..Self::new(context, reason)
         }
+    }
+
+    /// As [`Fault::new`], for a write that found no space.
+    pub fn disk_full(context: &str, reason: impl std::fmt::Display) -> Self {
+        Self {
+            is_disk_full: true,
+            ..Self::new(context, reason)
+        }
+    }
+
+    /// Whether a full disk is known to be the cause.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.is_disk_full
     }
 
     /// Whether data on disk is known to be corrupt.

@@ -4,6 +4,7 @@
 
 pub mod account;
 pub mod advice;
+pub mod condition;
 pub mod digest;
 pub(crate) mod encoding;
 pub mod fault;

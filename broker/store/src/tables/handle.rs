@@ -51,6 +51,15 @@ impl TableHandle {
         self.id
     }
 
+    /// Returns whether the tables have failed because a write found no space.
+    pub fn has_failed_on_full_disk(&self) -> bool {
+        let Some(shared) = self.shared.upgrade() else {
+            return false;
+        };
+        let health = shared.lock().check();
+        health.is_err_and(|fault| fault.is_disk_full())
+    }
+
     /// Returns the last index that an installed snapshot covers. The log's entries up to it are
     /// stale, and must not be read. Takes no lock.
     pub fn floor(&self) -> u64 {

@@ -238,3 +238,20 @@ fn a_project_inside_a_selected_account_owns_no_accounts() {
     in_shop("apply").ok();
     assert_contains(&in_shop("plan --check").ok(), " 0 to delete");
 }
+
+#[test]
+fn a_topic_with_foreign_subscriptions_is_refused_by_its_condition() {
+    let (broker, project) = Checkout::applied("project: p\nqueues: {q: {}}\ntopics: {t: {}}");
+    let client = broker.client();
+    client.create(
+        "/v1/topics/t/subscriptions/s",
+        &json!({"to": {"queue": "q"}}),
+    );
+    assert_eq!(
+        client.delete("/v1/topics/t").json()["condition"],
+        "has_subscriptions"
+    );
+
+    project.edit("project: p\nqueues: {q: {}}");
+    assert_contains(&project.run("plan").failed(), "delete them first");
+}

@@ -127,7 +127,8 @@ pub(super) async fn make(
 
 /// Returns whether a deletion only has to wait until a subscription's timers have fired.
 fn waits_for_timers(error: &anyhow::Error) -> bool {
-    failure::has_code(error, "in_use") && error.to_string().contains("its earlier versions")
+    let problem = error.downcast_ref::<Problem>();
+    problem.is_some_and(|problem| problem.has_condition("earlier_versions"))
 }
 
 /// Does a dry run, and fails if the broker cannot check the changes.
@@ -336,7 +337,9 @@ impl Planner<'_> {
                 // The broker's message quotes results for events.
                 "impure_plugin" => "the plugin keeps state between events".to_owned(),
                 // An apply never cascades.
-                "in_use" => problem.detail.replace(", or use cascade=true", " first"),
+                _ if problem.has_condition("has_subscriptions") => {
+                    format!("topic {:?} has subscriptions: delete them first", key.name)
+                }
                 "plugin_refused_config" if let Some(file) = quoted_file => format!(
                     "the plugin refuses its configuration, for a reason that may quote {file}: \
                      `millrace config apply --dry-run` with the project file shows it"
