@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use millrace_model::FormatVersion;
 use millrace_model::observe::plugin_log::PluginLog;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_model::observe::report::{Expiry, Usage};
@@ -15,6 +14,7 @@ use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::backtest::LocalBacktests;
 use millrace_model::rollout::change::ChangeScores;
 use millrace_model::rollout::score::Scores;
+use millrace_model::{FormatVersion, Timestamp};
 use millrace_transport::Encryption;
 
 /// Raft and cluster options. The defaults are for production; tests use smaller logs.
@@ -70,6 +70,8 @@ pub struct ClusterOptions {
     pub certificates: Option<Arc<dyn Expiry>>,
     /// Returns the resource usage of the process, readable by all nodes.
     pub usage: fn() -> Usage,
+    /// A clock to which the time of the groups jumps forward. Only `millrace test` has one.
+    pub test_clock: Option<fn() -> Timestamp>,
     /// The status of push queues whose endpoints fail, readable by all nodes.
     pub push_status: Arc<PushStatus>,
     /// The webhook deliveries that this node has refused, readable by all nodes.
@@ -124,6 +126,7 @@ impl ClusterOptions {
             scores: None,
             certificates: None,
             usage: Usage::default,
+            test_clock: None,
             push_status: Arc::default(),
             webhook_refusals: Arc::default(),
             change_scores: Arc::default(),

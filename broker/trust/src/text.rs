@@ -58,6 +58,30 @@ pub fn read(file: &Path) -> Result<String, ReadError> {
     }
 }
 
+/// As [`read`], with a limit that is a whole number of MiB. `-` is standard input.
+///
+/// # Errors
+/// Those of [`read`], or the file has more than `bytes_max` bytes.
+pub fn read_at_most(file: &Path, bytes_max: u64) -> Result<String, ReadError> {
+    let mut bytes = Vec::new();
+    let mut fill = |input: &mut dyn io::Read| input.take(bytes_max + 1).read_to_end(&mut bytes);
+    let (name, length) = if file == Path::new("-") {
+        (STDIN.to_owned(), fill(&mut io::stdin()))
+    } else {
+        let length = std::fs::File::open(file).and_then(|mut opened| fill(&mut opened));
+        (file.display().to_string(), length)
+    };
+
+    if length.map_err(|cause| error(&name, cause))? as u64 > bytes_max {
+        let why = format!("it is larger than {} MiB; split it", bytes_max >> 20);
+        return Err(error(
+            &name,
+            io::Error::new(io::ErrorKind::FileTooLarge, why),
+        ));
+    }
+    decode(&name, &bytes)
+}
+
 /// Reads a file without decoding it.
 ///
 /// # Errors

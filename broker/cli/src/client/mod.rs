@@ -25,6 +25,7 @@ pub(crate) mod scripted;
 pub(crate) mod servers;
 pub(crate) mod shipped;
 pub(crate) mod steps;
+pub mod test_clock;
 
 use std::collections::VecDeque;
 use std::path::Path;

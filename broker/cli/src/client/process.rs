@@ -15,6 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::test_clock::{self, TestClock};
 use super::{Client, plugin_cache};
 
 /// The text that precedes the URL in the line that a server prints when it is ready.
@@ -47,9 +48,12 @@ impl Process {
 
     /// Starts a broker for a user's tests, which keeps compiled plugins for the next run. It has
     /// one group, so a delivery is visible as soon as its publish has returned.
-    pub(crate) async fn test_broker(data: &Path) -> Result<Self> {
+    pub(crate) async fn test_broker(data: &Path, clock: Option<&TestClock>) -> Result<Self> {
         let mut command = serve_command(data)?;
         command.args(["--groups", "1"]);
+        if let Some(clock) = clock {
+            command.env(test_clock::VARIABLE, &clock.file);
+        }
         if let Some(folder) = plugin_cache::folder() {
             command.env(plugin_cache::VARIABLE, folder);
         }

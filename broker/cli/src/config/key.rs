@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::listing::{RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS, kinds, policy_of};
+use super::listing::{DEFAULT_ACCOUNT, RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS, kinds, policy_of};
 use crate::client::{Client, Endpoint};
 use crate::input::values::Subscription;
 use crate::output;
@@ -23,6 +23,15 @@ impl Key {
             account: account.map(str::to_owned),
             kind: kind.to_owned(),
             name: name.to_owned(),
+        }
+    }
+
+    /// Reads `NAME` or `ACCOUNT:NAME`, as a resource in `own_account` writes it.
+    pub(super) fn parse(own_account: Option<&str>, kind: &str, name: &str) -> Self {
+        match name.split_once(':') {
+            Some((DEFAULT_ACCOUNT, name)) => Self::new(None, kind, name),
+            Some((account, name)) => Self::new(Some(account), kind, name),
+            None => Self::new(own_account, kind, name),
         }
     }
 

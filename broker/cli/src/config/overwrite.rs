@@ -32,20 +32,23 @@ pub(super) enum Source {
 impl Source {
     /// Reads a file with its secrets, or standard input for `-`.
     pub(super) fn read(file: &Path, environment: Option<&str>) -> Result<Self> {
-        let text = if file == "-" {
+        let is_yaml = file
+            .extension()
+            .is_some_and(|ending| ending == "yaml" || ending == "yml");
+        let text = if is_yaml {
+            text::read_at_most(file, project::FILE_BYTES_MAX)?
+        } else if file == "-" {
             text::read_stdin()?
         } else {
             text::read(file)?
         };
-        let is_yaml = file
-            .extension()
-            .is_some_and(|it| it == "yaml" || it == "yml");
         let is_project = match serde_json::from_str::<Value>(&text) {
             Ok(json) => json.get("project").is_some(),
             Err(_) => is_yaml || text.lines().any(|it| it.starts_with("project:")),
         };
         if is_project {
             let mut project = Project::parse(file, &text, environment)?;
+            Project::warn([&project]);
             project.read_secrets()?;
             return Ok(Self::Project(project));
         }

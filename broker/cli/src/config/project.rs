@@ -26,5 +26,5 @@ mod yaml;
 
 pub(crate) use changes::{ChangesArgs, EndChangeArgs};
 pub(crate) use command::{ApplyArgs, PlanArgs, TestArgs};
-pub(super) use file::{Project, check_name};
+pub(super) use file::{FILE_BYTES_MAX, Project, check_name};
 pub(super) use overwrite::overwrite;

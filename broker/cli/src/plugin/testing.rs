@@ -125,7 +125,7 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
     let trials = trials.collect::<Result<Vec<_>>>()?;
     let data = TempDir::with_prefix("millrace-test-")
         .context("cannot create a temporary data directory")?;
-    let broker = Process::test_broker(data.path()).await?;
+    let broker = Process::test_broker(data.path(), None).await?;
     let mut client = Client::new(broker.url())?;
     process::wait_until_ready(&mut client).await?;
     let plugin = upload_or_resolve(&mut client, component).await?;

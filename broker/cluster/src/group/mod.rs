@@ -105,7 +105,7 @@ impl Group {
         let raft = Raft::new(options.node, config, network, stores.0, stores.1)
             .await
             .map_err(|error| fault(&error))?;
-        let clock = Arc::new(Clock::new(Arc::clone(&view)));
+        let clock = Arc::new(Clock::new(Arc::clone(&view), options.test_clock));
         let leadership = Arc::new(Leadership::of(&raft));
         let receivers = Receivers {
             group: id,
@@ -374,7 +374,13 @@ impl Group {
         }
         // Ask the Raft core directly: after a panic, its metrics no longer change.
         let fatal = self.raft.is_initialized().await.err()?;
-        Some(Fault::new(&format!("group {}", self.id), fatal))
+        let context = format!("group {}", self.id);
+
+        // Raft keeps only the text of a fault, but the tables still know its cause.
+        if self.applier.tables().has_failed_on_full_disk() {
+            return Some(Fault::disk_full(&context, fatal));
+        }
+        Some(Fault::new(&context, fatal))
     }
 }
 

@@ -24,6 +24,8 @@ const NANOS_A_MS: i128 = 1_000_000;
 pub(crate) struct Clock {
     hand: Mutex<ClockReading>,
     view: Arc<View>,
+    /// Tells a time to which this clock jumps forward.
+    floor: Option<fn() -> Timestamp>,
 }
 
 /// The last reading of a clock, and when it was taken.
@@ -36,7 +38,7 @@ struct ClockReading {
 
 impl Clock {
     /// Creates a clock that starts at the wall-clock time.
-    pub(crate) fn new(view: Arc<View>) -> Self {
+    pub(crate) fn new(view: Arc<View>, floor: Option<fn() -> Timestamp>) -> Self {
         let hand = ClockReading {
             shows: nanos(time_of_day()),
             looked_at: Instant::now(),
@@ -44,14 +46,16 @@ impl Clock {
         Self {
             hand: Mutex::new(hand),
             view,
+            floor,
         }
     }
 
     /// The group's current time, never earlier than that of the last locally applied entry.
     pub(crate) fn now(&self) -> Timestamp {
         let group = Timestamp(self.view.at.load(Ordering::Relaxed));
+        let earliest = self.floor.map_or(group, |floor| group.max(floor()));
         let mut hand = self.hand.lock().unwrap_or_else(PoisonError::into_inner);
-        hand.turn(time_of_day(), group, Instant::now())
+        hand.turn(time_of_day(), earliest, Instant::now())
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn at_start(config: &Config, fault: &Fault) -> anyhow::Error {
 /// be told from a failed write here: `millrace check` tells.
 pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
     let data = config.data.display();
-    if fault.to_string().contains("StorageFull") {
+    if fault.is_disk_full() {
         return anyhow!(
             "{fault}
   Another program has taken the space that the broker had kept. Nothing is lost: free space on the

@@ -155,6 +155,7 @@ fn run_reloads(
 fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<ClusterOptions> {
     let mut options = ClusterOptions::new(&config.data, config.node);
     options.usage = process::usage;
+    options.test_clock = test_host::clock();
     options.members = config.cluster.addresses().clone();
     options.data_groups = config.groups;
     options.balance = config.balance;
@@ -243,7 +244,7 @@ fn front(
             watch: Arc::clone(watcher) as _,
             backtests,
         },
-        Clock::system(),
+        test_host::clock().map_or_else(Clock::system, Clock::new),
         Entropy::system(),
         millrace_service::Limits::default(),
         &mut registry,

@@ -110,3 +110,50 @@ fn values_come_from_environments_and_files() {
     );
     assert_contains(&project.run("plan --env dev").ok(), "max_entries: 500 -> 5");
 }
+
+/// A file whose only subscription takes the events with one of these values.
+fn filtering(values: &str) -> String {
+    format!(
+        "project: p
+topics: {{t: {{}}}}
+queues: {{q: {{}}}}
+subscriptions:
+  t/s: {{to: {{queue: q}}, filter: {{scope: data, match: {{paid: {values}}}}}}}
+"
+    )
+}
+
+#[test]
+fn likely_mistakes_are_applied_with_a_warning() {
+    let broker = Broker::start();
+    let file = filtering("[True, 'False', {$file: more.yaml}]") + "rollout: {guard: {second: 5}}";
+    let project = Checkout::new(broker.url(), &file);
+    project.write("more.yaml", "\nNULL");
+
+    for command in ["plan", "apply --wait 5", "config apply millrace.yaml"] {
+        let warnings = project.run(command).exits(0).stderr;
+        let expected = [
+            "millrace.yaml:5:62: True is read as text",
+            "more.yaml:2:1: NULL",
+            "millrace.yaml:6:19: unknown key",
+        ];
+        assert_contains_all(&warnings, &expected);
+        assert!(!warnings.contains("False"), "{warnings}");
+    }
+    let stored = broker.client().read("/v1/topics/t/subscriptions/s");
+    assert_eq!(stored["filter"]["match"]["paid"][0], "True");
+}
+
+#[test]
+fn oversized_files_are_refused_before_they_are_parsed() {
+    let broker = Broker::start();
+    let project = Checkout::new(broker.url(), &"]".repeat((16 << 20) + 1));
+    assert_contains(&project.run("plan").exits(2).stderr, "larger than 16 MiB");
+
+    project.write("part.json", "]".repeat(1 << 20));
+    project.edit(&filtering(&format!(
+        "[{}]",
+        "{$file: part.json},".repeat(129)
+    )));
+    assert_contains(&project.run("plan").exits(2).stderr, "more than 128 MiB");
+}

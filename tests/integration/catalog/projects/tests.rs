@@ -120,3 +120,102 @@ fn compiled_plugins_are_reused_unless_they_are_damaged_or_others_can_write_them(
     assert_contains(&test().stderr, "other users can write");
     assert!(!entry.exists());
 }
+
+fn run_file(file: &str) -> Finished {
+    let project = Checkout::new("", file);
+    cli("test").dir(project.dir.path()).run()
+}
+
+#[test]
+fn the_topics_and_queues_of_other_teams_get_stand_ins() {
+    let file = "project: billing
+queues: {own: {kind: fifo, dead_letter: {queue: dead, max_receives: 3}}}
+subscriptions:
+  orders/tax: {to: {queue: tax}}
+  orders/audit: {to: {topic: audit}}
+  audit/partner: {to: {queue: '222222222222:inbox'}}
+schedules: {tick: {every_seconds: 1, event: {type: tick}, to: {queue: ticks}}}
+alarms: {dead: {metric: queue.dead_lettered, threshold: 0, notify: [pager]}}
+tests:
+  - &test
+    publish: [{topic: orders, data: 1}]
+    expect: {tax: [{data: 1}], '222222222222:inbox': [{data: 1}]}
+  - *test";
+    let passed = run_file(file).exits(0);
+    let notes = [
+        "stand-ins",
+        "topic orders",
+        "only `plan` can check alarm dead",
+    ];
+    assert_contains_all(&passed.stderr, &notes);
+
+    let misspelt = run_file(&file.replace("{tax: [", "{taxx: [")).exits(2);
+    assert_contains(&misspelt.stderr, "\"taxx\" is not among");
+}
+
+#[test]
+fn time_passes_between_events() {
+    let file = "project: shop
+subscriptions:
+  orders/unpaid:
+    run: from_events
+    plugin:
+      name: window
+      version: 1.0.0
+      config: {mode: absent, seconds: 900, after: created, expect: paid}
+    to: {queue: unpaid}
+tests:
+  - name: paid an hour late
+    publish:
+      - &created {topic: orders, type: created, partitionkey: a, data: 1}
+      - {wait_seconds: 3600}
+      - &paid {topic: orders, type: paid, partitionkey: a}
+    expect: {unpaid: [{data: 1}]}
+  - name: paid in time
+    publish: [*created, {wait_seconds: 300}, *paid, {wait_seconds: 3600}]
+  - name: waits add up, and later timers still fire
+    publish: [*created, {wait_seconds: 500}, {wait_seconds: 500}, *paid, *created]
+    expect: {unpaid: [{data: 1}, {data: 1}]}
+  - name: a message counts although it would have expired
+    publish: [*created, {wait_seconds: 2592000}, *paid]
+    expect: {unpaid: [{data: 1}]}";
+    assert_contains(&run_file(file).ok(), "4 passed");
+
+    let refused = run_file(&file.replace("3600", "1h")).exits(2);
+    assert_contains(&refused.stderr, "millrace.yaml:14:24: `wait_seconds`");
+}
+
+#[test]
+fn what_the_tests_do_not_run_is_checked_too() {
+    for (line, code, cause) in [
+        ("rollout: {steps: [500]}", 2, "rising shares"),
+        ("rollout: {steps: [5], mode: shadow}", 2, "omit the share"),
+        ("rollout: {guard: {second: 5}}", 2, "\"second\""),
+        ("queues: {q: {push: {urll: 5}}}", 1, "urll"),
+        (
+            "schedules: {s: {cron: x, event: {type: t}, to: {queue: q}}}",
+            1,
+            "cron",
+        ),
+        ("alarms: {dead-letters: {notify: [a]}}", 2, "whole rule"),
+        (
+            "subscriptions: {t/s: {plugin: {name: window}}}",
+            2,
+            "`version: 1.",
+        ),
+    ] {
+        let refused = run_file(&format!("project: p\n{line}")).exits(code);
+        assert_contains_all(&refused.stderr, &["millrace.yaml:2:", cause]);
+    }
+}
+
+#[test]
+fn an_absent_attribute_does_not_pass_for_a_removed_field() {
+    let file = "project: p
+queues: {q: {}}
+tests:
+  - {publish: [{queue: q, data: {card: x}}], expect: {q: [{card: null}]}}
+  - {publish: [{queue: q, data: {card: x}}], expect: {q: [{subject: null}]}}";
+    let failed = run_file(file).exits(1).stdout;
+    assert_contains_all(&failed, &["state the expected `data`", "ok      test 2"]);
+}

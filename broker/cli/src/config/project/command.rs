@@ -1,6 +1,6 @@
 //! The arguments and entry points of `millrace plan`, `apply` and `test`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +9,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use millrace_trust::text;
 
 use super::apply::{self, ApplyOptions, Run};
-use super::file::{DEFAULT_FILE, Project};
+use super::file::{DEFAULT_FILE, FILE_BYTES_MAX, Project};
 use super::item::{Action, Exit, Item, Plan};
 use super::plan::{self, Options};
 use super::report::Report;
@@ -37,11 +37,7 @@ impl FileArgs {
         } else {
             self.file.clone()
         };
-        let text = if file == Path::new("-") {
-            text::read_stdin()
-        } else {
-            text::read(&file)
-        };
+        let text = text::read_at_most(&file, FILE_BYTES_MAX);
         let to_usage_error = |error: text::ReadError| {
             let advice =
                 "; `millrace config export --project NAME` writes one for a running broker";
@@ -53,7 +49,9 @@ impl FileArgs {
 
     fn read(&self) -> Result<Project> {
         let (file, text) = self.text()?;
-        Project::parse(&file, &text, self.env.as_deref())
+        let project = Project::parse(&file, &text, self.env.as_deref())?;
+        Project::warn([&project]);
+        Ok(project)
     }
 }
 
@@ -333,8 +331,10 @@ impl TestArgs {
         let mut environments = Vec::new();
         for name in names {
             let project = Project::parse(&file, &text, name.as_deref())?;
-            environments.push((name, project));
+            project.check_rollouts()?;
+            environments.push(project);
         }
+        Project::warn(&environments);
         test::run(environments, Output::new(self.output)).await
     }
 }

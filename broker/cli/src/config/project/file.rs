@@ -3,10 +3,13 @@
 mod cases;
 mod included;
 mod references;
+mod rollout;
 mod secrets;
 mod shorthand;
+mod stand_ins;
+mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
@@ -18,7 +21,7 @@ use crate::config::document::{self, SECTIONS};
 use crate::config::fields::{Fields, trial_field};
 use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, kinds};
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 pub(super) use cases::{Case, Input, Message};
 pub(super) use included::Included;
 use references::{Directory, Variables};
@@ -39,6 +42,12 @@ pub(super) const ROLLOUT_OPTIONS: [&str; 8] = [
 ];
 
 pub(super) const DEFAULT_FILE: &str = "millrace.yaml";
+
+/// The largest project file, and the largest file that it can include.
+pub(in crate::config) const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Further warnings are only counted.
+const WARNINGS_MAX: usize = 20;
 
 /// The members of the top level, beside the kinds.
 const OTHER_KEYS: [&str; 6] = [
@@ -61,6 +70,9 @@ pub(in crate::config) struct Project {
     file: String,
     pub(super) resources: BTreeMap<Key, Resource>,
     pub(super) tests: Vec<Case>,
+    warnings: Vec<String>,
+    /// They stop only `test`, since an `apply` that changes no version does not use `rollout`.
+    rollout_mistakes: Vec<String>,
 }
 
 /// A resource of a project file.
@@ -106,12 +118,51 @@ impl Project {
         environment: Option<&str>,
     ) -> Result<Self> {
         let file = path.display().to_string();
+        if text.len() as u64 > FILE_BYTES_MAX {
+            let mebibytes = FILE_BYTES_MAX >> 20;
+            return Err(
+                Usage::new(format!("{file} is larger than {mebibytes} MiB; split it")).into(),
+            );
+        }
+
         let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
         let directory = Directory(parent.unwrap_or(Path::new(".")).to_owned());
         let project = yaml::parse(text)
-            .and_then(|root| Self::from_yaml(root, &directory, environment))
+            .and_then(|root| Self::from_yaml(&file, root, &directory, environment))
             .map_err(|error| to_usage_error(&file, &error))?;
-        Ok(Self { file, ..project })
+        Ok(project)
+    }
+
+    /// Prints each warning once, for these environments of a file.
+    pub(in crate::config) fn warn<'p>(environments: impl IntoIterator<Item = &'p Self>) {
+        let mut seen = BTreeSet::new();
+        for project in environments {
+            for warning in project.rollout_mistakes.iter().chain(&project.warnings) {
+                if seen.insert(warning) && seen.len() <= WARNINGS_MAX {
+                    failure::warn(warning);
+                }
+            }
+        }
+
+        if seen.len() > WARNINGS_MAX {
+            failure::warn(&format!("and {} more", seen.len() - WARNINGS_MAX));
+        }
+    }
+
+    /// Fails if a `rollout` has a value that the broker would refuse.
+    pub(super) fn check_rollouts(&self) -> Result<(), Usage> {
+        match self.rollout_mistakes.first() {
+            Some(mistake) => Err(Usage::new(mistake)),
+            None => Ok(()),
+        }
+    }
+
+    /// Declares what the file only refers to, and returns those resources.
+    pub(super) fn add_stand_ins(&mut self) -> Vec<Key> {
+        let stand_ins = stand_ins::find(&self.resources);
+        let keys = stand_ins.keys().cloned().collect();
+        self.resources.extend(stand_ins);
+        keys
     }
 
     /// Returns the names of the environments in the text of a project file.
@@ -140,6 +191,7 @@ impl Project {
     }
 
     fn from_yaml(
+        file: &str,
         mut root: Node,
         directory: &Directory,
         environment: Option<&str>,
@@ -152,15 +204,17 @@ impl Project {
         let environments = root.remove("environments").unwrap_or(empty);
         Variables::new(&environments, environment)?.substitute(&mut root)?;
         let name = project_name(&root)?;
-        let default_rollout = match root.get("rollout") {
-            Some(node) => parse_rollout(node, directory)?,
-            None => Rollout::Options(Map::new()),
-        };
+        let warnings = survey::run(file, &root, directory)?;
+
         let mut reader = Reader {
             expander: Expander::new(directory),
-            default_rollout,
+            default_rollout: Rollout::Options(Map::new()),
             resources: BTreeMap::new(),
+            rollout_mistakes: Vec::new(),
         };
+        if let Some(node) = root.get("rollout") {
+            reader.default_rollout = reader.rollout(node)?;
+        }
         reader.section(None, &root)?;
         let mut accounts = Vec::new();
         for section in root.entries_of(SECTIONS, SECTIONS)? {
@@ -174,23 +228,28 @@ impl Project {
             reader.section(Some(&section.key), &section.value)?;
             accounts.push(section.key.clone());
         }
+
         let resources = reader.resources;
+        let stand_ins = stand_ins::find(&resources);
         let is_declared = |kind: &str, name: &str| {
-            let key = match name.split_once(':') {
-                Some((account, name)) => Key::new(Some(account), kind, name),
-                None => Key::new(None, kind, name),
-            };
-            resources.contains_key(&key)
+            let key = Key::parse(None, kind, name);
+            // Results are looked up by the full name, so no other spelling of it will do.
+            key.full_name() == name
+                && (resources.contains_key(&key) || stand_ins.contains_key(&key))
         };
         let tests = match root.get("tests") {
             Some(node) => cases::read(node, directory, &is_declared)?,
             None => Vec::new(),
         };
+
+        let mistakes = reader.rollout_mistakes.iter();
         Ok(Self {
             name,
             environment: environment.map(str::to_owned),
             accounts,
-            file: String::new(),
+            file: file.to_owned(),
+            warnings,
+            rollout_mistakes: mistakes.map(|mistake| mistake.describe(file)).collect(),
             tests,
             resources,
         })
@@ -305,9 +364,19 @@ struct Reader<'d> {
     /// The default for resources without their own `rollout`.
     default_rollout: Rollout,
     resources: BTreeMap<Key, Resource>,
+    rollout_mistakes: Vec<Invalid>,
 }
 
 impl Reader<'_> {
+    fn rollout(&mut self, node: &Node) -> Result<Rollout, Invalid> {
+        let rollout = parse_rollout(node, self.expander.directory)?;
+        if let Rollout::Options(options) = &rollout {
+            self.rollout_mistakes
+                .extend(rollout::mistakes(node, options));
+        }
+        Ok(rollout)
+    }
+
     fn section(&mut self, account: Option<&str>, section: &Node) -> Result<(), Invalid> {
         for kind in kinds() {
             for entry in section.entries_of(kind, &format!("`{kind}`"))? {
@@ -333,7 +402,7 @@ impl Reader<'_> {
         if trial_field(kind).is_some()
             && let Some(own_rollout) = node.remove("rollout")
         {
-            rollout = parse_rollout(&own_rollout, directory)?;
+            rollout = self.rollout(&own_rollout)?;
         }
         if let Some(trial) = trial_field(kind).and_then(|it| node.entry(it)) {
             let message = "a project file has no trials: change the version, and `apply` tries it";

@@ -176,6 +176,10 @@ fn test() -> Value {
     let attributes = json!({
         "topic": text("The topic to publish to."),
         "queue": text("The queue to send to."),
+        "wait_seconds": {
+            "type": "integer", "minimum": 0,
+            "description": "In place of an event: lets this much time pass.",
+        },
         "data": {},
         "refused": refused,
     });

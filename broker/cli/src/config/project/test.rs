@@ -2,26 +2,20 @@
 
 mod expectation;
 mod run;
+mod sandbox;
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde::Serialize;
 use serde_json::json;
-use tempfile::TempDir;
 
-use super::file::{Case, Project};
-use super::overwrite::overwrite;
-use crate::client::Client;
-use crate::client::process::{self, Process};
-use crate::config::Mode;
-use crate::config::apply::attempt;
-use crate::config::change::{Change, Verb};
+use super::file::{Case, Input, Project};
+use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
-use crate::config::rounds::Refusals;
+use crate::failure::{self, Problem};
 use crate::output::{self, Output, one_line};
 use expectation::Mismatch;
 use run::Fixture;
+use sandbox::Sandbox;
 
 /// The kinds that decide where an event goes. The others would contact other systems, or have no
 /// effect.
@@ -42,33 +36,17 @@ struct Outcome {
     environment: Option<String>,
     at: String,
     passed: bool,
-    /// Unexpected refusals, and events that were parked.
+    /// Unexpected refusals, events that were parked, and mistakes in the test.
     errors: Vec<String>,
     queues: Vec<Mismatch>,
 }
 
 /// Runs the tests of a file in each of these environments.
-pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Output) -> Result<()> {
-    let data = TempDir::with_prefix("millrace-test-")
-        .context("cannot create a temporary data directory")?;
-    let broker = Process::test_broker(data.path()).await?;
-    let mut client = Client::new(broker.url())?;
-    process::wait_until_ready(&mut client).await?;
+pub(super) async fn run(environments: Vec<Project>, out: Output) -> Result<()> {
     let mut outcomes = Vec::new();
     let run_cases = async {
-        for (environment, project) in environments {
-            let project = keep_routing(project);
-            let prepared = overwrite(&mut client, &project, Mode::default()).await?;
-            let creations = prepared.changes;
-            fail_on_refusal(&creations, prepared.refused?)?;
-            for case in &project.tests {
-                let mut outcome = run_case(&mut client, &project, &creations, case).await?;
-                outcome.environment.clone_from(&environment);
-                if !out.is_json() {
-                    output::write(output::sanitize_text(&outcome.text()).as_bytes())?;
-                }
-                outcomes.push(outcome);
-            }
+        for project in environments {
+            outcomes.extend(run_environment(project, out).await?);
         }
         Ok(())
     };
@@ -77,7 +55,7 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
         result = run_cases => result,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
     }?;
-    broker.kill().await?;
+
     let failed = outcomes.iter().filter(|it| !it.passed).count();
     let passed = outcomes.len() - failed;
     let summary = match outcomes.len() {
@@ -89,6 +67,38 @@ pub(super) async fn run(environments: Vec<(Option<String>, Project)>, out: Outpu
     let failed_tests = output::count(failed as u64, "test");
     ensure!(failed == 0, "{failed_tests} failed");
     Ok(())
+}
+
+async fn run_environment(mut project: Project, out: Output) -> Result<Vec<Outcome>> {
+    // A misspelt name gets a stand-in too, so the user has to see them.
+    let stand_ins = Vec::from_iter(project.add_stand_ins().iter().map(Key::to_string));
+    if !stand_ins.is_empty() {
+        failure::note(&format!(
+            "not in the file, so the tests use stand-ins: {}",
+            stand_ins.join(", ")
+        ));
+    }
+
+    let routing = keep_routing(project.clone());
+    let mut sandbox = Sandbox::start(&routing).await?;
+    sandbox.check(&project).await?;
+
+    let mut outcomes = Vec::new();
+    for case in &project.tests {
+        // A broker's time never goes back, and each test starts in the present.
+        if sandbox.clock.is_ahead() {
+            sandbox.stop().await?;
+            sandbox = Sandbox::start(&routing).await?;
+        }
+
+        let outcome = run_case(&mut sandbox, &routing, case).await?;
+        if !out.is_json() {
+            output::write(output::sanitize_text(&outcome.text()).as_bytes())?;
+        }
+        outcomes.push(outcome);
+    }
+    sandbox.stop().await?;
+    Ok(outcomes)
 }
 
 /// Removes everything from the project that would reach outside the temporary broker.
@@ -103,56 +113,55 @@ fn keep_routing(mut project: Project) -> Project {
     project
 }
 
-fn fail_on_refusal(changes: &[Change], refused: Refusals) -> Result<()> {
-    match refused.into_iter().next() {
-        Some((index, error)) => Err(changes[index].failed(error)),
-        None => Ok(()),
+/// Describes the result of a publish, unless it is the expected one.
+fn unexpected_result(input: &Input, refusal: Option<Problem>) -> Option<String> {
+    match (&input.refused, refusal) {
+        (None, None) => None,
+        (Some(code), Some(problem)) if *code == problem.code => None,
+        (Some(code), None) => Some(format!("was accepted, not refused with {code}")),
+        (_, Some(problem)) => {
+            let reason = one_line(&problem.to_string().replace("\n ", ";"));
+            Some(format!("was refused: {reason}"))
+        }
     }
 }
 
 /// Creates the resources, runs one test, and deletes them, so that the next one starts empty.
-async fn run_case(
-    client: &mut Client,
-    project: &Project,
-    creations: &[Change],
-    case: &Case,
-) -> Result<Outcome> {
-    fail_on_refusal(creations, attempt(client, creations, &|| ()).await?)?;
+async fn run_case(sandbox: &mut Sandbox, project: &Project, case: &Case) -> Result<Outcome> {
+    sandbox.create_resources().await?;
+    let Sandbox { client, clock, .. } = sandbox;
+    let mut fixture = Fixture::new(project);
+
     let mut errors = Vec::new();
     for (number, input) in (1..).zip(&case.events) {
+        fixture.wait(client, clock, input.wait_seconds).await?;
         let refusal = run::publish(client, input, number).await?;
-        match (&input.refused, refusal) {
-            (None, None) => {}
-            (Some(code), Some(problem)) if *code == problem.code => {}
-            (Some(code), None) => errors.push(format!(
-                "event {number} was accepted, not refused with {code}"
-            )),
-            (_, Some(problem)) => errors.push(format!(
-                "event {number} was refused: {}",
-                one_line(&problem.to_string().replace("\n ", ";"))
-            )),
+        if let Some(result) = unexpected_result(input, refusal) {
+            errors.push(format!("event {number} {result}"));
         }
     }
-    let fixture = Fixture::new(project);
-    errors.extend(fixture.settle(client).await?);
+    fixture.wait(client, clock, case.final_wait_seconds).await?;
+    errors.extend(fixture.settle(client, clock).await?);
     errors.extend(fixture.parked(client).await?);
-    let resources = project.resources.iter();
-    let queues = resources.filter(|(key, _)| key.kind == "queues");
-    let queue_kinds =
-        BTreeMap::from_iter(queues.map(|(key, it)| (key.full_name(), &it.body["kind"])));
+
     let mut mismatches = Vec::new();
-    for (queue, actual) in fixture.messages(client).await? {
+    for (queue, actual) in fixture.into_messages(client).await? {
         let expected = case.expected.get(&queue).map_or(&[][..], Vec::as_slice);
-        let is_fifo = queue_kinds[&queue] == "fifo";
+        let is_fifo = project.resources[&Key::parse(None, "queues", &queue)].body["kind"] == "fifo";
         mismatches.extend(Mismatch::find(&queue, expected, &actual, is_fifo));
+
+        if let Some(name) = expectation::misplaced_field(&case.events, expected, &actual) {
+            errors.push(format!(
+                "queue {queue}: the test expects no attribute {name:?}, but that is a field of \
+                 the data, and is still there: state the expected `data`"
+            ));
+        }
     }
-    // Accounts are kept, because they hold the uploaded plugins.
-    let deletable = creations.iter().rev().filter(|it| it.kind != ACCOUNTS);
-    let deletions = Vec::from_iter(deletable.map(|it| Change::new(&it.key(), Verb::Delete)));
-    fail_on_refusal(&deletions, attempt(client, &deletions, &|| ()).await?)?;
+
+    sandbox.delete_resources().await?;
     Ok(Outcome {
         name: case.name.clone(),
-        environment: None,
+        environment: project.environment.clone(),
         at: project.place(case.at),
         passed: errors.is_empty() && mismatches.is_empty(),
         errors,

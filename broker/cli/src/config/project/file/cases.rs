@@ -4,8 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::references::Directory;
+use super::references::{Directory, argument};
 use crate::config::project::yaml::{Invalid, Node, Position};
+
+/// The key of an item of `publish` that lets time pass.
+const WAIT: &str = "wait_seconds";
+
+/// The most that the waits of a test may add up to: ten years.
+const WAIT_SECONDS_MAX: u32 = 3_650 * 86_400;
 
 /// The data and attributes of an event, as a test writes them.
 pub(in crate::config::project) type Message = Map<String, Value>;
@@ -16,6 +22,8 @@ pub(in crate::config::project) struct Case {
     pub(in crate::config::project) name: String,
     pub(in crate::config::project) at: Position,
     pub(in crate::config::project) events: Vec<Input>,
+    /// The time that passes after the last event.
+    pub(in crate::config::project) final_wait_seconds: u32,
     /// The expected messages by queue. All other queues must stay empty.
     pub(in crate::config::project) expected: BTreeMap<String, Vec<Message>>,
 }
@@ -23,6 +31,8 @@ pub(in crate::config::project) struct Case {
 /// An event that a test publishes or sends.
 #[derive(Clone, Debug)]
 pub(in crate::config::project) struct Input {
+    /// The time that passes before the event.
+    pub(in crate::config::project) wait_seconds: u32,
     /// `topics` or `queues`.
     pub(in crate::config::project) kind: &'static str,
     pub(in crate::config::project) target: String,
@@ -31,7 +41,7 @@ pub(in crate::config::project) struct Input {
     pub(in crate::config::project) refused: Option<String>,
 }
 
-/// Reads the tests. `is_declared` says whether the file has a resource of this kind and name.
+/// Reads the tests. `is_declared` says whether the file has or uses a resource.
 pub(super) fn read(
     tests: &Node,
     directory: &Directory,
@@ -69,8 +79,21 @@ impl Reader<'_> {
         let publish = test
             .get("publish")
             .ok_or_else(|| test.at.error("a test needs `publish`"))?;
-        let events = publish.items("`publish`")?.iter();
-        let events = events.map(|it| self.input(it.clone(), refused.clone()));
+
+        let mut events = Vec::new();
+        let mut wait_seconds = 0;
+        let mut seconds_left = WAIT_SECONDS_MAX;
+        for item in publish.items("`publish`")? {
+            if let Some(wait) = argument(item, WAIT) {
+                let seconds = read_wait(wait, seconds_left)?;
+                seconds_left -= seconds;
+                wait_seconds += seconds;
+            } else {
+                events.push(self.input(item.clone(), refused.clone(), wait_seconds)?);
+                wait_seconds = 0;
+            }
+        }
+
         let mut expected = BTreeMap::new();
         for entry in test.entries_of("expect", "`expect`")? {
             self.check_declared("queues", &entry.key, entry.at)?;
@@ -81,17 +104,27 @@ impl Reader<'_> {
         Ok(Case {
             name: text("name")?.unwrap_or_else(|| format!("test {number}")),
             at: test.at,
-            events: events.collect::<Result<_, _>>()?,
+            events,
+            final_wait_seconds: wait_seconds,
             expected,
         })
     }
 
     /// Reads an event. `refused` is the test's error code, which the event's own overrides.
-    fn input(&self, mut node: Node, mut refused: Option<String>) -> Result<Input, Invalid> {
+    fn input(
+        &self,
+        mut node: Node,
+        mut refused: Option<String>,
+        wait_seconds: u32,
+    ) -> Result<Input, Invalid> {
         let (kind, target) = match (node.remove("topic"), node.remove("queue")) {
             (Some(topic), None) => ("topics", topic),
             (None, Some(queue)) => ("queues", queue),
-            _ => return Err(node.at.error("an event needs either `topic` or `queue`")),
+            _ => {
+                let message =
+                    "an event needs either `topic` or `queue`; a wait has only `wait_seconds`";
+                return Err(node.error(message));
+            }
         };
         let name = target.text("a name")?;
         self.check_declared(kind, name, target.at)?;
@@ -99,6 +132,7 @@ impl Reader<'_> {
             refused = Some(code.text("`refused`")?.to_owned());
         }
         Ok(Input {
+            wait_seconds,
             kind,
             target: name.to_owned(),
             refused,
@@ -117,7 +151,18 @@ impl Reader<'_> {
         if (self.is_declared)(kind, name) {
             Ok(())
         } else {
-            Err(at.error(format!("{name:?} is not among the file's {kind}")))
+            Err(at.error(format!(
+                "{name:?} is not among the {kind} that the file has or uses"
+            )))
         }
+    }
+}
+
+fn read_wait(node: &Node, seconds_left: u32) -> Result<u32, Invalid> {
+    match node.value().as_u64().map(u32::try_from) {
+        Some(Ok(seconds)) if seconds <= seconds_left => Ok(seconds),
+        _ => Err(node.error(format!(
+            "`{WAIT}` must be a whole number, and add up to at most {WAIT_SECONDS_MAX} in a test"
+        ))),
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use millrace_trust::text;
 use serde_json::Value;
 
+use super::FILE_BYTES_MAX;
 use crate::config::document;
 use crate::config::project::yaml::{self, Content, Copies, Invalid, Node};
 
@@ -139,7 +140,7 @@ impl Directory {
 /// Loads a JSON or YAML file as its value, and any other file as text. With `is_schema`, a file
 /// that is not YAML is JSON, whatever its extension.
 fn load(path: &Path, is_schema: bool) -> Result<Value, String> {
-    let text = text::read(path)?;
+    let text = text::read_at_most(path, FILE_BYTES_MAX)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match path.extension().and_then(|it| it.to_str()) {
         Some("yaml" | "yml") => match yaml::parse(&text) {

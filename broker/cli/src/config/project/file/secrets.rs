@@ -104,7 +104,7 @@ impl std::fmt::Debug for Hidden {
 }
 
 /// The secrets of a resource in the file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::config::project) struct Secrets {
     /// The write-only members of the resource's kind. The references are `None` for a member that
     /// the file does not name.

@@ -9,6 +9,7 @@ use millrace_trust::text;
 use serde_json::{Value, json};
 
 use super::references::Directory;
+use crate::client::shipped;
 use crate::config::difference::jq_stage;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::config::project::record::digest_of_bytes;
@@ -72,6 +73,12 @@ impl<'d> Expander<'d> {
         if !body.is_object() {
             return Err(resource.error("a resource must be a mapping, such as {}"));
         }
+        if kind == "alarms" && body.get("metric").is_none() {
+            return Err(resource.error(
+                "missing field `metric`: an alarm needs its whole rule, even if it replaces a \
+                 built-in one; `millrace alarm show NAME` shows that rule",
+            ));
+        }
         for (field, value) in expanded {
             body[field] = value;
         }
@@ -113,6 +120,7 @@ impl<'d> Expander<'d> {
             if is_jq && let Some(expression) = expression {
                 check_quoted(expression)?;
             }
+            check_version(&node)?;
             return self.directory.value("", &node);
         };
         if let [other, ..] = node.entries("a stage")? {
@@ -144,8 +152,9 @@ impl<'d> Expander<'d> {
     }
 
     fn component(&mut self, node: &Node) -> Result<Component, Invalid> {
+        let name = node.text("a path")?;
         let path = self.directory.inside(node).map_err(|mut error| {
-            if error.message.starts_with("cannot read") {
+            if !self.directory.0.join(name).exists() {
                 error.message += "; build it first, with `millrace plugin build`";
             }
             error
@@ -158,7 +167,7 @@ impl<'d> Expander<'d> {
             return Err(node.error("this is not a WebAssembly file: build the plugin first"));
         }
         let component = Component {
-            name: plugin_name(Path::new(node.text("a path")?)),
+            name: plugin_name(Path::new(name)),
             version: digest_of_bytes(&bytes),
             bytes: bytes.into(),
         };
@@ -198,6 +207,24 @@ fn check_exclusive(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
     };
     let message = format!("`{}` cannot be combined with `{}`", second.key, first.key);
     Err(second.at.error(message))
+}
+
+/// Names the versions of a shipped plugin if the stage has none.
+fn check_version(stage: &Node) -> Result<(), Invalid> {
+    let Some(Ok(name)) = stage.get("name").map(|name| name.text("a name")) else {
+        return Ok(());
+    };
+    if stage.get("version").is_some() {
+        return Ok(());
+    }
+
+    match shipped::versions(name).last() {
+        Some(newest) => Err(stage.error(format!(
+            "missing field `version`, which keeps an upgrade from changing the plugin: add \
+             `version: {newest}` for the shipped {name}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn check_quoted(expression: &Node) -> Result<(), Invalid> {

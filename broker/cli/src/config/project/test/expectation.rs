@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::config::project::file::Message;
+use crate::config::project::file::{Input, Message};
 use crate::output::one_line;
 
 /// A queue with other messages than a test expects.
@@ -67,6 +67,35 @@ impl Mismatch {
             }
         }
         lines
+    }
+}
+
+/// Finds a name as in `{card: null}`, with `data` forgotten. Since no event ever had such an
+/// attribute, the expectation would hold although the data still has the field.
+pub(super) fn misplaced_field<'e>(
+    inputs: &[Input],
+    expected: &'e [Message],
+    actual: &[Message],
+) -> Option<&'e str> {
+    let without_data = expected
+        .iter()
+        .filter(|message| !message.contains_key("data"));
+    let absent = without_data.flatten().filter(|(_, value)| value.is_null());
+
+    absent.map(|(name, _)| name.as_str()).find(|name| {
+        let is_attribute = inputs.iter().any(|input| input.event.contains_key(*name));
+        let mut delivered = actual.iter().filter_map(|message| message.get("data"));
+        !is_attribute && delivered.any(|data| has_field(data, name))
+    })
+}
+
+fn has_field(data: &Value, name: &str) -> bool {
+    match data {
+        Value::Object(members) => {
+            !data[name].is_null() || members.values().any(|member| has_field(member, name))
+        }
+        Value::Array(items) => items.iter().any(|item| has_field(item, name)),
+        _ => false,
     }
 }
 

@@ -1,15 +1,16 @@
 //! Runs the events of one test through a broker, and collects what arrives.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use hyper::Method;
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::response::{Cursor, Obstacle, Pages, decode};
+use crate::client::test_clock::TestClock;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::listing::SUBSCRIPTIONS;
 use crate::config::project::file::{Input, Message, Project};
@@ -22,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long asynchronous subscriptions may take for the events of a test.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 
+/// The most distinct times at which timers may fire during one wait.
+const WAIT_STEPS_MAX: usize = 1_000;
+
 #[derive(Deserialize)]
 struct ParkedEvent {
     code: String,
@@ -30,6 +34,7 @@ struct ParkedEvent {
 
 #[derive(Deserialize)]
 struct QueueEntry {
+    sequence: u64,
     event: Message,
 }
 
@@ -40,7 +45,8 @@ struct Timer {
 
 /// The resources of a project in the temporary broker. Names in other accounts have a prefix.
 pub(super) struct Fixture {
-    queues: Vec<String>,
+    /// The messages that have been seen in each queue. A long wait lets them expire there.
+    queues: BTreeMap<String, Vec<QueueEntry>>,
     subscriptions: Vec<Subscription>,
     /// The running subscriptions that process events after the publish has returned.
     asynchronous: Vec<Subscription>,
@@ -48,11 +54,12 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) fn new(project: &Project) -> Self {
-        let (mut queues, mut subscriptions, mut asynchronous) =
-            (Vec::new(), Vec::new(), Vec::new());
+        let mut queues = BTreeMap::new();
+        let mut subscriptions = Vec::new();
+        let mut asynchronous = Vec::new();
         for (key, resource) in &project.resources {
             if key.kind == "queues" {
-                queues.push(key.full_name());
+                queues.insert(key.full_name(), Vec::new());
             } else if key.kind == SUBSCRIPTIONS
                 && let Ok(subscription) = key.full_name().parse::<Subscription>()
             {
@@ -69,16 +76,69 @@ impl Fixture {
         }
     }
 
+    /// Lets time pass. The clock stops at each timer, so that its output gets the right time.
+    pub(super) async fn wait(
+        &mut self,
+        client: &mut Client,
+        clock: &mut TestClock,
+        seconds: u32,
+    ) -> Result<()> {
+        if seconds == 0 {
+            return Ok(());
+        }
+        let end = clock.now() + SignedDuration::from_secs(seconds.into());
+
+        let mut reached = None;
+        for _ in 0..=WAIT_STEPS_MAX {
+            // A stopped subscription fires no timers, and `settle` reports it.
+            if !self.catch_up(client, reached).await?.is_empty() {
+                return Ok(());
+            }
+            self.collect_messages(client).await?;
+
+            let next_timer = self.next_timer(client).await?;
+            let Some((due, subscription)) = next_timer.filter(|(due, _)| *due <= end) else {
+                return clock.advance_to(end);
+            };
+
+            // An idle subscription sleeps in real time. After a pause it reads the clock again.
+            set_paused(client, subscription, true).await?;
+            clock.advance_to(due)?;
+            set_paused(client, subscription, false).await?;
+            reached = Some(due);
+        }
+        bail!("timers fired over {WAIT_STEPS_MAX} times in a wait of {seconds} seconds: shorten it")
+    }
+
+    /// Returns the time and the subscription of the earliest pending timer.
+    async fn next_timer(&self, client: &mut Client) -> Result<Option<(Timestamp, &Subscription)>> {
+        let mut pending = Vec::new();
+        for subscription in &self.asynchronous {
+            let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
+            if let Some(due) = cursor
+                .timers
+                .and_then(|timers| parse_time(timers.next_due_at))
+            {
+                pending.push((due, subscription));
+            }
+        }
+        Ok(pending.into_iter().min_by_key(|(due, _)| *due))
+    }
+
     /// Lets the subscriptions finish, and fires the timers that are then pending. Returns the
     /// failures at which subscriptions have stopped.
-    pub(super) async fn settle(&self, client: &mut Client) -> Result<Vec<String>> {
+    pub(super) async fn settle(
+        &self,
+        client: &mut Client,
+        clock: &TestClock,
+    ) -> Result<Vec<String>> {
         let obstacles = self.catch_up(client, None).await?;
         if !obstacles.is_empty() {
             return Ok(obstacles);
         }
         let mut last_due = None;
         for subscription in &self.asynchronous {
-            last_due = last_due.max(make_timers_due(client, subscription).await?);
+            last_due = last_due.max(make_timers_due(client, clock, subscription).await?);
         }
         self.catch_up(client, last_due).await
     }
@@ -135,17 +195,34 @@ impl Fixture {
         Ok(lines)
     }
 
-    /// Returns the events in each queue.
-    pub(super) async fn messages(
-        &self,
-        client: &mut Client,
-    ) -> Result<BTreeMap<String, Vec<Message>>> {
-        let mut messages = BTreeMap::new();
-        for queue in &self.queues {
+    async fn collect_messages(&mut self, client: &mut Client) -> Result<()> {
+        for (queue, seen) in &mut self.queues {
             let entries = items(client, Endpoint::of(["v1", "queues", queue, "messages"])).await?;
             let entries: Vec<QueueEntry> = decode(&entries.into())?;
-            let events = entries.into_iter().map(|it| it.event);
-            messages.insert(queue.clone(), events.collect());
+
+            let known = BTreeSet::from_iter(seen.iter().map(|entry| entry.sequence));
+            seen.extend(
+                entries
+                    .into_iter()
+                    .filter(|entry| !known.contains(&entry.sequence)),
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the events that have arrived in each queue.
+    pub(super) async fn into_messages(
+        mut self,
+        client: &mut Client,
+    ) -> Result<BTreeMap<String, Vec<Message>>> {
+        self.collect_messages(client).await?;
+
+        let mut messages = BTreeMap::new();
+        for (queue, entries) in self.queues {
+            messages.insert(
+                queue,
+                entries.into_iter().map(|entry| entry.event).collect(),
+            );
         }
         Ok(messages)
     }
@@ -187,6 +264,7 @@ pub(super) async fn publish(
 /// Moves the pending timers of a subscription to now, in their order. Returns the last due time.
 async fn make_timers_due(
     client: &mut Client,
+    clock: &TestClock,
     subscription: &Subscription,
 ) -> Result<Option<Timestamp>> {
     let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
@@ -194,16 +272,14 @@ async fn make_timers_due(
         return Ok(None);
     }
     // Without the pause, a timer could fire after it was read, and would then be set again.
-    let mut config = client.get(subscription.path()).await?;
-    config["paused"] = json!(true);
-    client.put(subscription.path(), &config, None).await?;
+    set_paused(client, subscription, true).await?;
     let mut timers = items(
         client,
         subscription.endpoint("state").query("timers", Some(true)),
     )
     .await?;
     timers.sort_by_cached_key(|it| parse_time(decode::<Timer>(it).ok()?.due_at));
-    let mut due = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
+    let mut due = Timestamp::from_millisecond(clock.now().as_millisecond())?;
     for timer in &mut timers {
         due += SignedDuration::from_millis(1);
         timer["due_at"] = json!(due.to_string());
@@ -211,7 +287,13 @@ async fn make_timers_due(
             .post(subscription.endpoint("state"), &json!({ "items": [timer] }))
             .await?;
     }
-    config["paused"] = json!(false);
-    client.put(subscription.path(), &config, None).await?;
+    set_paused(client, subscription, false).await?;
     Ok(Some(due))
+}
+
+async fn set_paused(client: &mut Client, subscription: &Subscription, paused: bool) -> Result<()> {
+    let mut config = client.get(subscription.path()).await?;
+    config["paused"] = json!(paused);
+    client.put(subscription.path(), &config, None).await?;
+    Ok(())
 }
