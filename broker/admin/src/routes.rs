@@ -11,7 +11,9 @@ use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::catalog::{Named, Queue, Topic};
 use millrace_model::observe::alarm::AlarmConfig;
 use millrace_model::rollout::backtest::Backtest;
+use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep};
 use millrace_model::rollout::deployment::{Candidate, Deploy, Permissions};
+use millrace_model::rollout::impact::ChangeImpact;
 use millrace_model::rollout::trial::Trial;
 use millrace_model::{SubscriptionConfig, for_each_named};
 
@@ -159,9 +161,11 @@ fn changing() -> Vec<Route> {
     vec![
         get("/v1/changes", "list_routing_changes", change::list).query(change::LIST).returns::<Page<ChangeView<'_>>>(200).errors(GATED_READ),
         post("/v1/changes", "open_change", |call| change::open::open(call, router())).takes::<OpenChangeBody<'_>>(true).returns::<ChangeView<'_>>(201).errors(CHANGE),
-        get("/v1/changes/{change}", "get_change", change::show).returns::<ChangeView<'_>>(200).errors(READ),
+        get("/v1/changes/{change}", "get_change", change::show).query(change::SHOW).returns::<ChangeView<'_>>(200).errors(READ),
         post("/v1/changes/{change}/promote", "promote_change", change::promote).takes::<ChangeReason>(false).returns::<ChangeView<'_>>(200).errors(CHANGE),
         post("/v1/changes/{change}/rollback", "roll_back_change", change::roll_back).takes::<ChangeReason>(false).returns::<ChangeView<'_>>(200).errors(CHANGE),
+        get("/v1/changes/{change}/impact", "get_change_impact", change::impact).returns::<ChangeImpact>(200).errors(READ),
+        post("/v1/changes/{change}/redo", "redo_change", change::redo).takes::<ChangeRedo>(false).returns::<ChangeRedoStep>(200).errors(CHANGE),
         post("/v1/changes/{change}/close", "close_change", change::close).returns::<ChangeView<'_>>(200).errors(CHANGE),
     ]
 }

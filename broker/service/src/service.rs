@@ -246,7 +246,14 @@ impl Parts {
         let auth = Arc::new(auth);
         let messaging = MessagingState::new(&auth, &metrics, reports, watch);
         let catalog = CatalogState::new(&auth, &messaging, reports, &ports.admin);
-        let rollout = RolloutState::new(&auth, &messaging, &catalog, reports, &ports.backtests);
+        let rollout = RolloutState::new(
+            &auth,
+            &messaging,
+            &catalog,
+            reports,
+            watch,
+            &ports.backtests,
+        );
         let jobs = JobsState::new(&auth, &messaging, &catalog, &rollout, &metrics);
         let sources = Sources {
             reports,

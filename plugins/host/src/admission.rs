@@ -45,7 +45,7 @@ pub(crate) async fn run(
         let run = Run {
             accepted_at,
             memory: None,
-            audits: true,
+            audits: !routes.is_isolated,
             are_timers: false,
         };
         let verdicts = decide(chain, events, run, &budget).await?;

@@ -230,6 +230,15 @@ impl Router for Host {
         Box::pin(async move { migration::run(&self.shared, &self.routes, &request).await })
     }
 
+    fn isolated(&self) -> Option<Arc<dyn Router>> {
+        Some(Arc::new(Self {
+            shared: Arc::clone(&self.shared),
+            routes: Routes::isolated(),
+            prepared: Prepared::default(),
+            cleaned_at: AtomicU64::new(0),
+        }))
+    }
+
     fn note_refused(&self, topic: TopicId, events: u64) {
         let tallies = &self.shared.scores.tallies;
         tallies.arrivals(topic).refused(events);

@@ -20,7 +20,8 @@ const NULLABLE: &[&str] = &[
     "ReasonBody", "ReceiveBody", "RedoBody", "RedriveBody", "RejectBody", "ReplayBody",
     "ResourcePolicyConfig", "RewindBody", "StartRedriveBody", "StoredEvents", "SubscriptionConfig",
     "TopicConfig", "TopicSearch", "TransferBody", "Trial", "TrialCase",
-    "ChangeReason", "ChangeRollout", "MemberBody", "OpenChangeBody",
+    "ChangeReason", "ChangeRollout", "MemberBody", "OpenChangeBody", "ChangeRedo", "ReviewRequest",
+    "ReviewedMember", "RolloutOptions",
     // Responses.
     "ClusterPlan", "DiagnosisSummary", "Evidence", "Finding", "Group", "Link", "LinkBatchReceipt",
     "LinkCounters", "Me", "Member", "MoveAnswer", "MoveView", "Node", "PlannedGroup", "PlannedNode",

@@ -167,6 +167,8 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("promote_change", &[]),
     ("roll_back_change", &[]),
     ("close_change", &[]),
+    ("get_change_impact", &[]),
+    ("redo_change", &[]),
     ("get_front_page", &[]),
     ("live", &[]),
     ("ready", &[]),

@@ -232,9 +232,8 @@ async fn a_user_without_policies_gets_nothing_from_any_route() {
     others.retain(|(id, code)| {
         let expected = match *id {
             "receive_webhook" => "invalid_signature",
-            "get_change" | "promote_change" | "roll_back_change" | "close_change" => {
-                "change_not_found"
-            }
+            "get_change" | "promote_change" | "roll_back_change" | "close_change"
+            | "get_change_impact" | "redo_change" => "change_not_found",
             _ if OPEN.contains(id) => "",
             _ => "forbidden",
         };

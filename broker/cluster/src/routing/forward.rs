@@ -21,7 +21,7 @@ use millrace_model::log::command::Receive;
 use millrace_model::log::command::Settle;
 use millrace_model::log::outcome::{Accepted, Lease};
 use millrace_model::log::query::Footprint;
-use millrace_model::log::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
+use millrace_model::log::query::{EventRecord, KeptEvents, MadeEvents, ParkedEvent, Peeked};
 use millrace_model::messaging::decision::Decisions;
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::messaging::partition::Handover;
@@ -281,6 +281,7 @@ pub(crate) enum AnswerForm {
     Timers(TimerPage),
     Time(Timestamp),
     Acceptances(Vec<Acceptance>),
+    Records(Vec<EventRecord>),
 }
 
 /// The wire form of `Unavailable`.
@@ -353,6 +354,7 @@ impl AnswerForm {
             Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
             Answer::Footprint(footprint) => Self::Footprint(footprint),
             Answer::Timers(page) => Self::Timers(page),
+            Answer::Records(events) => Self::Records(events),
             Answer::Acceptances(events) => Self::Acceptances(events),
             Answer::Time(at) => Self::Time(at),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
@@ -385,6 +387,7 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
             AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
             AnswerForm::Timers(page) => Self::Timers(page),
+            AnswerForm::Records(events) => Self::Records(events),
             AnswerForm::Acceptances(events) => Self::Acceptances(events),
             AnswerForm::Time(at) => Self::Time(at),
         }

@@ -55,6 +55,7 @@ impl Machine<dyn Tables> {
             Command::Migrate(migrate) => return self.migrate(&migrate),
             Command::StartRedo(start) => return self.start_redo(start),
             Command::StopRedo(stop) => self.stop_redo(stop),
+            Command::CorrectEvents(command) => return self.correct_events(&command, payloads),
             Command::Redo(redo) => return self.redo(&redo, payloads),
         })
     }

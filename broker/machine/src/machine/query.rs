@@ -123,6 +123,10 @@ impl Machine<dyn Tables> {
                 Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
                 None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
             },
+            Query::Records { topic, from, limit } => {
+                let records = self.topics.records(&self.tables, *topic, *from, *limit);
+                records.map(Answer::Records)
+            }
             Query::Acceptances { topic, from, limit } => {
                 let events = self.topics.acceptances(&self.tables, *topic, *from, *limit);
                 events.map(Answer::Acceptances)

@@ -162,6 +162,17 @@ impl PlanSequences {
         self.parked.insert(at, sequence);
     }
 
+    /// Returns the queue and sequence of each delivery. Remote ones get sequence 0.
+    pub(crate) fn entries(&self, plan: Plan<'_>) -> impl Iterator<Item = (QueueId, u64)> {
+        let mut sequences = self.entries.iter().copied();
+        plan.deliveries.iter().map(
+            move |delivery| match plan.elsewhere.queue(delivery.target()) {
+                Some(_) => (delivery.queue, 0),
+                None => (delivery.queue, sequences.next().unwrap_or(0)),
+            },
+        )
+    }
+
     /// Builds the record that the topic retains: the decisions, with the sequences of the
     /// deliveries and parks. Remote ones get sequence 0.
     pub(crate) fn into_decisions(
@@ -177,11 +188,7 @@ impl PlanSequences {
                 ..Decisions::default()
             };
         }
-        let (mut entries, mut parked) = (self.entries.into_iter(), self.parked.into_iter());
-        let entry_sequence = |delivery: &Delivery| match elsewhere.queue(delivery.target()) {
-            Some(_) => (delivery.queue, 0),
-            None => (delivery.queue, entries.next().unwrap_or(0)),
-        };
+        let mut parked = self.parked.iter().copied();
         let park_sequence = |park: &Park| match elsewhere.subscription(park.subscription) {
             Some(_) => 0,
             None => parked.next().unwrap_or(0),
@@ -190,12 +197,11 @@ impl PlanSequences {
         let delivery_count: usize = decisions.iter().map(|it| it.deliveries as usize).sum();
         let delivery_count = delivery_count.min(limit::DECISIONS_KEPT_MAX);
         let park_decisions = decisions.iter().filter(|it| it.outcome == Verdict::Parked);
-        let recorded_deliveries = plan.deliveries.iter().take(delivery_count);
         let recorded_parks = plan.parked.iter().take(park_decisions.count());
         Decisions {
             revision,
             made: decisions.to_vec(),
-            entries: recorded_deliveries.map(entry_sequence).collect(),
+            entries: self.entries(plan).take(delivery_count).collect(),
             parked: recorded_parks.map(park_sequence).collect(),
             redone_by: None,
             times: Vec::new(),

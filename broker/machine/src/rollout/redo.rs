@@ -4,6 +4,7 @@
 //! *wrong* if the new plan lacks it, and is *retracted* (deleted) if it still waits in its queue.
 //! The service retracts messages in other groups, after which the redo *revisits* the event.
 
+mod change;
 mod correction;
 pub(crate) mod record;
 
@@ -24,7 +25,7 @@ use crate::messaging::payloads::take_payloads;
 use crate::messaging::plan::{Plan, SplitPlan};
 use crate::queue::Entry;
 use crate::storage::keys;
-use correction::{Correction, MessageState};
+use correction::{Correction, MessageState, needing_capacity};
 use record::LastRedo;
 
 /// The result of one event.
@@ -231,7 +232,7 @@ impl Machine<dyn Tables> {
                 needs_revisit,
             }));
         }
-        let added_deliveries = correction.needing_capacity();
+        let added_deliveries = needing_capacity(correction.missing(), correction.waiting());
         let payloads = [&[correction.payload], own_payloads].concat();
         let intake = self.intake_for_repair(&payloads);
         let split = SplitPlan::new(build_plan(redo, &added_deliveries), intake, None, None);
@@ -394,13 +395,22 @@ impl Machine<dyn Tables> {
         })
     }
 
-    /// Deletes an event's wrong deliveries that are still waiting, and unparks the event.
-    fn retract(&mut self, correction: &Correction<'_>) -> Result<(), Fault> {
-        for (id, sequence) in correction.waiting() {
+    /// Deletes messages that are known to wait in this group.
+    fn retract_waiting(
+        &mut self,
+        messages: impl Iterator<Item = (QueueId, u64)>,
+    ) -> Result<(), Fault> {
+        for (id, sequence) in messages {
             let queue = self.queues.touch(id).expect("the queue is local");
             let result = queue.cancel(&mut self.tables, sequence, false)?;
             assert_eq!(result, Ok(true), "entry {sequence} of queue {id} waits");
         }
+        Ok(())
+    }
+
+    /// Deletes an event's wrong deliveries that are still waiting, and unparks the event.
+    fn retract(&mut self, correction: &Correction<'_>) -> Result<(), Fault> {
+        self.retract_waiting(correction.waiting())?;
         if let Some((sequence, payload)) = correction.parked {
             let list = correction.redo.subscription;
             self.parked.unpark(&mut self.tables, list, sequence);

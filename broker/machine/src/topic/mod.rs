@@ -259,7 +259,29 @@ impl Topics {
         tables: &mut dyn Tables,
         id: TopicId,
         at: Timestamp,
+        decided: Vec<(u64, Decisions)>,
+    ) -> Result<(), Fault> {
+        self.update_rows(tables, id, at, decided, EventRow::add_decisions)
+    }
+
+    /// As [`Self::add_decisions`], but replaces the whole record of each event.
+    pub(crate) fn replace_records(
+        &mut self,
+        tables: &mut dyn Tables,
+        id: TopicId,
+        at: Timestamp,
+        records: Vec<(u64, Decisions)>,
+    ) -> Result<(), Fault> {
+        self.update_rows(tables, id, at, records, EventRow::replace_records)
+    }
+
+    fn update_rows(
+        &mut self,
+        tables: &mut dyn Tables,
+        id: TopicId,
+        at: Timestamp,
         mut decided: Vec<(u64, Decisions)>,
+        update: fn(&mut EventRow, Vec<(u32, Decisions)>),
     ) -> Result<(), Fault> {
         self.write_pending(tables);
         for (_, decisions) in &mut decided {
@@ -275,7 +297,7 @@ impl Topics {
             while let Some((sequence, decisions)) = decided.next_if(|(next, _)| *next <= last) {
                 row_decisions.push((position(first, sequence), decisions));
             }
-            row.add_decisions(row_decisions);
+            update(&mut row, row_decisions);
             tables.put(&keys::retained(id, last), row.encode());
         }
         Ok(())

@@ -1,6 +1,8 @@
 //! Reads and searches the retained events of a topic.
 
-use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
+use millrace_model::log::query::{
+    EventRecord, EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted,
+};
 use millrace_model::rollout::change::Acceptance;
 use millrace_model::{Decisions, Fault, Tables, TopicId, limit};
 
@@ -121,6 +123,46 @@ impl Topics {
             .filter(|event| event.sequence >= from)
             .take(limit)
             .collect())
+    }
+
+    /// Returns the records of up to `limit` retained events, from the sequence `from` on.
+    pub(crate) fn records(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        from: u64,
+        limit: u32,
+    ) -> Result<Vec<EventRecord>, Fault> {
+        /// A page ends after this many decisions and deliveries.
+        const ITEMS_MAX: usize = 16_384;
+
+        let topic = self.topics.get(id).cloned().unwrap_or_default();
+        let from = from.max(topic.first);
+        let limit = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+
+        let mut records = Vec::new();
+        let mut items = 0;
+        for numbered in topic.rows_from(tables, id, from, limit)? {
+            let events = row_events(&numbered).zip(numbered.row.acceptances(numbered.first));
+            for (event, acceptance) in events.filter(|(event, _)| event.sequence >= from) {
+                if records.len() == limit || items >= ITEMS_MAX {
+                    return Ok(records);
+                }
+
+                let decisions = numbered
+                    .row
+                    .decisions(position(numbered.first, event.sequence));
+                for part in &decisions {
+                    items += part.made.len() + part.entries.len();
+                }
+                records.push(EventRecord {
+                    event,
+                    acceptance,
+                    decisions,
+                });
+            }
+        }
+        Ok(records)
     }
 
     /// Reads the row of an event, if it is retained.

@@ -25,7 +25,7 @@ pub(crate) struct EventRow {
     pub(super) at: Timestamp,
     #[serde(with = "millrace_model::base::row::list")]
     events: Vec<Event>,
-    /// The decisions about the events when they were published.
+    /// The decisions about the events when they were published, unless a redo has replaced them.
     runs: Vec<Run>,
     /// Later decisions from redrives, cursors and redos, each with the position of its event. The
     /// first decision of each belongs to the subscription that made it.
@@ -83,6 +83,10 @@ impl EventRow {
             id_crc,
             is_tried,
         });
+        self.extend_runs(decisions);
+    }
+
+    fn extend_runs(&mut self, decisions: Decisions) {
         match self.runs.last_mut() {
             Some(run) if run.is_followed_by(&decisions) => run.events += 1,
             _ => self.runs.push(Run::new(decisions)),
@@ -158,6 +162,31 @@ impl EventRow {
             author(earlier) != subscription || !is_replaced()
         });
         self.later.extend(decided);
+    }
+
+    /// Replaces all decisions about some events, sorted by position. Each keeps the revision that
+    /// accepted it, by which events are searched and their sides are known.
+    pub(super) fn replace_records(&mut self, records: Vec<(u32, Decisions)>) {
+        self.later.retain(|(position, _)| {
+            records
+                .binary_search_by_key(position, |(at, _)| *at)
+                .is_err()
+        });
+
+        let runs = std::mem::take(&mut self.runs);
+        let stored = runs
+            .iter()
+            .flat_map(|run| (0..run.events).map(|offset| run.at(offset)));
+        let mut records = records.into_iter().peekable();
+        for (position, old) in (0..).zip(stored) {
+            self.extend_runs(match records.next_if(|(at, _)| *at == position) {
+                Some((_, new)) => Decisions {
+                    revision: old.revision,
+                    ..new
+                },
+                None => old,
+            });
+        }
     }
 
     /// Returns the invariant that the decisions violate, if any.

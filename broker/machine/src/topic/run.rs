@@ -30,6 +30,8 @@ impl Run {
         let parked = first.parked.iter().map(advance);
         first.revision == next.revision
             && first.made == next.made
+            && first.redone_by == next.redone_by
+            && first.times == next.times
             && entries.eq(next.entries.iter().copied())
             && parked.eq(next.parked.iter().copied())
     }

@@ -124,6 +124,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         Outcome::Cursor(cursor) => cursors::describe(cursor),
         Outcome::Fired(cursor, count) => format!("fired {count}, {}", cursors::describe(cursor)),
         Outcome::Imported(imported) => format!("{imported:?}"),
+        Outcome::Corrected(results) => format!("{results:?}"),
         Outcome::Redo(task) => redos::describe(task),
         Outcome::Ticked { work } => format!("did {work}"),
         Outcome::Carried(upto) => format!("carried up to {upto}"),
@@ -226,6 +227,7 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
     match answer {
         Answer::Vacancy(vacancy) => vec![format!("{vacancy:?}")],
         Answer::Footprint(footprint) => vec![format!("{footprint:?}")],
+        Answer::Records(all) => vec![format!("{all:?}")],
         Answer::Acceptances(all) => vec![format!("{all:?}")],
         Answer::Handover(position) => vec![format!("{position:?}")],
         Answer::Refused(refusal) => vec![format!("refused {}", refused(refusal))],

@@ -14,4 +14,5 @@ pub mod labels;
 pub mod name;
 pub mod refusal;
 pub mod row;
+pub mod unknown;
 pub mod version;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Catalog, ProjectRecord, RoutingChange, Subscription, Topic};
-use crate::base::id::{Revision, SubscriptionId};
+use crate::base::id::{QueueId, Revision, SubscriptionId};
 use crate::base::name::Name;
 use crate::config::pipeline::PluginBinding;
 use crate::config::routing::DestinationRef;
@@ -199,6 +199,32 @@ impl Catalog {
             }
         }
         found
+    }
+
+    /// The queues to which a topic leads on one side. Needs the whole catalog.
+    #[must_use]
+    pub fn queues_behind(&self, topic: &Name, other_side_of: Option<u64>) -> BTreeSet<QueueId> {
+        let mut pending = vec![topic.clone()];
+        let mut visited = BTreeSet::new();
+        let mut queues = BTreeSet::new();
+
+        while let Some(topic) = pending.pop() {
+            let Some(route) = self.topics.get(&topic).filter(|_| visited.insert(topic)) else {
+                continue;
+            };
+            let stored = route.subscriptions.values();
+            for subscription in stored.filter_map(|stored| stored.on_side(other_side_of)) {
+                for (_, destination) in subscription.settings.config.to.iter() {
+                    match destination {
+                        DestinationRef::Topic(name) => pending.push(name.clone()),
+                        DestinationRef::Queue(name) => {
+                            queues.extend(self.queues.get(name).map(|queue| queue.id));
+                        }
+                    }
+                }
+            }
+        }
+        queues
     }
 
     /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.

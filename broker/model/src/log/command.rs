@@ -10,6 +10,7 @@ mod catalog;
 mod change;
 mod close;
 mod conclude;
+mod correct;
 mod cursor;
 mod expect;
 mod import;
@@ -36,6 +37,7 @@ pub use catalog::CatalogCommand;
 pub use change::{ChangeAction, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
 pub use conclude::{Conclude, Concluded};
+pub use correct::{CorrectEvents, EventCorrection};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
@@ -141,6 +143,8 @@ pub enum Command {
     ConfirmWithTally(Box<ConfirmWithTally>),
     /// Adds to an import of the state of a subscription's plugin.
     StageState(StageState),
+    /// Needs [`crate::Feature::Changes`].
+    CorrectEvents(CorrectEvents),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -203,6 +203,19 @@ pub enum Outcome {
     },
     /// The position of a subscription after a step with timers, and how many of them fired.
     Fired(Cursor, u64),
+    /// The results of the first corrections of a command.
+    Corrected(Vec<CorrectionResult>),
+}
+
+/// The result of the correction of one event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CorrectionResult {
+    /// It was made.
+    Done,
+    /// A consumer has received a wrong message, so nothing was changed.
+    Consumed,
+    /// It cannot be made now. Later events have no result, so that they stay in order.
+    Blocked(Refusal),
 }
 
 /// The result of one step of a rewind.

@@ -187,6 +187,26 @@ pub enum Query {
         /// The maximum number of events.
         limit: u32,
     },
+    /// The whole delivery records of retained events. Needs [`crate::Feature::Changes`].
+    Records {
+        /// The topic.
+        topic: TopicId,
+        /// The lowest sequence.
+        from: u64,
+        /// The maximum number of events. Large records make a shorter page.
+        limit: u32,
+    },
+}
+
+/// All that a topic has recorded of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRecord {
+    /// The event.
+    pub event: KeptEvent,
+    /// How it was accepted.
+    pub acceptance: Acceptance,
+    /// The decisions of its publish, and then the later ones.
+    pub decisions: Vec<Decisions>,
 }
 
 /// An estimate of what a move copies.
@@ -307,6 +327,8 @@ pub enum Answer {
     Time(Timestamp),
     /// How retained events were accepted, oldest first.
     Acceptances(Vec<Acceptance>),
+    /// The records of retained events, oldest first.
+    Records(Vec<EventRecord>),
 }
 
 /// The deliveries that a subscription made of a range of retained events.

@@ -210,6 +210,7 @@ pub struct Decisions {
     pub parked: Vec<u64>,
     /// The plugin version of the redo that made them, as `name@version`; from format 2 on with `#`
     /// and the digest of its configuration. `None` means the subscription's version at `revision`.
+    /// The redo of a change writes `@` and the revision whose routing it ran.
     pub redone_by: Option<String>,
     /// The latest times, besides the publish, at which deliveries into other groups may have been
     /// made, oldest first. A search for such a message uses them.
@@ -232,6 +233,28 @@ pub struct EventOutputs {
 }
 
 impl Decisions {
+    /// The revision whose routing the redo of a change ran, if one has replaced the record.
+    #[must_use]
+    pub fn corrected_at(&self) -> Option<Revision> {
+        let number = self.redone_by.as_ref()?.strip_prefix('@')?;
+        number.parse().ok().map(Revision)
+    }
+
+    /// Whether it is at its limit, so that decisions or deliveries may be missing.
+    #[must_use]
+    pub fn may_be_cut(&self) -> bool {
+        self.made.len().max(self.entries.len()) >= limit::DECISIONS_KEPT_MAX
+    }
+
+    /// An empty record for the redo of a change, which runs the routing of `revision`.
+    #[must_use]
+    pub fn corrected(revision: Revision) -> Self {
+        Self {
+            redone_by: Some(format!("@{}", revision.0)),
+            ..Self::default()
+        }
+    }
+
     /// Each decision with its own deliveries and its place in the parked list, in order.
     pub fn each(&self) -> impl Iterator<Item = (&Decision, &[(QueueId, u64)], Option<u64>)> {
         let (mut entries, mut parked) = (&self.entries[..], self.parked.iter());

@@ -159,6 +159,8 @@ pub enum Cause {
     Parked,
     /// A plugin fails on events that are skipped or rejected.
     PluginFails,
+    /// A queue has had no event from a topic since a change.
+    DeliveriesStopped,
     /// A guard has rolled a change back.
     ChangeRolledBack,
     /// A change is on trial, or waits for cursors.

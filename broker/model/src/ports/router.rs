@@ -108,6 +108,13 @@ pub trait Router: Send + Sync + 'static {
         Box::pin(async { Err(PlanError::Unavailable(place)) })
     }
 
+    /// A router for one catalog that need not be in force. It has its own plugin instances, and
+    /// logs and counts nothing. Its traced plans explain each decision of the trace, and keep all
+    /// bodies. It takes full names. The default implementation has none.
+    fn isolated(&self) -> Option<Arc<dyn Router>> {
+        None
+    }
+
     /// Counts events for which publishers got an error, for the topic's stats. The default
     /// implementation does nothing.
     fn note_refused(&self, _topic: TopicId, _events: u64) {}
@@ -310,6 +317,14 @@ pub struct Plan {
     pub trace: Option<Box<Trace>>,
     /// Set by the service if this is the plan of the new side of a change on trial.
     pub is_tried: bool,
+}
+
+impl Plan {
+    /// The changed form with this number; `None` for the event as published.
+    #[must_use]
+    pub fn body(&self, payload: u32) -> Option<&Bytes> {
+        self.bodies.get((payload as usize).checked_sub(1)?)
+    }
 }
 
 /// Why an event is refused. The other events of the request are not affected.

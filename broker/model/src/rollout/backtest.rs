@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::base::digest::{self, Digest};
+use crate::base::unknown::Unknowns;
 use crate::config::routing::{Destinations, OwnFilter};
 use crate::decimal::Decimal;
 use crate::filter::FilterConfig;
@@ -146,6 +147,10 @@ pub struct BacktestReport {
     /// The temporary states of the versions; absent unless one of them is stateful.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<BacktestState>,
+    /// What the figures leave out.
+    #[serde(default, skip_serializing_if = "Unknowns::is_empty")]
+    #[schema(required = false)]
+    pub unknown: Unknowns,
 }
 
 /// The temporary states of a backtest. The subscription's stored state is neither read nor changed.

@@ -3,7 +3,9 @@
 //! A change has an old and a new *side*. The catalog shows the side in force, and each *member*
 //! holds its other side for as long as events can need it.
 
+mod hazard;
 mod member;
+mod redo;
 mod score;
 
 use std::sync::Arc;
@@ -17,7 +19,9 @@ use crate::config::canary::Canary;
 use crate::config::guard::Guard;
 use crate::rollout::deployment::{Deploy, Mode};
 use crate::time::Timestamp;
+pub use hazard::{Hazards, OUTAGE_EVENTS_MIN, is_accepted};
 pub use member::{MemberConfig, MemberName, Membership, OtherSide, Rules};
+pub use redo::{ChangeRedo, ChangeRedoStep, RedoneQueue};
 pub use score::{ChangeScore, ChangeScores, Failures, Trace, TracedDecision, TracedTopic};
 
 /// The routing before a change, or after it.
@@ -61,6 +65,8 @@ pub struct TrialTerms {
     pub canary: Canary,
     /// After this long, a step is judged on the events that it has had, however few.
     pub step_seconds_max: Option<u32>,
+    /// As [`TrialOptions::accept`].
+    pub accept: Vec<String>,
 }
 
 /// How the new side of a change replaces the old one. The fields are those of a deployment.
@@ -85,6 +91,9 @@ pub struct TrialOptions {
     #[serde(deserialize_with = "crate::whole::optional")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub step_seconds_max: Option<u32>,
+    /// What the guard lets pass: `outage`, or `guard_exceeded` for failures on all events of a
+    /// type. `:NAME` limits each to one resource.
+    pub accept: Vec<String>,
 }
 
 impl TrialOptions {

@@ -143,7 +143,8 @@ impl Deployment {
     }
 
     /// Whether it is known to have put another version in force.
-    fn changes_version(&self) -> bool {
+    #[must_use]
+    pub fn changes_version(&self) -> bool {
         self.canary.is_none() && self.version != self.previous_version
     }
 

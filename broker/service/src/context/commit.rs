@@ -105,6 +105,7 @@ fn is_repair(command: &Command) -> bool {
     match command {
         Command::RedriveParked(_)
         | Command::Redo(_)
+        | Command::CorrectEvents(_)
         | Command::RedriveStep(_)
         | Command::RedriveSelected(_) => true,
         Command::Keyed(it) => it.command.as_deref().is_some_and(is_repair),
@@ -134,6 +135,7 @@ macro_rules! query_results {
 query_results! {
     Acceptances => Vec<millrace_model::rollout::change::Acceptance>,
     Component => Vec<u8>,
+    Records => Vec<millrace_model::log::query::EventRecord>,
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
     Events => KeptEvents,

@@ -62,6 +62,7 @@ impl Context {
             Command::Conclude(it) => planned!(it, concluded => concluded.event),
             Command::RedriveParked(it) => planned!(it, event => event),
             Command::Advance(it) => planned!(it, event => event),
+            Command::CorrectEvents(command) => planned!(command, event => event),
             Command::Redo(it) => planned!(it, event => event),
             Command::Redrive(it)
             | Command::RedriveSelected(RedriveSelected { redrive: it, .. })

@@ -389,6 +389,10 @@ impl Router for AccountScope {
         self.router.migrate(request)
     }
 
+    fn isolated(&self) -> Option<Arc<dyn Router>> {
+        self.router.isolated()
+    }
+
     fn note_refused(&self, topic: TopicId, events: u64) {
         self.router.note_refused(topic, events);
     }

@@ -388,22 +388,26 @@ impl Messaging<'_> {
     /// Returns exactly one plan for each event of `request`.
     pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
         let count = request.events.len();
-        let has_partitions = !request.catalog.placement.partitions.is_empty();
-        let routing =
-            has_partitions.then(|| (Arc::clone(&request.catalog), request.route.topic.group));
+        let catalog = Arc::clone(&request.catalog);
+        let home = request.route.topic.group;
         let mut plans = self.context.router().plan(request).await?;
         if plans.len() != count {
             return Err(ServiceError::bug(
                 "the number of plans differs from the number of events",
             ));
         }
-        for plan in plans.iter_mut().filter(|it| !it.rescheduled.is_empty()) {
+        self.complete_plans(&catalog, home, &mut plans);
+        Ok(plans)
+    }
+
+    /// Adds what the router cannot know: the delays from now on, and the partitions.
+    pub(crate) fn complete_plans(self, catalog: &Catalog, home: GroupId, plans: &mut [Plan]) {
+        for plan in plans.iter_mut().filter(|plan| !plan.rescheduled.is_empty()) {
             self.reschedule(plan);
         }
-        if let Some((catalog, home)) = routing {
-            self.assign_partitions(&catalog, home, &mut plans);
+        if !catalog.placement.partitions.is_empty() {
+            self.assign_partitions(catalog, home, plans);
         }
-        Ok(plans)
     }
 
     /// Delays deliveries by the `deliverat` that a plugin gave them, unless it set a delay too.

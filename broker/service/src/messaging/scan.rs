@@ -11,7 +11,9 @@ use bytes::Bytes;
 use millrace_model::catalog::Topic;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::query::{EventsWanted, KeptEvent, Peeked};
-use millrace_model::{Query, Refusal, Timestamp, Unavailable, limit, messaging::partition};
+use millrace_model::{
+    Account, Query, Refusal, Timestamp, Unavailable, limit, messaging::partition,
+};
 use tokio::time::Instant;
 
 use super::Messaging;
@@ -94,6 +96,15 @@ impl Messaging<'_> {
         self,
         work: impl AsyncFnOnce(Messaging<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
+        self.in_lane_of(self.context.account(), work).await
+    }
+
+    /// As [`Self::in_scan_lane`], for work that an account does on full names.
+    pub(crate) async fn in_lane_of<T: Send + 'static>(
+        self,
+        account: Account,
+        work: impl AsyncFnOnce(Messaging<'_>) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
         let (owned, runtime) = (self.owned(), tokio::runtime::Handle::current());
         let job = move || {
             runtime.block_on(async {
@@ -108,7 +119,7 @@ impl Messaging<'_> {
         };
         self.state
             .scans
-            .run(self.context.account(), job)
+            .run(account, job)
             .await
             .map_err(|_| ServiceError::bug("a scan panicked"))?
     }

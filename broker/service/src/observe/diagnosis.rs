@@ -13,6 +13,7 @@ mod most_received;
 mod nodes;
 mod placement;
 mod plugins;
+mod stopped;
 mod subscriptions;
 #[cfg(test)]
 mod tests;

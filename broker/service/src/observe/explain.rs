@@ -6,6 +6,7 @@ mod version;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{self, NO_PLUGIN};
 use millrace_model::log::query::KeptEvent;
@@ -78,7 +79,10 @@ impl Observe<'_> {
             event: published.and_then(|stored| Event::from_json(stored).ok()),
             bytes_left: FILTERED_BYTES_MAX,
             to_come,
-            sides: self.event_sides(&catalog, route, sequence).await?,
+            sides: self
+                .event_sides(&catalog, route, sequence)
+                .await?
+                .after_redo(&decisions),
             stops: vec![VisitedTopic {
                 id: topic,
                 name: Some(route.topic.name.clone()),
@@ -89,10 +93,20 @@ impl Observe<'_> {
         };
         let change = explainer.sides.change(explainer.event.as_ref(), &decisions);
         let change = change.filter(|(change, _)| self.auth().may_read_change(principal, change));
+        let mut unknown = Unknowns::default();
+        unknown.add(
+            UnknownReason::IncompleteRecord,
+            u64::from(decisions.iter().any(Decisions::may_be_cut)),
+        );
         explainer.explain(decisions).await?;
         explainer.add_log_lines(&event.items).await;
         let mut subscriptions = explainer.explained;
+        let decided = subscriptions.len();
         self.redact_decisions(principal, name, &mut subscriptions);
+        unknown.add(
+            UnknownReason::Hidden,
+            (decided - subscriptions.len()) as u64,
+        );
         self.find_messages(principal, &route.topic, &event.items, &mut subscriptions)
             .await;
         let explained = subscriptions
@@ -110,6 +124,7 @@ impl Observe<'_> {
                 charge: self.context.charge(bytes).await?,
             },
             subscriptions,
+            unknown,
             change: change.map(|(change, side)| (change.number, side)),
         })
     }
@@ -191,12 +206,15 @@ impl Explainer<'_> {
         let redriven: Vec<SubscriptionId> = redriven.collect();
         for (at, decisions) in all.into_iter().enumerate() {
             // If an event has more decisions, the subscriptions that took no part are not known.
-            let is_whole = decisions.made.len() < limit::DECISIONS_KEPT_MAX;
-            let revision = decisions.revision;
+            // Nor are they after the redo of a change, which does not ask all of them.
+            let corrected_at = decisions.corrected_at();
+            let is_whole =
+                decisions.made.len() < limit::DECISIONS_KEPT_MAX && corrected_at.is_none();
+            let revision = corrected_at.unwrap_or(decisions.revision);
             let mut made = by_subscription(&decisions);
             let account = self.observe.context.account();
             let mut redone_by = decisions.redone_by.iter().flat_map(|it| it.split('#'));
-            let label = redone_by.next();
+            let label = redone_by.next().filter(|_| corrected_at.is_none());
             self.redo_digest = redone_by.next().map(str::to_owned);
             self.redone_by = label.map(|label| match label {
                 NO_PLUGIN => label.to_owned(),

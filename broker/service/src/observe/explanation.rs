@@ -1,6 +1,7 @@
 //! The result types of an event's explanation.
 
 use millrace_model::Name;
+use millrace_model::base::unknown::Unknowns;
 use millrace_model::log::query::{EntryState, KeptEvent, Peeked};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::plugin_log::LogLine;
@@ -17,6 +18,8 @@ pub struct Explanation {
     pub subscriptions: Vec<SubscriptionDecision>,
     /// The number of the change that routed it, and the side that it took.
     pub change: Option<(u64, Side)>,
+    /// What the decisions leave out.
+    pub unknown: Unknowns,
 }
 
 /// What one subscription decided about an event.

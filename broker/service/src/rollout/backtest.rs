@@ -2,15 +2,15 @@
 //! retained events. Nothing is delivered or stored: a backtest lives in the memory of the node that
 //! started it, and can be queried through any node.
 
-mod comparison;
+pub(super) mod comparison;
 mod forecast;
 pub(crate) mod impact;
-mod paths;
+pub(super) mod paths;
 pub(crate) mod preview;
 mod redo_start;
 pub(crate) mod registry;
 mod run;
-mod scratch;
+pub(super) mod scratch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -152,6 +152,18 @@ impl Rollout<'_> {
         Ok(true)
     }
 
+    pub(super) async fn readable_change(
+        self,
+        principal: Principal,
+        number: u64,
+    ) -> Result<Arc<RoutingChange>, ServiceError> {
+        let change = self.find_change(number).await?;
+        if !self.auth().may_read_change(principal, &change) {
+            return Err(not_found(number));
+        }
+        Ok(change)
+    }
+
     async fn find_change(self, number: u64) -> Result<Arc<RoutingChange>, ServiceError> {
         let catalog = self.context.fresh().await?;
         let change = catalog.changes.get(self.context.account(), number);
@@ -377,6 +389,11 @@ fn next_terms(change: &RoutingChange, shown: Option<&Canary>, wanted: &Canary) -
             )
         },
         step_seconds_max: None,
+        accept: change
+            .trial
+            .iter()
+            .flat_map(|terms| terms.accept.clone())
+            .collect(),
     }
 }
 

@@ -5,9 +5,13 @@
 //! survives a change of leader.
 
 pub(crate) mod backtest;
+mod change_redo;
 pub(crate) mod changes;
 pub(crate) mod deployments;
+mod impact;
 pub(crate) mod redo;
+mod rehearsal;
+mod review;
 mod terms;
 pub(crate) mod trial;
 mod wrong_messages;
@@ -15,7 +19,7 @@ mod wrong_messages;
 use std::sync::Arc;
 
 use millrace_lane::Background;
-use millrace_model::NodeReports;
+use millrace_model::{NodeReports, Watch};
 
 use crate::auth::AuthState;
 use crate::catalog::CatalogState;
@@ -31,9 +35,12 @@ pub struct RolloutState {
     messaging: Arc<MessagingState>,
     catalog: Arc<CatalogState>,
     reports: Arc<dyn NodeReports>,
+    watch: Arc<dyn Watch>,
     backtests: Arc<Backtests>,
     /// Schedules the pages of all backtests fairly.
     backtest_turns: Background,
+    rehearsals: rehearsal::Slots,
+    searches: wrong_messages::PausedSearches,
 }
 
 impl RolloutState {
@@ -42,6 +49,7 @@ impl RolloutState {
         messaging: &Arc<MessagingState>,
         catalog: &Arc<CatalogState>,
         reports: &Arc<dyn NodeReports>,
+        watch: &Arc<dyn Watch>,
         backtests: &Arc<Backtests>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -51,6 +59,9 @@ impl RolloutState {
             reports: Arc::clone(reports),
             backtests: Arc::clone(backtests),
             backtest_turns: Background::default(),
+            watch: Arc::clone(watch),
+            rehearsals: rehearsal::Slots::default(),
+            searches: wrong_messages::PausedSearches::default(),
         })
     }
 }

@@ -8,12 +8,12 @@ mod index;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::command::Located;
 use millrace_model::log::delivered::{Difference, Message};
-use millrace_model::log::query::{EntryState, KeptEvent, Peeked, States};
+use millrace_model::log::query::{EntryState, EventRecord, KeptEvent, Peeked, States};
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
@@ -42,6 +42,8 @@ pub(super) struct WrongMessage {
     /// The queue and sequence at which the message was found waiting.
     pub(super) waits_at: Option<(QueueId, u64)>,
     is_leased: bool,
+    /// Whether a search for it has reached its limit.
+    is_cut_off: bool,
 }
 
 /// The wrong messages of some events, in the order of the events.
@@ -58,6 +60,31 @@ pub(super) struct Search {
     /// The last message that was found by its time, in each queue.
     last_found: BTreeMap<QueueId, u64>,
     indexes: Indexes,
+}
+
+/// The searches of the latest redos of changes, between two of their requests. They only save work.
+#[derive(Default)]
+pub(super) struct PausedSearches(Mutex<Vec<(String, Search)>>);
+
+impl PausedSearches {
+    const MAX: usize = 4;
+
+    /// Takes the search that has stopped at a position, or else a new one.
+    pub(super) fn resume(&self, position: &str) -> Search {
+        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = searches
+            .iter()
+            .position(|(paused_at, _)| paused_at == position);
+        index
+            .map(|index| searches.remove(index).1)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn pause(&self, position: String, search: Search) {
+        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        searches.insert(0, (position, search));
+        searches.truncate(Self::MAX);
+    }
 }
 
 /// The messages of an event, compared with those of a new plan.
@@ -89,6 +116,11 @@ impl Comparison<'_> {
 }
 
 impl WrongMessage {
+    /// Returns whether it may still wait, although it was not found.
+    pub(super) fn is_unknown(&self) -> bool {
+        self.is_cut_off && self.is_lost()
+    }
+
     fn is_lost(&self) -> bool {
         self.waits_at.is_none() && !self.is_leased && self.key.is_some()
     }
@@ -98,7 +130,7 @@ impl WrongMessages {
     /// Adds those wrong messages of an event that `is_wanted` accepts.
     pub(super) fn add(
         &mut self,
-        subscription: &Name,
+        subscription: Option<&Name>,
         compared: &Comparison<'_>,
         is_wanted: impl Fn(&Message) -> bool,
     ) {
@@ -124,11 +156,48 @@ impl WrongMessages {
                 key: (message.is_current() || !has_twin).then_some(key),
                 waits_at: None,
                 is_leased: false,
+                is_cut_off: false,
             });
         }
         if self.all.len() > before {
             self.claimed.extend(&compared.made.entries);
         }
+    }
+
+    /// Adds wrong messages of any subscriptions from the whole record of an event.
+    pub(super) fn add_recorded(
+        &mut self,
+        record: &EventRecord,
+        event: &Event,
+        messages: impl Iterator<Item = Message>,
+    ) {
+        let original = Original::new(event);
+        let later_times = record.decisions.iter().flat_map(|part| &part.times);
+        let times = Vec::from_iter(
+            [&record.event.accepted_at]
+                .into_iter()
+                .chain(later_times)
+                .copied(),
+        );
+
+        self.claimed
+            .extend(record.decisions.iter().flat_map(|part| &part.entries));
+        self.all.extend(messages.map(|message| WrongMessage {
+            event: record.event.sequence,
+            event_id: event.id.as_str().into(),
+            message,
+            times: times.clone(),
+            key: Some(key(None, &event.id, original.resolve(message.form))),
+            waits_at: None,
+            is_leased: false,
+            is_cut_off: false,
+        }));
+    }
+
+    /// Returns the events with a message that [is unknown](WrongMessage::is_unknown).
+    pub(super) fn unknown_events(&self) -> BTreeSet<u64> {
+        let unknown = self.all.iter().filter(|wrong| wrong.is_unknown());
+        unknown.map(|wrong| wrong.event).collect()
     }
 
     /// Returns the messages that were found waiting.
@@ -149,7 +218,7 @@ impl WrongMessages {
 /// The wrong messages of one queue while they are searched for.
 struct QueueSearch<'q> {
     queue: &'q Queue,
-    subscription: &'q Name,
+    subscription: Option<&'q Name>,
     wrong: Vec<&'q mut WrongMessage>,
     claimed: &'q mut BTreeSet<(QueueId, u64)>,
 }
@@ -160,7 +229,7 @@ impl Rollout<'_> {
     pub(super) async fn find_waiting(
         self,
         catalog: &Catalog,
-        subscription: &Name,
+        subscription: Option<&Name>,
         messages: &mut WrongMessages,
         search: &mut Search,
     ) -> Result<(), ServiceError> {
@@ -272,7 +341,7 @@ impl Rollout<'_> {
     async fn read_keys(
         self,
         group: GroupId,
-        subscription: &Name,
+        subscription: Option<&Name>,
         entries: &mut Vec<Peeked>,
     ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
         let places = entries.iter().take(READ_AT_ONCE).map(|it| it.payload);
@@ -295,15 +364,23 @@ impl Rollout<'_> {
 }
 
 /// Hashes a message's content together with the id of its original event.
-fn key(subscription: &Name, id: &str, content: u64) -> u64 {
-    let id = event_id(subscription.as_str(), id);
+fn key(subscription: Option<&Name>, id: &str, content: u64) -> u64 {
+    let id = event_id(subscription.map(Name::as_str), id);
     output::byte_hash(&[&content.to_le_bytes()[..], id.as_bytes()].concat())
 }
 
+/// Returns the subscription in `TOPIC/SUBSCRIPTION/PART`.
+fn piece_author(suffix: &str) -> Option<&str> {
+    let (path, _) = suffix.rsplit_once('/')?;
+    Some(path.rsplit_once('/')?.1)
+}
+
 /// Removes each `#TOPIC/SUBSCRIPTION/PART` that splitting, a replay or a redo appended to an id.
-fn event_id<'i>(subscription: &str, mut id: &'i str) -> &'i str {
+/// Without `subscription`, it removes those of all.
+fn event_id<'i>(subscription: Option<&str>, mut id: &'i str) -> &'i str {
     while let Some((rest, suffix)) = id.rsplit_once('#')
-        && suffix.rsplit('/').nth(1) == Some(subscription)
+        && let Some(author) = piece_author(suffix)
+        && subscription.is_none_or(|name| name == author)
     {
         id = rest;
     }
@@ -316,7 +393,7 @@ mod tests {
 
     #[test]
     fn only_the_suffixes_of_the_subscription_are_removed_from_an_id() {
-        assert_eq!(event_id("s", "order#7#t/s/r2#t/s/3"), "order#7");
-        assert_eq!(event_id("s", "7#t/other/1"), "7#t/other/1");
+        assert_eq!(event_id(Some("s"), "order#7#t/s/r2#t/s/3"), "order#7");
+        assert_eq!(event_id(Some("s"), "7#t/other/1"), "7#t/other/1");
     }
 }

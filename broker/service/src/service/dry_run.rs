@@ -12,6 +12,7 @@ use millrace_model::log::command::Receive;
 use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };
+use millrace_model::rollout::review::{ChangeVerdict, ReviewRequest};
 use millrace_model::{
     Answer, BoxFuture, Catalog, ClusterAdmin, Command, Feature, GroupId, Outcome, PayloadRef,
     Proposal, Query, QueueId, Refusal, ReplicatedLog, Unavailable,
@@ -91,6 +92,22 @@ impl Service {
         // Frees its turn.
         drop(dry_run);
         Box::pin(self.rollout().open_change(principal, request, &checked)).await
+    }
+
+    /// Judges a change whose new side the requests of `dry_run` have written.
+    ///
+    /// # Errors
+    /// `forbidden`, `upgrade_first`, `overloaded`, a validation error, or an availability error.
+    pub async fn review(
+        &self,
+        dry_run: Self,
+        principal: Principal,
+        request: ReviewRequest,
+    ) -> Result<ChangeVerdict, ServiceError> {
+        let planned = dry_run.context.full_catalog();
+        // Frees its turn.
+        drop(dry_run);
+        Box::pin(self.rollout().review(principal, request, &planned)).await
     }
 
     /// Compares a subscription or topic with its form in `dry_run`, and starts a backtest of that.

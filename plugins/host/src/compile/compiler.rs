@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::base::condition::STILL_COMPILING;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -251,9 +252,9 @@ impl Compiler {
         });
         match tokio::time::timeout(patience, job).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(CompileError::Unavailable(
-                "it is still being compiled on this node: retry shortly".into(),
-            )),
+            Err(_) => Err(CompileError::Unavailable(format!(
+                "it is {STILL_COMPILING} on this node: retry shortly"
+            ))),
         }
     }
 

@@ -10,6 +10,7 @@ use millrace_model::limit::{
 };
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::Decision;
+use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::messaging::state::Writes;
 use millrace_model::rollout::change::Trace;
 use millrace_model::router::{Explained, Plan, PlanError, Rejection};
@@ -31,6 +32,8 @@ pub(crate) struct RoutedEvent {
     pub(crate) changed: Option<Arc<Event>>,
     /// The number of its payload in the plan.
     pub(crate) payload: u32,
+    /// The hash of its content for the delivery record, or [`UNTOUCHED`].
+    pub(crate) content: u64,
     /// Delay of its deliveries, in milliseconds.
     pub(crate) delay_ms: Option<u64>,
     /// Set if a plugin changed its delivery time. `delay_ms` takes precedence.
@@ -44,6 +47,7 @@ impl RoutedEvent {
             index,
             changed: None,
             payload: 0,
+            content: UNTOUCHED,
             delay_ms: None,
             due: None,
         }
@@ -190,6 +194,11 @@ impl Draft {
             self.forms_bytes = sum;
         }
         fits
+    }
+
+    /// Whether a plugin has changed the event on any path.
+    pub(crate) fn has_edits(&self) -> bool {
+        !self.plan.bodies.is_empty()
     }
 
     /// Adds a changed form of the event, and returns its number.

@@ -9,6 +9,7 @@ use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::rollout::change::TracedDecision;
 use millrace_model::router::{PlanError, Rejection, Scope};
 use millrace_model::{Feature, Name, config::digest};
@@ -176,7 +177,10 @@ impl Planner<'_> {
             kept.extend(std::iter::repeat_n(form, queues));
             let mut routed = self.change(here.routed, output.changed, output.delay_ms);
             routed.due = output.due.or(routed.due);
-            if self.request.explain {
+            if output.content != UNTOUCHED {
+                routed.content = output.content;
+            }
+            if self.explains_decisions() {
                 forms.extend(output.targets.iter().map(|_| routed.form()));
             }
             for target in &output.targets {
@@ -196,7 +200,7 @@ impl Planner<'_> {
     }
 
     /// The hashes that the topic records. A redo also compares with records of format 1.
-    fn hashes(&self) -> Hashes {
+    pub(crate) fn hashes(&self) -> Hashes {
         let has_record = self.request.catalog.has(Feature::DeliveryRecord);
         let is_redrive = matches!(self.request.scope, Scope::Redrive(_));
         Hashes {
@@ -314,7 +318,7 @@ impl Planner<'_> {
         let is_delayed = here.routed.delay_ms.is_some() || here.routed.due.is_some();
         if is_delayed && failure.code == TOO_LATE {
             // An earlier plugin is at fault, so this `on_failure` must not drop or refuse it.
-            self.trace_failure(here);
+            self.trace_failure(here, &failure);
             return self.park(here, failure);
         }
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
@@ -346,7 +350,7 @@ impl Planner<'_> {
             self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
             return Ok(());
         }
-        self.trace_failure(here);
+        self.trace_failure(here, &failure);
         if is_first {
             self.drafts[here.routed.index].note_failure();
         }
@@ -374,9 +378,11 @@ impl Planner<'_> {
         }
     }
 
-    fn trace_failure(&mut self, here: EventAtSubscription<'_>) {
+    fn trace_failure(&mut self, here: EventAtSubscription<'_>, failure: &Failure) {
         if let Some(trace) = self.trace(here.routed) {
-            trace.failed.push(here.ready.subscription.id);
+            trace
+                .failed
+                .push((here.ready.subscription.id, failure.code.clone()));
         }
     }
 
@@ -431,6 +437,7 @@ impl Planner<'_> {
         if let Some(trace) = self.trace(here.routed)
             && note.outcome != Word::Filtered
         {
+            trace.unmatched += usize::from(here.ready.is_for_unmatched());
             trace.decisions.push(TracedDecision {
                 topic: here.route.topic_id(),
                 subscription: here.ready.subscription.id,
@@ -452,11 +459,13 @@ impl Planner<'_> {
                 draft.decide(decision);
             }
         }
-        if self.request.explain {
+        if self.explains_decisions() {
             let plugin = here.chain().map(|it| it.label.clone());
             let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
             let ran = here.ready.stages_in(here.slot);
-            explained.config_digest = explained.plugin.as_ref().and_then(|_| digest::of(ran));
+            if self.request.explain && explained.plugin.is_some() {
+                explained.config_digest = digest::of(ran);
+            }
             let draft = &mut self.drafts[here.routed.index];
             if draft.hold(&self.budget, bytes(&explained))? {
                 draft.explain(explained);

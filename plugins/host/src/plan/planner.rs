@@ -10,6 +10,7 @@ use futures::future::try_join_all;
 use millrace_model::Name;
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
+use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::messaging::timer;
 use millrace_model::rollout::change::{Trace, TracedTopic};
 use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
@@ -142,11 +143,33 @@ impl<'p> Planner<'p> {
             if onward.is_empty() {
                 break;
             }
-            for (topic, routed_events) in onward {
+            for (topic, mut routed_events) in onward {
+                self.hash_unedited(&mut routed_events);
                 self.plan_next_topic(hop, &topic, &routed_events).await?;
             }
         }
+        if self.routes.is_isolated {
+            return Ok(self.drafts.into_iter().map(Draft::into_rehearsal).collect());
+        }
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
+    }
+
+    /// Whether each decision is explained, apart from those of filters.
+    pub(crate) fn explains_decisions(&self) -> bool {
+        self.request.explain || self.routes.is_isolated
+    }
+
+    /// Hashes the unedited events that arrive at a topic beside edited forms. Records from before
+    /// format 6 lack the edits of earlier topics, so there a missing hash means "unknown".
+    fn hash_unedited(&self, routed_events: &mut [RoutedEvent]) {
+        if !self.hashes().content {
+            return;
+        }
+        for routed in routed_events {
+            if routed.content == UNTOUCHED && self.drafts[routed.index].has_edits() {
+                routed.content = output::content(routed.event(&self.request.events));
+            }
+        }
     }
 
     /// Plans an event for the only subscription of `route`, given this verdict. An event that is
@@ -349,7 +372,7 @@ impl<'p> Planner<'p> {
         let run = Run {
             accepted_at: request.accepted_at,
             memory: request.memory.as_ref(),
-            audits: true,
+            audits: !self.routes.is_isolated,
             are_timers: self.are_timers(route),
         };
         let runs = taken.into_iter().map(async |(at, places)| {

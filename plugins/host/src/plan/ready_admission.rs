@@ -75,6 +75,26 @@ impl ReadyAdmission {
         })))
     }
 
+    /// Binds the current version, if there is one, so that it appears in no log or metric.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub(crate) fn isolated(
+        shared: &Arc<Shared>,
+        topic: &Arc<Topic>,
+        catalog: &Catalog,
+    ) -> Result<Option<Arc<Self>>, PlanError> {
+        let stages = topic.settings.config.stages();
+        if stages.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(Self {
+            topic: Arc::clone(topic),
+            present: Arc::new(bind(shared, topic, catalog, stages, None)?),
+            trial: None,
+        })))
+    }
+
     /// Whether the current version admits the events on which the one on trial fails.
     pub(crate) fn has_fallback(&self) -> bool {
         let canary = self.topic.settings.config.admission_canary.as_ref();

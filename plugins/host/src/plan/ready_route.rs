@@ -52,9 +52,20 @@ pub(crate) struct ReadyRoute {
 
 /// The routes in use: for each topic, the newest one that was requested.
 #[derive(Clone, Default)]
-pub(crate) struct Routes(Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>);
+pub(crate) struct Routes {
+    by_topic: Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>,
+    /// Whether they belong to a [`millrace_model::Router::isolated`].
+    pub(crate) is_isolated: bool,
+}
 
 impl Routes {
+    pub(crate) fn isolated() -> Self {
+        Self {
+            is_isolated: true,
+            ..Self::default()
+        }
+    }
+
     /// The route of a topic of `catalog`. It is rebuilt only when the topic or its subscriptions
     /// change. That is safe, because a destination either cannot be deleted while it is in use, or
     /// its change counts as a change of the topic. Unchanged subscriptions are reused, so that a
@@ -95,7 +106,7 @@ impl Routes {
 
     fn outdated(&self, catalog: &Catalog) -> Vec<Arc<TopicRoute>> {
         let (mut changed, mut deleted) = (Vec::new(), Vec::new());
-        let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
         routes.retain(|id, known| {
             if known.revision >= catalog.revision || !known.binds_plugins() {
                 return true;
@@ -116,7 +127,7 @@ impl Routes {
     }
 
     fn known(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
-        let routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
         routes.get(&topic).cloned()
     }
 
@@ -132,7 +143,11 @@ impl Routes {
         {
             return Ok(Arc::clone(known));
         }
-        let fresh = Arc::new(ReadyRoute::new(shared, route, catalog, known.as_deref())?);
+        let fresh = Arc::new(if self.is_isolated {
+            ReadyRoute::isolated(shared, route, catalog)?
+        } else {
+            ReadyRoute::new(shared, route, catalog, known.as_deref())?
+        });
         if known.is_none_or(|known| known.revision <= fresh.revision) {
             self.keep(route.topic.id, &fresh, catalog);
         }
@@ -140,7 +155,7 @@ impl Routes {
     }
 
     fn keep(&self, topic: TopicId, fresh: &Arc<ReadyRoute>, catalog: &Catalog) {
-        let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
         // Removes deleted topics once they are the majority.
         if routes.len() > 2 * catalog.topics.len() + 16 {
             let live: std::collections::BTreeSet<TopicId> = catalog
@@ -180,6 +195,30 @@ impl ReadyRoute {
             in_force.other_side = Some((number, Arc::new(other)));
         }
         Ok(in_force)
+    }
+
+    /// Prepares a route that appears in no log, metric or tally.
+    fn isolated(
+        shared: &Arc<Shared>,
+        route: &Arc<TopicRoute>,
+        catalog: &Catalog,
+    ) -> Result<Self, PlanError> {
+        let mut followers = Vec::new();
+        let mut subscriptions = Vec::new();
+        for subscription in route.subscriptions.values() {
+            let ready = Ready::new(shared, &route.topic.name, None, subscription, catalog, None)?;
+            if subscription.is_follower() {
+                followers.push(ready);
+            } else {
+                subscriptions.push(ready);
+            }
+        }
+
+        Ok(Self {
+            followers,
+            admission: ReadyAdmission::isolated(shared, &route.topic, catalog)?,
+            ..Self::of(route, catalog, subscriptions)
+        })
     }
 
     /// Prepares one side. `reusable` gives the route whose unchanged parts are kept, for members of

@@ -17,8 +17,8 @@ use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_gateway::response::Response;
 use millrace_model::depth::Census;
 use millrace_model::limit;
-use millrace_model::rollout::change::TrialOptions;
-use millrace_service::{DryRunRights, Principal, Rollout, Service, ServiceError};
+use millrace_model::rollout::review::{ChangeVerdict, ReviewRequest};
+use millrace_service::{DryRunRights, Principal, Service, ServiceError};
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -48,10 +48,8 @@ pub(crate) struct DryRunBody<'a> {
     plan: bool,
     /// Starts a backtest of a subscription or topic as the requests leave it.
     impact: Option<ImpactRequest>,
-    /// The rollout of a change, to validate. An invalid one fails the whole dry run.
-    #[serde(default)]
-    #[schema(required = false)]
-    rollout: TrialOptions,
+    /// Judges a change whose new side the requests write. Not together with `impact`.
+    review: Option<ReviewRequest>,
 }
 
 /// A request that creates, changes or deletes a resource, or deploys a version.
@@ -87,6 +85,9 @@ pub(crate) struct DryRunResponse {
     /// The response to `impact`.
     #[serde(skip_serializing_if = "Option::is_none")]
     impact: Option<Impact>,
+    /// The response to `review`; absent if a request was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verdict: Option<ChangeVerdict>,
 }
 
 /// The effect that a request would have.
@@ -191,9 +192,12 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
         requests,
         plan,
         impact,
-        rollout,
+        review,
     } = json::parse(&text)?;
-    Rollout::trial_terms(&rollout)?;
+    if impact.is_some() && review.is_some() {
+        let detail = "a review includes the impact: ask for one of them";
+        return Err(ServiceError::problem("/impact", "conflicting_settings", detail).into());
+    }
     if requests.len() > limit::DRY_RUN_REQUESTS_MAX {
         return Err(too_much(&format!(
             "a dry run may have {} requests",
@@ -225,11 +229,22 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
             problem: result.err().map(|failure| failure.document()),
         });
     }
-    let impact = match impact {
-        Some(wanted) => Some(wanted.start(&call, &dry_run.finish()).await?),
-        None => None,
+
+    let is_accepted = results.iter().all(|result| result.problem.is_none());
+    let mut response = DryRunResponse {
+        results,
+        impact: None,
+        verdict: None,
     };
-    Ok(ok(&DryRunResponse { results, impact }))
+    if let Some(wanted) = impact {
+        response.impact = Some(wanted.start(&call, &dry_run.finish()).await?);
+    } else if let Some(review) = review.filter(|_| is_accepted) {
+        let verdict = call
+            .service()
+            .review(dry_run.finish(), call.principal, review);
+        response.verdict = Some(verdict.await?);
+    }
+    Ok(ok(&response))
 }
 
 /// The resource in a response. Its version and time would show whether a secret has changed.

@@ -6,6 +6,7 @@ use millrace_gateway::http::page::{self, Page};
 use millrace_gateway::http::query::{LIMIT, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
+use millrace_model::base::unknown::Unknowns;
 use millrace_model::log::query::KeptEvent;
 use millrace_model::rollout::change::Side;
 use millrace_service::{EventSelection, Explanation};
@@ -60,6 +61,10 @@ pub(crate) struct EventView<'a> {
     /// one before it.
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<RoutedBy>,
+    /// With `explain`: what the decisions leave out.
+    #[serde(skip_serializing_if = "Unknowns::is_empty")]
+    #[schema(required = false)]
+    unknown: Unknowns,
 }
 
 /// The change that routed an event.
@@ -105,6 +110,7 @@ pub(crate) async fn show(call: Call) -> Reply {
             event: messaging.topic_event(principal, topic, sequence).await?,
             subscriptions: Vec::new(),
             change: None,
+            unknown: Unknowns::default(),
         }
     };
     let item = found.event.items.first();
@@ -112,6 +118,7 @@ pub(crate) async fn show(call: Call) -> Reply {
     let view = EventView {
         subscriptions: found.subscriptions.iter().map(DecisionView::from).collect(),
         change: found.change.map(|(number, side)| RoutedBy { number, side }),
+        unknown: found.unknown,
         ..show_one(item)?
     };
     let text = json::text(&view, found.event.bytes);
@@ -146,5 +153,6 @@ pub(super) fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'
         event: page::stored(event)?,
         subscriptions: Vec::new(),
         change: None,
+        unknown: Unknowns::default(),
     })
 }

@@ -10,6 +10,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::Name;
 use millrace_model::catalog::RoutingChange;
 use millrace_model::log::command::ChangeAction;
+use millrace_model::rollout::change::ChangeRedo;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -29,6 +30,12 @@ pub(crate) const LIST: &[Param] = &[
         "Only smaller numbers; use `next` from the previous page.",
     ),
 ];
+
+/// The parameters of one change.
+pub(crate) const SHOW: &[Param] = &[param::flag(
+    "rules",
+    "Include the old and the new rules of each member.",
+)];
 
 /// The body of a promotion or rollback of a change.
 #[derive(Default, Deserialize, ToSchema)]
@@ -66,7 +73,11 @@ pub(crate) async fn show(call: Call) -> Reply {
         .rollout()
         .change(call.principal, number(&call)?)
         .await?;
-    Ok(ok(&ChangeView::new(&call, &status, usize::MAX)))
+    let mut view = ChangeView::new(&call, &status, usize::MAX);
+    if call.query()?.flag("rules") {
+        view.add_rules(&status.change);
+    }
+    Ok(ok(&view))
 }
 
 pub(crate) async fn promote(mut call: Call) -> Reply {
@@ -81,6 +92,21 @@ pub(crate) async fn roll_back(mut call: Call) -> Reply {
 
 pub(crate) async fn close(call: Call) -> Reply {
     update(&call, ChangeAction::Close, None).await
+}
+
+pub(crate) async fn impact(call: Call) -> Reply {
+    let rollout = call.service().rollout();
+    Ok(ok(&rollout
+        .change_impact(call.principal, number(&call)?)
+        .await?))
+}
+
+pub(crate) async fn redo(mut call: Call) -> Reply {
+    let request: ChangeRedo = json::body(&mut call).await?;
+    let rollout = call.service().rollout();
+    Ok(ok(&rollout
+        .redo_change(call.principal, number(&call)?, request)
+        .await?))
 }
 
 async fn update(call: &Call, action: ChangeAction, reason: Option<String>) -> Reply {

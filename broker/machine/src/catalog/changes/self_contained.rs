@@ -146,5 +146,6 @@ fn terms(canary: &Canary) -> TrialTerms {
             )
         },
         step_seconds_max: None,
+        accept: Vec::new(),
     }
 }

@@ -50,6 +50,10 @@ impl Machine<dyn Tables> {
             Command::RedriveParked(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
             Command::Advance(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
             Command::Redo(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
+            Command::CorrectEvents(command) => {
+                let mut parks = command.events.iter().flat_map(|event| &event.unparked);
+                topic_moves(command.topic) || parks.any(|(list, _)| its_topic_moves(*list))
+            }
             Command::Discard(it) => its_topic_moves(it.subscription),
             Command::Replay(it) => its_topic_moves(it.subscription),
             Command::SetState(it) => its_topic_moves(it.subscription),
@@ -71,6 +75,7 @@ impl Machine<dyn Tables> {
         match query {
             Query::Events { topic, .. }
             | Query::Decisions { topic, .. }
+            | Query::Records { topic, .. }
             | Query::Acceptances { topic, .. } => moves.phase(*topic).is_some(),
             Query::EventsSoFar { topic, .. } => moves
                 .phase(*topic)

@@ -65,20 +65,6 @@ impl Correction<'_> {
         indexes.map(|index| self.event.deliveries[*index]).collect()
     }
 
-    /// Returns the missing deliveries that need capacity. The others replace a retracted message.
-    pub(super) fn needing_capacity(&self) -> Vec<Delivery> {
-        let mut freed: Vec<QueueId> = self.waiting().map(|(queue, _)| queue).collect();
-        let mut missing = self.missing();
-        missing.retain(|delivery| {
-            let Some(index) = freed.iter().position(|queue| *queue == delivery.target()) else {
-                return true;
-            };
-            freed.swap_remove(index);
-            false
-        });
-        missing
-    }
-
     /// Returns the queues and sequences of the wrong messages that wait in this group.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (QueueId, u64)> {
         self.states.iter().filter_map(|state| match state {
@@ -265,6 +251,22 @@ impl Correction<'_> {
         let kept = (0..self.record.len()).filter(is_kept);
         kept.map(|index| self.record[index])
     }
+}
+
+/// Returns the missing deliveries that need capacity. The others replace a retracted message.
+pub(super) fn needing_capacity(
+    mut missing: Vec<Delivery>,
+    retracted: impl Iterator<Item = (QueueId, u64)>,
+) -> Vec<Delivery> {
+    let mut freed: Vec<QueueId> = retracted.map(|(queue, _)| queue).collect();
+    missing.retain(|delivery| {
+        let Some(index) = freed.iter().position(|queue| *queue == delivery.target()) else {
+            return true;
+        };
+        freed.swap_remove(index);
+        false
+    });
+    missing
 }
 
 /// Writes the number and forms of `messages` into a decision. Form 0 is the unedited event.

@@ -95,6 +95,7 @@ impl Naive {
             | Command::Replay(_)
             | Command::SetState(_)
             | Command::StageState(_)
+            | Command::CorrectEvents(_)
             | Command::Migrate(_)
             | Command::StartRedo(_)
             | Command::StopRedo(_)

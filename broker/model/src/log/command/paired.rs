@@ -2,17 +2,17 @@
 
 use super::Confirm;
 use super::{
-    Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
-    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected, RedriveStep,
-    Replay, Rewind, Send, SetState, Settle, StageState, StartRedo, StartRedrive, StopRedo,
-    StopRedrive, TakeOver,
+    Advance, Close, Command, Conclude, CorrectEvents, Deliver, Delivered, Discard, Import, Migrate,
+    Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
+    RedriveStep, Replay, Rewind, Send, SetState, Settle, StageState, StartRedo, StartRedrive,
+    StopRedo, StopRedrive, TakeOver,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::{RedriveProgress, RedriveTask};
 use crate::log::outcome::{
-    Accepted, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken,
+    Accepted, CorrectionResult, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken,
 };
 use crate::rollout::redo::RedoTask;
 
@@ -76,4 +76,5 @@ paired! {
     StartRedo => Redo(Box<RedoTask>),
     StopRedo => Redo(Box<RedoTask>),
     Redo => Redo(Box<RedoTask>),
+    CorrectEvents => Corrected(Vec<CorrectionResult>),
 }

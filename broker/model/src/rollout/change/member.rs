@@ -33,6 +33,22 @@ impl MemberName {
         }
     }
 
+    /// The name as its own account writes it.
+    #[must_use]
+    pub fn short(&self) -> Self {
+        let topic = self.topic.short(self.topic.account().unwrap_or_default());
+        Self::new(&topic, self.subscription.as_ref())
+    }
+
+    /// `TOPIC`, or `TOPIC/SUBSCRIPTION`.
+    #[must_use]
+    pub fn path(&self) -> String {
+        match &self.subscription {
+            Some(subscription) => format!("{}/{subscription}", self.topic),
+            None => self.topic.to_string(),
+        }
+    }
+
     /// The resource whose permissions apply.
     #[must_use]
     pub fn resource(&self) -> Resource<'_> {

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use super::Hazards;
 use crate::base::id::{Revision, SubscriptionId, TopicId};
 use crate::messaging::decision::Verdict;
 use crate::rollout::score::Score;
@@ -16,8 +17,10 @@ pub struct Trace {
     pub topics: Vec<TracedTopic>,
     /// The decisions of the subscriptions whose filters took it.
     pub decisions: Vec<TracedDecision>,
-    /// The subscriptions that failed on it, whatever their `on_failure` made of that.
-    pub failed: Vec<SubscriptionId>,
+    /// The subscriptions that failed on it, whatever their `on_failure`, with the error codes.
+    pub failed: Vec<(SubscriptionId, String)>,
+    /// How many `unmatched` subscriptions took it.
+    pub unmatched: usize,
 }
 
 /// An event at a topic.
@@ -52,6 +55,12 @@ pub struct Failures {
 }
 
 impl Failures {
+    /// Adds the counts of other events.
+    pub fn add(&mut self, other: Self) {
+        self.events += other.events;
+        self.newly_failed += other.newly_failed;
+    }
+
     /// Counts one event.
     pub fn count(&mut self, has_newly_failed: bool) {
         self.events += 1;
@@ -72,12 +81,15 @@ pub struct ChangeScore {
     pub subscriptions: BTreeMap<SubscriptionId, Failures>,
     /// For each cursor, the fired timers that its version on the new side has set.
     pub timers: BTreeMap<SubscriptionId, Failures>,
+    /// The total losses among the published events.
+    pub hazards: Hazards,
 }
 
 impl ChangeScore {
     /// Adds the counters of other events.
     pub fn add(&mut self, other: &Self) {
         self.published.add(&other.published);
+        self.hazards.add(&other.hazards);
         self.newly_failed += other.newly_failed;
 
         for (sums, others) in [
@@ -86,9 +98,7 @@ impl ChangeScore {
             (&mut self.timers, &other.timers),
         ] {
             for (id, failures) in others {
-                let sum = sums.entry(*id).or_default();
-                sum.events += failures.events;
-                sum.newly_failed += failures.newly_failed;
+                sums.entry(*id).or_default().add(*failures);
             }
         }
     }

@@ -178,9 +178,10 @@ impl Messaging<'_> {
             ..pass
         };
         let mut admission_fuel = self.admission_fuel(&trial, &events).await?.into_iter();
+        let kinds = Vec::from_iter(events.iter().map(|incoming| incoming.event.kind.clone()));
         let other_results = self.route_on(&trial, other_side, events, pass).await?;
 
-        for (decided, other_result) in decided.into_iter().zip(&other_results) {
+        for ((decided, other_result), kind) in decided.into_iter().zip(&other_results).zip(&kinds) {
             let mut sides = [decided, trial.outcome(other_result)];
             if decider == Side::New {
                 sides.reverse();
@@ -190,6 +191,7 @@ impl Messaging<'_> {
             old.fuel += fuel.from;
             new.fuel += fuel.to;
 
+            new.count_hazards(&old, trial.route.topic.id, kind, &mut score.hazards);
             if old.meets(&trial.change) || new.meets(&trial.change) {
                 count_event(&mut score, &trial, &old, &new);
             }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use millrace_model::catalog::RoutingChange;
 use millrace_model::messaging::output;
+use millrace_model::rollout::change::Hazards;
 use millrace_model::router::{Plan, Rejection};
-use millrace_model::{Event, QueueId, SubscriptionId};
+use millrace_model::{Event, QueueId, SubscriptionId, TopicId};
 
 use crate::messaging::event::CheckedEvent;
 use crate::{Refused, ServiceError};
@@ -26,7 +27,13 @@ pub(crate) struct EventOutcome {
     /// The instructions that the plugins of subscriptions used.
     pub(super) fuel: u64,
     /// The event as the topic retains it, and then each message with its queue and delay.
-    messages: Vec<(Option<QueueId>, Option<u64>, Bytes)>,
+    pub(crate) messages: Vec<(Option<QueueId>, Option<u64>, Bytes)>,
+    /// Whether the publisher gets an error, for whatever reason.
+    pub(crate) is_refused: bool,
+    /// The queues behind the stateful plugins that have stored it for later.
+    pub(crate) held_for: BTreeSet<QueueId>,
+    /// How many `unmatched` subscriptions took it.
+    unmatched: usize,
 }
 
 impl EventOutcome {
@@ -38,40 +45,96 @@ impl EventOutcome {
             }
             Err(refused) => outcome.refusal = Some(refused.error.clone()),
             Ok((checked, plan)) => {
-                outcome = Self::of_path(plan);
                 // A plan that exceeds a limit is no subscription's fault.
                 if !matches!(plan.rejection, None | Some(Rejection::ByPlugin { .. })) {
                     outcome.failed.insert(admission);
                 }
 
                 outcome.messages.push((None, None, checked.stored.clone()));
-                for delivery in &plan.deliveries {
-                    let edited = (delivery.payload as usize).checked_sub(1);
-                    let body = edited.map_or(&checked.stored, |index| &plan.bodies[index]);
-                    outcome
-                        .messages
-                        .push((Some(delivery.queue), delivery.delay_ms, body.clone()));
-                }
+                outcome.add_plan(plan, &checked.stored);
             }
         }
+
+        outcome.is_refused |= routed.is_err();
         outcome.reached.insert(admission);
         outcome
     }
 
     /// The part that the trace of a plan has.
     pub(crate) fn of_path(plan: &Plan) -> Self {
-        let Some(trace) = &plan.trace else {
-            return Self::default();
-        };
-        Self {
-            reached: trace
-                .decisions
-                .iter()
-                .map(|decision| decision.subscription)
-                .collect(),
-            failed: trace.failed.iter().copied().collect(),
-            fuel: trace.decisions.iter().map(|decision| decision.fuel).sum(),
-            ..Self::default()
+        let mut outcome = Self::default();
+        outcome.add_path(plan);
+        outcome
+    }
+
+    fn add_path(&mut self, plan: &Plan) {
+        let Some(trace) = &plan.trace else { return };
+        for decision in &trace.decisions {
+            self.reached.insert(decision.subscription);
+            self.fuel += decision.fuel;
+        }
+        self.failed.extend(trace.failed.iter().map(|(id, _)| id));
+        self.unmatched += trace.unmatched;
+    }
+
+    /// Adds a traced plan of the event `stored`.
+    pub(crate) fn add_plan(&mut self, plan: &Plan, stored: &Bytes) {
+        self.add_path(plan);
+        if plan.rejection.is_some() {
+            self.is_refused = true;
+            return;
+        }
+
+        for delivery in &plan.deliveries {
+            let body = plan.body(delivery.payload).unwrap_or(stored);
+            self.messages
+                .push((Some(delivery.queue), delivery.delay_ms, body.clone()));
+        }
+    }
+
+    /// Returns the queues that get the event, now or from a timer.
+    pub(crate) fn queues(&self) -> BTreeSet<QueueId> {
+        let delivered = self.messages.iter().filter_map(|(queue, ..)| *queue);
+        delivered.chain(self.held_for.iter().copied()).collect()
+    }
+
+    /// Counts this outcome of the new side, for an event of the type `kind`.
+    pub(crate) fn count_hazards(
+        &self,
+        old: &Self,
+        topic: TopicId,
+        kind: &str,
+        hazards: &mut Hazards,
+    ) {
+        if old.is_refused && self.is_refused {
+            return;
+        }
+        hazards
+            .refusals
+            .entry(topic)
+            .or_default()
+            .count(self.is_refused);
+
+        let failures = self.new_failures(old);
+        hazards.count_type(
+            kind,
+            self.reached.iter().map(|id| (*id, failures.contains(id))),
+        );
+        if self.is_refused {
+            return;
+        }
+
+        let before = old.queues();
+        let after = self.queues();
+        let is_taken_over = !after.is_subset(&before) && self.unmatched <= old.unmatched;
+        for queue in before.union(&after) {
+            // Failures have their own limit.
+            let is_lost = !after.contains(queue) && !is_taken_over && failures.is_empty();
+            hazards
+                .losses
+                .entry((topic, *queue))
+                .or_default()
+                .count(is_lost);
         }
     }
 

@@ -80,9 +80,10 @@ impl Observe<'_> {
             self.examine_queues(scope),
             self.examine_subscriptions(scope),
             self.examine_links(scope),
+            self.examine_deliveries(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[ExaminedFindings; 3]>::from(parts).into_iter().chain([
+        for (found, left) in <[ExaminedFindings; 4]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
             self.examine_webhooks(scope),
             self.examine_admissions(scope),

@@ -45,6 +45,17 @@ impl Observe<'_> {
 }
 
 impl<'c> EventSides<'c> {
+    /// Takes an event that the redo of a change has corrected as accepted at that time.
+    pub(super) fn after_redo(mut self, decisions: &[Decisions]) -> Self {
+        if let Some(accepted) = &mut self.accepted
+            && let Some(revision) = decisions.first().and_then(Decisions::corrected_at)
+        {
+            accepted.revision = revision;
+            accepted.is_tried = false;
+        }
+        self
+    }
+
     /// Returns a subscription of `revision` as the event met it, if it did.
     pub(super) fn resolve(
         self,
@@ -116,9 +127,9 @@ impl<'c> EventSides<'c> {
         let decided = all
             .iter()
             .find_map(|decisions| Some((decisions, decisions.made_by(*id)?)));
-        let revision = decided
-            .as_ref()
-            .map_or(self.accepted?.revision, |(by, _)| by.revision);
+        let revision = decided.as_ref().map_or(self.accepted?.revision, |(by, _)| {
+            by.corrected_at().unwrap_or(by.revision)
+        });
         let state = change.state_at(revision)?;
         if state != ChangeState::Running {
             return Some(state.in_force());

@@ -18,7 +18,7 @@ const CHANGES_BYTES_MAX: usize = 4 << 10;
 
 /// How one version handled an event.
 #[derive(Debug, PartialEq)]
-pub(super) enum Handling<'p> {
+pub(in crate::rollout) enum Handling<'p> {
     /// The plugin failed, with this code and reason.
     Failed(&'p str, String),
     /// The outputs, sorted by destination.
@@ -83,20 +83,27 @@ pub(super) fn add(report: &mut BacktestReport, sequence: u64, stored: &Bytes, co
     report.fuel.to += compared.fuel.to;
     let plans = compared.plans.as_deref();
     let timer = compared.timer_key.as_deref();
-    match plans.is_some_and(|plans| differ(report, Example { sequence, timer }, stored, plans)) {
+    match plans.is_some_and(|[present, candidate]| {
+        differ(
+            report,
+            Example { sequence, timer },
+            handling(present, stored),
+            handling(candidate, stored),
+        )
+    }) {
         true => report.changed += 1,
         false => report.same += 1,
     }
 }
 
-/// Reports the differences between two plans. Returns false if both versions failed.
-fn differ(
+/// Reports the differences between two results. Returns false if both versions failed.
+pub(in crate::rollout) fn differ(
     report: &mut BacktestReport,
     event: Example<'_>,
-    stored: &Bytes,
-    [present, candidate]: &[Plan; 2],
+    old: Handling<'_>,
+    new: Handling<'_>,
 ) -> bool {
-    match (handling(present, stored), handling(candidate, stored)) {
+    match (old, new) {
         (Handling::Failed(..), Handling::Failed(..)) => false,
         (_, Handling::Failed(code, detail)) => {
             add_failure(&mut report.newly_failing, event, code, detail);

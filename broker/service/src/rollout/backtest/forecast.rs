@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::log::delivered::{self, Difference, Message};
 use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
@@ -62,7 +63,8 @@ impl Forecast<'_> {
         self.changed
             .extend(compared.difference.is_change.then_some(sequence));
         self.parked.extend(made.parked.map(|at| (sequence, at)));
-        self.wrong.add(&self.candidate.name, &compared, |_| true);
+        self.wrong
+            .add(Some(&self.candidate.name), &compared, |_| true);
         for at in &compared.difference.missing {
             self.count(compared.wanted[*at].queue, |queue| queue.sent += 1);
         }
@@ -174,6 +176,7 @@ impl Rollout<'_> {
         self,
         mut forecast: Forecast<'_>,
         search: &mut Search,
+        unknown: &mut Unknowns,
     ) -> Result<Option<RedoForecast>, ServiceError> {
         if forecast.is_refused {
             return Ok(None);
@@ -190,13 +193,22 @@ impl Rollout<'_> {
             }
         }
         let mut wrong = std::mem::take(&mut forecast.wrong);
-        self.find_waiting(forecast.catalog, &subscription.name, &mut wrong, search)
-            .await?;
+        self.find_waiting(
+            forecast.catalog,
+            Some(&subscription.name),
+            &mut wrong,
+            search,
+        )
+        .await?;
+        unknown.add(
+            UnknownReason::SearchIncomplete,
+            wrong.unknown_events().len() as u64,
+        );
         for wrong in wrong.all {
             if let Some((queue, _)) = wrong.waits_at {
                 forecast.count(queue, |queue| queue.recalled += 1);
                 forecast.changed.insert(wrong.event);
-            } else if wrong.message.detail.status.is_uncounted() {
+            } else if wrong.message.detail.status.is_uncounted() && !wrong.is_unknown() {
                 forecast.count(wrong.message.queue, |queue| queue.consumed += 1);
             }
         }

@@ -16,13 +16,13 @@ use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
-const HOUR_MS: u64 = 3_600_000;
+pub(in crate::rollout) const HOUR_MS: u64 = 3_600_000;
 
 /// The number of recent events whose partition keys are counted.
-const KEY_SAMPLE: u32 = 200;
+pub(in crate::rollout) const KEY_SAMPLE: u32 = 200;
 
 /// With this many events per key, the sample has at most 50 keys. A canary of 10 % may select none.
-const EVENTS_PER_KEY_MIN: usize = 4;
+pub(in crate::rollout) const EVENTS_PER_KEY_MIN: usize = 4;
 
 /// The facts by which a client decides how to roll a change out.
 #[derive(Debug)]
@@ -92,7 +92,10 @@ impl Rollout<'_> {
         (count > 0 && count * EVENTS_PER_KEY_MIN <= sample.len()).then_some(count)
     }
 
-    async fn events_last_hour(self, topic: &Topic) -> Result<u64, ServiceError> {
+    pub(in crate::rollout) async fn events_last_hour(
+        self,
+        topic: &Topic,
+    ) -> Result<u64, ServiceError> {
         let since = Timestamp(self.context.clock().now().0.saturating_sub(HOUR_MS));
         let wanted = EventsWanted::Since(since);
         let page = self.messaging().retained_page(topic, wanted, 1).await?;

@@ -20,17 +20,17 @@ pub(super) const NAMES_BYTES_MAX: usize = 64 << 10;
 
 /// An event at one destination.
 #[derive(Debug, PartialEq)]
-pub(super) struct Sent<'p> {
-    pub(super) to: &'p str,
-    pub(super) event: &'p Bytes,
-    pub(super) delay_ms: Option<u64>,
+pub(in crate::rollout) struct Sent<'p> {
+    pub(in crate::rollout) to: &'p str,
+    pub(in crate::rollout) event: &'p Bytes,
+    pub(in crate::rollout) delay_ms: Option<u64>,
 }
 
 /// An event, or a timer that fired after it.
 #[derive(Clone, Copy)]
-pub(super) struct Example<'e> {
-    pub(super) sequence: u64,
-    pub(super) timer: Option<&'e str>,
+pub(in crate::rollout) struct Example<'e> {
+    pub(in crate::rollout) sequence: u64,
+    pub(in crate::rollout) timer: Option<&'e str>,
 }
 
 impl Example<'_> {

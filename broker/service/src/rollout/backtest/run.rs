@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_lane::{StepSize, Tenant};
+use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::pipeline::NO_PLUGIN;
 use millrace_model::jobs::cursor::Obstacle;
@@ -236,9 +237,20 @@ impl Rollout<'_> {
         page.items.retain(|(event, _)| event.sequence <= last);
         let passed = page.items.last().map(|(event, _)| event.sequence);
         progress.next = passed.unwrap_or(last) + 1;
-        progress.report.gone += progress.next - next - page.items.len() as u64;
+        let gone = progress.next - next - page.items.len() as u64;
+        progress.report.gone += gone;
+        progress
+            .report
+            .unknown
+            .add(UnknownReason::NotRetained, gone);
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
+        if matches!(&run.versions, Versions::Admission([old, _]) if !old.is_empty()) {
+            progress
+                .report
+                .unknown
+                .add(UnknownReason::AfterAdmission, page.items.len() as u64);
+        }
         let mut forecast = None;
         if let (Some(total), Versions::Subscription([_, candidate])) =
             (progress.report.redo.take(), &run.versions)
@@ -259,7 +271,9 @@ impl Rollout<'_> {
         drop(page.charge);
         if let Some(forecast) = forecast {
             let mut search = progress.search.lock().await;
-            progress.report.redo = self.finish_forecast(forecast, &mut search).await?;
+            progress.report.redo = self
+                .finish_forecast(forecast, &mut search, &mut progress.report.unknown)
+                .await?;
         }
         progress.report.costs = progress.spent.costs();
         Ok(progress)

@@ -10,10 +10,10 @@ use crate::ServiceError;
 use crate::messaging::plugin_state::StepMemory;
 
 /// The memory limit for the state of one version, checked after each call of the host.
-const STATE_BYTES_MAX: u64 = 32 << 20;
+pub(in crate::rollout) const STATE_BYTES_MAX: u64 = 32 << 20;
 
 /// The estimated memory of an entry besides its key and value.
-const KEY_OVERHEAD_BYTES: u64 = 128;
+pub(in crate::rollout) const KEY_OVERHEAD_BYTES: u64 = 128;
 
 /// The maximum number of timers that fire in one backtest. The range of events does not bound them.
 const TIMERS_MAX: u64 = 1_000_000;

@@ -12,7 +12,9 @@ use futures::future::join_all;
 use millrace_model::catalog::RoutingChange;
 use millrace_model::config::guard::{Guard, SECONDS_MAX};
 use millrace_model::log::command::ChangeAction;
-use millrace_model::rollout::change::{Acceptance, ChangeScore, Failures, MemberName, TrialTerms};
+use millrace_model::rollout::change::{
+    Acceptance, ChangeScore, Failures, Hazards, MemberName, TrialTerms, is_accepted,
+};
 use millrace_model::{Catalog, Query, Refusal, Revision, SubscriptionId};
 
 use crate::context::part::OwnedPart;
@@ -69,6 +71,11 @@ impl Rollout<'_> {
         let reason = match verdict {
             None => return Ok(()),
             Some(Verdict::RollBack(reason)) => reason,
+            Some(Verdict::Advance(_))
+                if let Some(reason) = total_loss(&catalog, change, terms, &score.hazards) =>
+            {
+                reason
+            }
             Some(Verdict::Advance(reason)) => {
                 let share = terms.canary.next_step();
                 let action = share.map_or(ChangeAction::Promote, |share| {
@@ -191,18 +198,68 @@ async fn tidy(rollout: OwnedPart<RolloutState>, task: Task) {
     }
 }
 
-/// Names the subscription or admission with this id.
-fn describe(catalog: &Catalog, id: SubscriptionId) -> String {
-    let name = catalog.topics.iter().find_map(|(topic, route)| {
+/// Finds the subscription or admission with this id, under its short name.
+fn name_of(catalog: &Catalog, id: SubscriptionId) -> Option<MemberName> {
+    catalog.topics.iter().find_map(|(topic, route)| {
         let subscription = route.subscriptions.values().find(|stored| stored.id == id);
         let is_here = subscription.is_some() || route.topic.admission_id() == id;
-        let topic = topic.short(topic.account().unwrap_or_default());
-        is_here.then(|| MemberName::new(&topic, subscription.map(|stored| &stored.name)))
-    });
-    name.map_or_else(
+        is_here.then(|| MemberName::new(topic, subscription.map(|stored| &stored.name)).short())
+    })
+}
+
+fn describe(catalog: &Catalog, id: SubscriptionId) -> String {
+    name_of(catalog, id).map_or_else(
         || "a deleted subscription".to_owned(),
         |name| name.to_string(),
     )
+}
+
+/// Says why a step must not pass although its percentages hold, if it must not.
+fn total_loss(
+    catalog: &Catalog,
+    change: &RoutingChange,
+    terms: &TrialTerms,
+    hazards: &Hazards,
+) -> Option<String> {
+    let objects = |code: &str, name: &str| !is_accepted(&terms.accept, &format!("{code}:{name}"));
+    let topic = |id| {
+        let route = catalog.topics.values().find(|route| route.topic.id == id)?;
+        Some(&route.topic.name)
+    };
+
+    for (id, events) in hazards.failing_types() {
+        if let Some(name) = name_of(catalog, id)
+            && terms.canary.guard.failures_percent <= Guard::default().failures_percent
+            && objects("guard_exceeded", &name.path())
+        {
+            return Some(format!(
+                "it failed on all {events} events of one type at {name}"
+            ));
+        }
+    }
+
+    for (id, events) in hazards.closed_topics() {
+        if let Some(name) = topic(id).map(|name| name.short(change.account))
+            && objects("outage", name.as_str())
+        {
+            return Some(format!("topic \"{name}\" refused all {events} events"));
+        }
+    }
+
+    // A publish does not show what an asynchronous subscription takes over.
+    if !change.cursors.is_empty() {
+        return None;
+    }
+    hazards
+        .starved_queues()
+        .find_map(|((entry, queue), events)| {
+            let name = catalog.queue(queue)?.name.short(change.account);
+            let is_outage = objects("outage", name.as_str())
+                && catalog
+                    .queues_behind(topic(entry)?, Some(change.number))
+                    .contains(&queue);
+            is_outage.then(|| format!("queue \"{name}\" lost all {events} events"))
+        })
 }
 
 /// Returns whether a changed version with timers has fired none of its own. Until then, no event
@@ -296,6 +353,7 @@ mod tests {
             ..Guard::default()
         };
         let terms = TrialTerms {
+            accept: Vec::new(),
             canary: Canary::new(Pipeline::default(), 10, guard),
             step_seconds_max: Some(150),
         };

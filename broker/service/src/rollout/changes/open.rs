@@ -19,6 +19,9 @@ use crate::{Principal, Rollout, ServiceError};
 /// How long a request waits for new queues to move to their topics. The controller does the rest.
 const GATHER_MAX: Duration = Duration::from_secs(20);
 
+/// The accepted objections are stored with each step of a change.
+const ACCEPT_BYTES_MAX: u64 = 64 << 10;
+
 /// A request to open a change.
 #[derive(Debug)]
 pub struct ChangeRequest {
@@ -55,12 +58,21 @@ impl Rollout<'_> {
     /// # Errors
     /// A validation error.
     pub fn trial_terms(options: &TrialOptions) -> Result<Option<TrialTerms>, ServiceError> {
+        let accepted_bytes: usize = options.accept.iter().map(|word| word.len() + 1).sum();
+        ServiceError::check_range(
+            "/rollout/accept",
+            accepted_bytes as u64,
+            0,
+            ACCEPT_BYTES_MAX,
+        )?;
+
         let terms = Terms::of(&options.to_deployment()).map_err(|error| error.below("/rollout"))?;
         Ok(terms
             .canary(&Routing::default(), false)
             .map(|canary| TrialTerms {
                 canary,
                 step_seconds_max: options.step_seconds_max,
+                accept: options.accept.clone(),
             }))
     }
 

@@ -86,7 +86,11 @@ impl Rollout<'_> {
     }
 
     /// Deletes a message if it still waits. Returns 1 if so, else 0.
-    async fn retract_message(self, queue: &str, sequence: u64) -> Result<u64, ServiceError> {
+    pub(in crate::rollout) async fn retract_message(
+        self,
+        queue: &str,
+        sequence: u64,
+    ) -> Result<u64, ServiceError> {
         let purged = self.context.locate(queue, move |_, queue| async move {
             let queue = queue.partition_with(sequence);
             let purge = Purge {

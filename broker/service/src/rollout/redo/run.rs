@@ -163,11 +163,14 @@ impl Rollout<'_> {
         let mut search = inputs.retractions.search.lock().await;
         self.find_waiting(
             inputs.catalog,
-            &inputs.subscription.name,
+            Some(&inputs.subscription.name),
             &mut step.wrong,
             &mut search,
         )
         .await?;
+        if inputs.task.mode.options().is_waiting_only {
+            step.fail_unknown(inputs.subscription.id);
+        }
         if !inputs.catalog.has(Feature::DeliveryRecord) {
             let found = step.wrong.all.drain(..);
             let found = found.map(|it| (it.message.queue, it.waits_at.map(|(_, at)| at)));
@@ -363,7 +366,7 @@ impl Step {
         let is_marked =
             |it: &Message| it.detail.status == Status::Retracting && !inputs.task.mode.is_dry();
         let name = &inputs.subscription.name;
-        self.wrong.add(name, compared, |it| !is_marked(it));
+        self.wrong.add(Some(name), compared, |it| !is_marked(it));
         let marked = compared.wrong().filter(|it| is_marked(it));
         let marked: Vec<_> = marked.map(|it| (it.queue, it.sequence)).collect();
         if marked.is_empty() {
@@ -389,9 +392,25 @@ impl Step {
         let wrong: Vec<_> = compared.wrong().map(|it| (it.queue, it.sequence)).collect();
         if !inputs.retractions.has(event, &wrong) {
             self.wrong
-                .add(&inputs.subscription.name, compared, is_remote);
+                .add(Some(&inputs.subscription.name), compared, is_remote);
         }
         self.settled.push((event, wrong));
+    }
+
+    /// Reports the events whose search gave up as failures. They would count as consumed otherwise.
+    fn fail_unknown(&mut self, id: SubscriptionId) {
+        let unknown = self.wrong.unknown_events();
+        for event in &mut self.events {
+            let has_begun = self
+                .settled
+                .iter()
+                .any(|(sequence, _)| *sequence == event.sequence);
+            if unknown.contains(&event.sequence) && !has_begun {
+                let detail = "its wrong message may still wait, but the search reached its limit";
+                event.parked =
+                    parked_plan(event.sequence, id, "limit_reached", detail.to_owned()).parked;
+            }
+        }
     }
 
     /// Adds an event that may be wrong.

@@ -10,6 +10,7 @@ use millrace_model::log::query::{EntryState, States};
 use millrace_model::{QueueId, limit};
 
 use super::QueueSearch;
+use super::window::CLOCK_SKEW_MS;
 use crate::{Rollout, ServiceError};
 
 /// The indexes of one redo, by the queue that messages were sent to and the one that has them now.
@@ -66,7 +67,7 @@ impl Rollout<'_> {
         if !search.wrong.iter().any(|wrong| wrong.is_lost()) {
             return Ok(());
         }
-        self.extend_index(queue, search, indexes).await?;
+        let is_complete = self.extend_index(queue, search, indexes).await?;
         let index = &indexes.all[&(search.queue.id, queue.id)];
         let lost = search.wrong.iter().filter(|wrong| wrong.is_lost());
         let keys: BTreeSet<u64> = lost.filter_map(|wrong| wrong.key).collect();
@@ -77,18 +78,23 @@ impl Rollout<'_> {
             let sequences = wrong.key.into_iter().flat_map(|key| index.sequences(key));
             let mut places = sequences.filter(waits).map(|at| (queue.id, at));
             wrong.waits_at = places.find(|place| search.claimed.insert(*place));
+            wrong.is_cut_off |= !is_complete;
         }
         Ok(())
     }
 
-    /// Adds the messages that came since the last search, within the limits.
+    /// Adds the messages that came since the last search, within the limits. Returns whether it
+    /// has reached the end of the queue.
     async fn extend_index(
         self,
         queue: &Queue,
         search: &QueueSearch<'_>,
         indexes: &mut Indexes,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<bool, ServiceError> {
         let index = indexes.all.entry((search.queue.id, queue.id)).or_default();
+        // Later pages have later events, so no letter that died before these can be theirs.
+        let accepted = search.wrong.iter().map(|wrong| wrong.times[0].0).min();
+        let earliest = accepted.unwrap_or(0).saturating_sub(CLOCK_SKEW_MS);
         // A dead-letter queue may serve several queues that got the same event.
         let source = Some(search.queue.id).filter(|id| *id != queue.id);
         let mut is_at_end = false;
@@ -96,6 +102,13 @@ impl Rollout<'_> {
             let page = self.entries(queue, States::ALL, index.last, limit::PAGE_ITEMS_MAX);
             let (group, mut entries) = page.await?;
             let last = entries.last().map_or(index.last, |entry| entry.sequence);
+            let is_last_page = entries.len() < limit::PAGE_ITEMS_MAX as usize;
+            entries.retain(|entry| {
+                entry
+                    .dead_letter
+                    .as_ref()
+                    .is_none_or(|letter| letter.dead_at.0 >= earliest)
+            });
             let examined = entries.len();
             entries.retain(|it| it.dead_letter.as_ref().map(|letter| letter.queue) == source);
             let bytes: u64 = entries.iter().map(|it| u64::from(it.payload.len)).sum();
@@ -111,8 +124,8 @@ impl Rollout<'_> {
             index.last = last;
             indexes.messages += examined;
             indexes.bytes += bytes;
-            is_at_end = examined < limit::PAGE_ITEMS_MAX as usize;
+            is_at_end = is_last_page;
         }
-        Ok(())
+        Ok(is_at_end)
     }
 }

@@ -15,7 +15,7 @@ const TRANSIT_MS: u64 = 10_000;
 
 /// How far the other group's clock may be behind, in milliseconds. A message then has the earlier
 /// time.
-const CLOCK_SKEW_MS: u64 = 1_000;
+pub(super) const CLOCK_SKEW_MS: u64 = 1_000;
 
 /// An upper bound on the sequences of a queue.
 const SEQUENCE_MAX: u64 = 1 << 56;

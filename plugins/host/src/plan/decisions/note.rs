@@ -1,9 +1,11 @@
 //! [`DecisionNote`]: a subscription's decision, for the topic's record and for explanations.
 
-use millrace_model::Name;
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::router::Explained;
+use millrace_model::{Name, QueueId};
 
+use crate::output::draft::RoutedEvent;
 use crate::output::targets::Target;
 use crate::plan::planner::EventAtSubscription;
 
@@ -52,7 +54,7 @@ impl<'n> DecisionNote<'n> {
         // Empty details show that a plugin asked for no delay.
         let is_detailed = has_details && here.fuel > 0 && !self.to.is_empty();
         let is_edited = is_edited || is_detailed || !self.details.is_empty();
-        decision::Decision {
+        let mut decision = decision::Decision {
             subscription: here.ready.subscription.id,
             outcome: self.outcome,
             deliveries: number((self.to.len() - topics.len()) as u64),
@@ -64,7 +66,11 @@ impl<'n> DecisionNote<'n> {
                 details: has_details.then(|| self.details.to_vec()),
             }),
             reason: self.reason.map(decision::Decision::reason),
+        };
+        if has_details {
+            inherit(&mut decision, here.routed);
         }
+        decision
     }
 
     /// The note as an explanation for a publisher to the topic `published_to`.
@@ -94,6 +100,22 @@ impl<'n> DecisionNote<'n> {
             reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
         }
     }
+}
+
+/// Records the content and delay that plugins of earlier topics gave to a decision's messages.
+fn inherit(decision: &mut decision::Decision, routed: &RoutedEvent) {
+    if decision.deliveries == 0 || (routed.content == UNTOUCHED && routed.delay_ms.is_none()) {
+        return;
+    }
+
+    let mut messages = decision.messages((0..decision.deliveries).map(|_| (QueueId(0), 0)));
+    for message in &mut messages {
+        if message.form == UNTOUCHED {
+            message.form = routed.content;
+        }
+        message.detail.delay_ms = message.detail.delay_ms.or(routed.delay_ms);
+    }
+    decision.set_messages(&messages);
 }
 
 /// Approximate memory of an explanation, in bytes.

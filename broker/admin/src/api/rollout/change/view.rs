@@ -2,15 +2,16 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
-use millrace_model::Name;
 use millrace_model::auth::audit::Actor;
 use millrace_model::catalog::{ChangeMember, RoutingChange};
 use millrace_model::config::guard::Guard;
-use millrace_model::rollout::change::{ChangeState, MemberName, Transition};
+use millrace_model::rollout::change::{ChangeState, MemberName, Rules, Transition};
 use millrace_model::rollout::deployment::Mode;
 use millrace_model::rollout::score::{Figures, Score};
+use millrace_model::{Account, Name};
 use millrace_service::ChangeStatus;
 use serde::Serialize;
+use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
 use crate::api::rollout::deployment::actor_name;
@@ -89,6 +90,14 @@ pub(crate) struct MemberView {
     effect: &'static str,
     /// The fields that change. `version` stands for the filter, plugins and destinations.
     fields: Vec<&'static str>,
+    /// With `rules`: its routing settings before the change, unless it is added.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    old: Option<Value>,
+    /// With `rules`: those after the change, unless it is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    new: Option<Value>,
 }
 
 impl<'a> ChangeView<'a> {
@@ -134,7 +143,23 @@ impl<'a> ChangeView<'a> {
                 .into_iter()
                 .map(|member| MemberView::new(change, member))
                 .collect(),
-            waits_for: status.waits_for.iter().map(path).collect(),
+            waits_for: status.waits_for.iter().map(MemberName::path).collect(),
+        }
+    }
+
+    pub(super) fn add_rules(&mut self, change: &RoutingChange) {
+        let mut members = Vec::from_iter(change.members.values());
+        members.sort_by_key(|member| &member.name);
+
+        for (view, member) in self.members.iter_mut().zip(members) {
+            view.old = member
+                .old
+                .as_ref()
+                .map(|rules| show_rules(change.account, rules));
+            view.new = member
+                .new
+                .as_ref()
+                .map(|rules| show_rules(change.account, rules));
         }
     }
 }
@@ -172,20 +197,41 @@ impl MemberView {
             } else {
                 "topic"
             },
-            name: path(&name),
+            name: name.path(),
             effect: match (&member.old, &member.new) {
                 (_, None) => "removed",
                 (None, _) => "added",
                 _ => "changed",
             },
             fields: member.fields(),
+            old: None,
+            new: None,
         }
     }
 }
 
-fn path(name: &MemberName) -> String {
-    match &name.subscription {
-        Some(subscription) => format!("{}/{subscription}", name.topic),
-        None => name.topic.to_string(),
+/// Shows the rules that differ from their defaults, under the names that a `PUT` has for them.
+fn show_rules(account: Account, rules: &Rules) -> Value {
+    let mut version = rules.version.clone();
+    account.shorten(&mut version);
+
+    let all = json!(rules);
+    let mut shown = Map::new();
+    for field in Rules::default()
+        .differences(rules)
+        .into_iter()
+        .filter(|field| *field != "version")
+    {
+        shown.insert(field.to_owned(), all[field].clone());
     }
+    shown.extend(
+        version
+            .filter
+            .map(|filter| ("filter".to_owned(), json!(filter))),
+    );
+    shown.extend(version.to.map(|to| ("to".to_owned(), json!(to))));
+    if !version.stages.is_empty() {
+        shown.insert("plugins".to_owned(), json!(version.stages[..]));
+    }
+    shown.into()
 }

@@ -93,8 +93,13 @@ impl Rollout<'_> {
             }
         }
         let mut search = inputs.retractions.search.lock().await;
-        self.find_waiting(&catalog, &subscription.name, &mut step.wrong, &mut search)
-            .await?;
+        self.find_waiting(
+            &catalog,
+            Some(&subscription.name),
+            &mut step.wrong,
+            &mut search,
+        )
+        .await?;
         let next = (step.next <= task.to).then(|| step.next - 1);
         let events = consumed(&catalog, &step.wrong.all, options);
         Ok(ConsumedPage { events, next })
@@ -107,7 +112,7 @@ fn consumed(catalog: &Catalog, wrong: &[WrongMessage], options: RedoOptions) -> 
         let is_uncorrected = of_event.iter().any(|it| it.message.is_current());
         let listed = of_event.iter().filter(|it| {
             if options.is_dry || options.is_waiting_only {
-                is_uncorrected && it.waits_at.is_none()
+                is_uncorrected && it.waits_at.is_none() && !it.is_unknown()
             } else {
                 it.message.detail.status == Status::Superseded
             }

@@ -1,0 +1,235 @@
+//! Finds queues whose deliveries stopped at a change, by the records of the events around it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use futures::future::join_all;
+use millrace_model::catalog::{RoutingChange, TopicRoute};
+use millrace_model::config::routing::DestinationRef;
+use millrace_model::log::query::{EventRecord, EventsWanted};
+use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
+use millrace_model::observe::metric::Object;
+use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN};
+use millrace_model::{Advice, Catalog, Query, QueueId};
+
+use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
+use super::findings::finding;
+use crate::auth::access::Resource;
+use crate::messaging::plugin_state::is_stateful;
+use crate::{Observe, ServiceError};
+
+/// How long after its promotion a change is examined.
+const CHANGE_SECONDS_MAX: u64 = 86_400;
+/// How many events are read before a change, and at the end of its topic.
+const SAMPLE_EVENTS: u64 = 500;
+/// A queue is reported once it would have had this many events at its earlier share.
+const MISSED_EVENTS_MIN: u64 = 10;
+
+/// How many of some events went to each queue.
+#[derive(Default)]
+struct Shares {
+    events: u64,
+    queues: BTreeMap<QueueId, u64>,
+}
+
+impl Observe<'_> {
+    pub(super) async fn examine_deliveries(self, scope: Scope<'_>) -> ExaminedFindings {
+        let mut suspects = Vec::new();
+        for change in scope.catalog.changes.of(self.context.account()) {
+            let is_recent =
+                scope.now.saturating_sub(change.latest.at.0 / 1_000) <= CHANGE_SECONDS_MAX;
+            if change.state != ChangeState::Promoted
+                || !is_recent
+                || !self.auth().may_read_change(scope.principal, change)
+            {
+                continue;
+            }
+
+            let routes = scope.catalog.topics.values().filter(|route| {
+                let topic = &route.topic;
+                change.entries.contains(&topic.id)
+                    && topic.settings.created_at < change.opened.at
+                    && !scope.leaderless.contains(&topic.group)
+            });
+            suspects.extend(routes.map(|route| (&**change, &**route)));
+        }
+        suspects.truncate(EXAMINED_MAX);
+
+        let mut checks = Vec::new();
+        for (change, route) in suspects {
+            checks.push(tokio::time::timeout(
+                WAIT_MAX,
+                self.stopped_queues(scope, change, route),
+            ));
+        }
+
+        let mut findings = BTreeMap::new();
+        let mut unexamined = 0;
+        for result in join_all(checks).await.into_iter().rev() {
+            match result {
+                Ok(Ok(found)) => findings.extend(found),
+                _ => unexamined += 1,
+            }
+        }
+        unexamined += findings.len().saturating_sub(EXAMINED_MAX);
+        (
+            findings.into_values().take(EXAMINED_MAX).collect(),
+            unexamined,
+        )
+    }
+
+    async fn stopped_queues(
+        self,
+        scope: Scope<'_>,
+        change: &RoutingChange,
+        route: &TopicRoute,
+    ) -> Result<Vec<(QueueId, ResourceFinding)>, ServiceError> {
+        let topic = &route.topic;
+        let messaging = self.messaging();
+        let promoted = messaging
+            .retained_page(topic, EventsWanted::Following(change.latest.revision), 1)
+            .await?;
+        let opened = messaging
+            .retained_page(topic, EventsWanted::Following(change.opened.revision), 1)
+            .await?;
+        let (Some(first_new), Some(first_tried)) = (promoted.events.first(), opened.events.first())
+        else {
+            return Ok(Vec::new());
+        };
+
+        let end = promoted.last + 1;
+        let newest = end.saturating_sub(SAMPLE_EVENTS).max(first_new.sequence)..end;
+        let watched = self
+            .watched_queues(change, route, newest.start.midpoint(end))
+            .await?;
+        let before = self
+            .shares(
+                route,
+                first_tried.sequence.saturating_sub(SAMPLE_EVENTS)..first_tried.sequence,
+            )
+            .await?;
+        let after = self.shares(route, newest).await?;
+
+        let mut findings = Vec::new();
+        for (id, count) in &before.queues {
+            let has_stopped = *count >= OUTAGE_EVENTS_MIN
+                && !after.queues.contains_key(id)
+                && count * after.events >= MISSED_EVENTS_MIN * before.events;
+            let Some(queue) = scope
+                .catalog
+                .queue(*id)
+                .filter(|_| has_stopped && watched.contains(id))
+            else {
+                continue;
+            };
+            let may_get = |resource| self.auth().may_get(scope.principal, resource);
+            if !may_get(Resource::Queue(queue.name.as_str()))
+                || !may_get(Resource::Topic(topic.name.as_str()))
+            {
+                continue;
+            }
+
+            let number = change.number.to_string();
+            let text = format!(
+                "Its deliveries stopped at change {number}. It got {count} of {} events of topic \
+                 {} before, and none of the last {}.",
+                before.events, topic.name, after.events
+            );
+            let commands = ["rollback", "redo"].map(|words| self.command(words, &[&number]));
+            let fix = Advice::new("If that was not intended, run {} and then {}.", commands);
+            let evidence = Evidence {
+                messages: Some(after.events),
+                cause: Some(number),
+                names: vec![topic.name.to_string()],
+                ..Evidence::default()
+            };
+            let found = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence).with(fix);
+            findings.push((*id, found.about(Object::Queue, queue.name.as_str())));
+        }
+        Ok(findings)
+    }
+
+    /// Returns the queues behind members that are still as the change left them. Records say nothing
+    /// about those behind a timer, a pause, or a cursor that is before `sequence`.
+    async fn watched_queues(
+        self,
+        change: &RoutingChange,
+        route: &TopicRoute,
+        sequence: u64,
+    ) -> Result<BTreeSet<QueueId>, ServiceError> {
+        let catalog = self.context.full_catalog();
+        let mut queues = BTreeSet::new();
+        for member in change.members.values() {
+            let rules = catalog
+                .member(&member.name)
+                .and_then(|stored| stored.rules());
+            match rules.filter(|rules| Some(rules) == member.new.as_ref()) {
+                None => {}
+                Some(_) if member.name.subscription.is_none() => {
+                    queues.extend(catalog.queues_behind(&member.name.topic, None))
+                }
+                Some(rules) => {
+                    queues.extend(rules.destinations().flat_map(|to| behind(&catalog, to)))
+                }
+            }
+        }
+
+        let lagging = self.jobs().subscriptions_before(route, sequence).await?;
+        let name = route.topic.name.full(change.account);
+        queues = &queues & &catalog.queues_behind(&name, None);
+        for stored in catalog
+            .topics
+            .get(&name)
+            .iter()
+            .flat_map(|route| route.subscriptions.values())
+        {
+            let config = &stored.settings.config;
+            if config.paused
+                || lagging.contains(&stored.id)
+                || is_stateful(&catalog, config.stages())
+            {
+                for queue in config
+                    .all_destinations()
+                    .flat_map(|to| behind(&catalog, to))
+                {
+                    queues.remove(&queue);
+                }
+            }
+        }
+        Ok(queues)
+    }
+
+    async fn shares(self, route: &TopicRoute, events: Range<u64>) -> Result<Shares, ServiceError> {
+        let query = Query::Records {
+            topic: route.topic.id,
+            from: events.start,
+            limit: SAMPLE_EVENTS as u32,
+        };
+        let records: Vec<EventRecord> = self.context.read(route.topic.group, query).await??;
+
+        let mut shares = Shares::default();
+        for record in records
+            .iter()
+            .filter(|record| events.contains(&record.event.sequence))
+        {
+            let entries = record.decisions.iter().flat_map(|part| &part.entries);
+            shares.events += 1;
+            for queue in BTreeSet::from_iter(entries.map(|(queue, _)| *queue)) {
+                *shares.queues.entry(queue).or_default() += 1;
+            }
+        }
+        Ok(shares)
+    }
+}
+
+fn behind(catalog: &Catalog, destination: DestinationRef<'_>) -> BTreeSet<QueueId> {
+    match destination {
+        DestinationRef::Queue(name) => catalog
+            .queues
+            .get(name)
+            .iter()
+            .map(|queue| queue.id)
+            .collect(),
+        DestinationRef::Topic(name) => catalog.queues_behind(name, None),
+    }
+}

@@ -1,0 +1,332 @@
+//! The subscriptions and the period that the redo of a change covers. All names are full names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_model::catalog::{RoutingChange, Subscription, TopicRoute};
+use millrace_model::config::routing::DestinationRef;
+use millrace_model::rollout::change::{ChangeRedo, ChangeState, MemberName};
+use millrace_model::rollout::deployment::Deployment;
+use millrace_model::{Catalog, Name, Revision, SubscriptionId, Timestamp, TopicId};
+
+use crate::ServiceError;
+use crate::rollout::rehearsal::sides::Sides;
+
+pub(super) struct Scope {
+    /// The whole catalog, with its trials.
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) change: Arc<RoutingChange>,
+    pub(super) request: ChangeRedo,
+    pub(super) sides: Sides,
+    /// The subscriptions whose deliveries may be corrected, also deleted ones.
+    pub(super) affected: BTreeMap<SubscriptionId, MemberName>,
+    /// The topics through which events reach them.
+    pub(super) upstream: BTreeSet<TopicId>,
+    /// When those of them were created that are only downstream of the change.
+    joined_at: BTreeMap<SubscriptionId, Timestamp>,
+    /// The rolled-back changes of the same members within the period. A fix repairs them too.
+    attempts: Vec<Arc<RoutingChange>>,
+    /// The losing side began at this revision, and no earlier than this time.
+    pub(super) began: Revision,
+    pub(super) created_at: Timestamp,
+    /// Whether the events before that already have the routing in force.
+    pub(super) is_revert: bool,
+}
+
+impl Scope {
+    pub(super) fn new(
+        catalog: Arc<Catalog>,
+        change: Arc<RoutingChange>,
+        request: ChangeRedo,
+    ) -> Self {
+        let mut scope = Self {
+            sides: Sides::of_change(&catalog, &change),
+            began: change.opened.revision,
+            created_at: Timestamp(0),
+            affected: BTreeMap::new(),
+            upstream: BTreeSet::new(),
+            joined_at: BTreeMap::new(),
+            attempts: Vec::new(),
+            is_revert: false,
+            catalog,
+            change,
+            request,
+        };
+        if scope.change.state == ChangeState::Promoted {
+            scope.find_beginning();
+        }
+        scope.find_affected();
+
+        let topics = scope
+            .catalog
+            .upstream(scope.affected.values().map(|name| &name.topic));
+        scope.upstream = topics
+            .into_iter()
+            .filter_map(|name| Some(scope.catalog.topics.get(name)?.topic.id))
+            .collect();
+        scope
+    }
+
+    /// Finds since when all affected subscriptions had their old side.
+    fn find_beginning(&mut self) {
+        let members = BTreeMap::from_iter(
+            self.change
+                .members
+                .values()
+                .map(|member| (&member.name, member)),
+        );
+        self.began = Revision(0);
+
+        let changes = self.catalog.changes.of(self.change.account);
+        for earlier in changes.filter(|other| other.number < self.change.number) {
+            let shared = Vec::from_iter(
+                earlier
+                    .members
+                    .values()
+                    .filter_map(|other| Some((other, *members.get(&other.name)?))),
+            );
+            if shared.is_empty() {
+                continue;
+            }
+            if earlier.state == ChangeState::Promoted {
+                self.began = earlier.opened.revision;
+                self.is_revert = shared.len() == members.len()
+                    && shared.iter().all(|(other, own)| other.old == own.new);
+                break;
+            }
+            self.attempts.push(Arc::clone(earlier));
+        }
+
+        // Edits by hand, and those before format 6, are no changes.
+        let stored = self.sides.affected.iter().filter_map(|id| self.stored(*id));
+        let edits = stored
+            .filter_map(|stored| self.last_edit(&stored.deployments))
+            .max();
+        self.is_revert &= edits <= Some(self.began);
+        self.began = self.began.max(edits.unwrap_or_default());
+
+        let former = self
+            .catalog
+            .former
+            .values()
+            .map(|former| &former.subscription);
+        let present = self.change.members.keys().filter_map(|id| self.stored(*id));
+        let old = former.chain(present).filter(|stored| {
+            self.change
+                .members
+                .get(&stored.id)
+                .is_some_and(|member| member.old.is_some())
+        });
+        self.created_at = old
+            .map(|stored| stored.settings.created_at)
+            .max()
+            .unwrap_or_default();
+    }
+
+    /// Returns when a subscription's last version before the change began, its trial included.
+    fn last_edit(&self, history: &[Deployment]) -> Option<Revision> {
+        let is_attempt = |revision| {
+            self.attempts.iter().any(|attempt| {
+                (attempt.opened.revision..=attempt.latest.revision).contains(&revision)
+            })
+        };
+        let index = history.iter().rposition(|deployment| {
+            deployment.revision < self.change.opened.revision
+                && is_edit(deployment)
+                && !is_attempt(deployment.revision)
+        })?;
+
+        let trial = history[..index]
+            .iter()
+            .rev()
+            .take_while(|step| step.canary.is_some());
+        Some(trial.last().unwrap_or(&history[index]).revision)
+    }
+
+    fn find_affected(&mut self) {
+        for id in &self.sides.affected {
+            self.affected.insert(*id, self.sides.names[id].clone());
+            if !self.sides.members.contains_key(id)
+                && let Some(stored) = self.stored(*id)
+            {
+                self.joined_at.insert(*id, stored.settings.created_at);
+            }
+        }
+
+        // A member that was deleted and created again has had other ids.
+        let mut names =
+            BTreeSet::from_iter(self.change.members.values().map(|member| &member.name));
+        for member in self
+            .attempts
+            .iter()
+            .flat_map(|attempt| attempt.members.values())
+        {
+            let is_gone = self
+                .catalog
+                .member(&member.name)
+                .and_then(|stored| stored.rules())
+                .is_none();
+            names.extend((member.old.is_none() && is_gone).then_some(&member.name));
+        }
+        for change in self.catalog.changes.of(self.change.account) {
+            for (id, member) in change.members.iter() {
+                if member.name.subscription.is_some() && names.contains(&member.name) {
+                    self.affected.insert(*id, member.name.clone());
+                }
+            }
+        }
+    }
+
+    /// Looks up a subscription as the catalog stores it now.
+    pub(super) fn stored(&self, id: SubscriptionId) -> Option<&Subscription> {
+        let name = self.name(id)?;
+        let stored = self
+            .catalog
+            .topics
+            .get(&name.topic)?
+            .subscriptions
+            .get(name.subscription.as_ref()?)?;
+        (stored.id == id).then_some(stored)
+    }
+
+    fn name(&self, id: SubscriptionId) -> Option<&MemberName> {
+        self.sides.names.get(&id).or(self.affected.get(&id))
+    }
+
+    pub(super) fn topic_of(&self, id: SubscriptionId) -> Option<TopicId> {
+        Some(self.catalog.topics.get(&self.name(id)?.topic)?.topic.id)
+    }
+
+    pub(super) fn in_force(&self) -> &Arc<Catalog> {
+        &self.sides.catalogs[self.change.state.in_force() as usize]
+    }
+
+    /// Returns the account's topics whose events can reach the change, by id.
+    pub(super) fn entries(&self) -> Vec<&Arc<TopicRoute>> {
+        let own = self
+            .sides
+            .entries
+            .iter()
+            .filter(|name| self.sides.is_own(name));
+        let mut routes = Vec::from_iter(own.filter_map(|name| self.in_force().topics.get(name)));
+        routes.sort_by_key(|route| route.topic.id);
+        routes
+    }
+
+    /// Returns the account's queues to which members have delivered, and their dead-letter queues.
+    pub(super) fn member_queues(&self) -> Vec<&Name> {
+        let changes = self.attempts.iter().chain([&self.change]);
+        let members = changes.flat_map(|change| change.members.values());
+
+        let mut names = Vec::new();
+        for rules in members.flat_map(|member| member.old.iter().chain(&member.new)) {
+            for destination in rules.destinations() {
+                if let DestinationRef::Queue(name) = destination
+                    && let Some(queue) = self
+                        .catalog
+                        .queues
+                        .get(name)
+                        .filter(|_| self.sides.is_own(name))
+                {
+                    names.push(name);
+                    names.extend(
+                        queue
+                            .settings
+                            .config
+                            .dead_letter
+                            .iter()
+                            .map(|rule| &rule.queue),
+                    );
+                }
+            }
+        }
+        names
+    }
+
+    /// Returns whether the redo corrects what a subscription did with an event of this time. One
+    /// that was added later by itself is owed no history.
+    pub(super) fn covers(&self, id: SubscriptionId, accepted_at: Timestamp) -> bool {
+        self.affected.contains_key(&id)
+            && self
+                .joined_at
+                .get(&id)
+                .is_none_or(|joined| *joined <= accepted_at)
+    }
+
+    /// Refuses a redo whose result nobody has asked for.
+    pub(super) fn check(&self, redact: impl Fn(&str) -> String) -> Result<(), ServiceError> {
+        let change = &self.change;
+        let number = change.number;
+        let open = self
+            .entries()
+            .into_iter()
+            .filter_map(|route| self.catalog.changes.open_at(route.topic.id));
+        if let Some(trial) = open
+            .chain([change])
+            .find(|other| other.state == ChangeState::Running)
+        {
+            let detail = format!(
+                "change {} is on trial: promote it or roll it back first",
+                trial.number
+            );
+            return Err(ServiceError::problem("", "change_open", detail));
+        }
+
+        if let Some(obstacle) = self
+            .catalog
+            .obstacle_to_undo(change)
+            .or_else(|| self.later_edit())
+        {
+            let detail = format!(
+                "change {number} cannot be redone, because {}: redo the latest change of these \
+                 paths, from an earlier event if needed",
+                redact(&obstacle)
+            );
+            return Err(ServiceError::problem("", "change_superseded", detail));
+        }
+
+        let only_adds = change.members.values().all(|member| member.old.is_none());
+        if only_adds && self.began == Revision(0) && self.request.from.is_none() {
+            let detail = format!(
+                "change {number} has replaced nothing: name the first event that its additions should get"
+            );
+            return Err(ServiceError::problem("/from", "missing_field", detail));
+        }
+        Ok(())
+    }
+
+    /// Describes an affected subscription that is no longer as the change left it, if there is one.
+    fn later_edit(&self) -> Option<String> {
+        let side = self.change.state.in_force();
+        let edited_member = self.change.members.values().find(|member| {
+            self.catalog
+                .member(&member.name)
+                .and_then(|stored| stored.rules())
+                .as_ref()
+                != member.on(side)
+        });
+
+        let edited_reader = self.joined_at.keys().find(|id| {
+            self.stored(**id).is_some_and(|stored| {
+                let mut later = stored
+                    .deployments
+                    .iter()
+                    .filter(|deployment| deployment.revision > self.change.latest.revision);
+                let first_edit = later.find(|deployment| is_edit(deployment));
+                stored.settings.config.canary.is_some()
+                    || first_edit
+                        .is_some_and(|edit| edit.previous_version != Some(stored.versions.in_force))
+            })
+        });
+
+        let name = edited_member
+            .map(|member| &member.name)
+            .or(edited_reader.map(|id| &self.affected[id]))?;
+        Some(format!("{} was changed since", name.short()))
+    }
+}
+
+/// Returns whether a deployment has replaced one version with another.
+fn is_edit(deployment: &Deployment) -> bool {
+    deployment.changes_version() && deployment.previous_version.is_some()
+}

@@ -1,0 +1,248 @@
+//! Compares the outcomes of retained events on both sides of a change.
+//!
+//! The work belongs to one request, and runs in short turns in the lane of searches. It ends when
+//! the client leaves, and reports what it had no time for.
+
+mod passage;
+mod sample;
+pub(super) mod tally;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::auth::access::AccessRequest;
+use millrace_model::base::unknown::UnknownReason;
+use millrace_model::rollout::change::MemberName;
+use millrace_model::rollout::impact::{ChangeImpact, ImpactCount, PathImpact, QueueImpact};
+use millrace_model::{Name, QueueId, SubscriptionId, Timestamp};
+use tokio::time::Instant;
+
+use self::tally::Tally;
+use self::topic::{Routings, TopicRun};
+use super::backtest::impact::HOUR_MS;
+use super::rehearsal::READ_BYTES;
+use super::rehearsal::sides::Sides;
+use crate::auth::access::{Action, Resource};
+use crate::messaging::scan::SCAN_TIME;
+use crate::{Messaging, Principal, Rollout, ServiceError};
+
+/// How long one comparison may take. Proxies commonly end a request after a minute.
+const TIME_MAX: Duration = Duration::from_secs(45);
+
+impl Rollout<'_> {
+    /// Compares the sides of a stored change on the events that are retained now.
+    ///
+    /// # Errors
+    /// `change_not_found`, `overloaded`, or an availability error.
+    pub async fn change_impact(
+        self,
+        principal: Principal,
+        number: u64,
+    ) -> Result<ChangeImpact, ServiceError> {
+        let change = self.readable_change(principal, number).await?;
+        let sides =
+            Arc::new(Sides::of_change(&self.context.full_catalog(), &change).with_refusals());
+
+        let obstacle = sides.lacks_resource().then_some(UnknownReason::Deleted);
+        let tally = Box::pin(self.compare_sides(principal, &sides, None, obstacle)).await?;
+        Ok(self.visible_impact(principal, &sides, &tally))
+    }
+
+    /// Compares `last` events of each entry topic. With an `obstacle`, it only counts them.
+    pub(super) async fn compare_sides(
+        self,
+        principal: Principal,
+        sides: &Arc<Sides>,
+        last: Option<u64>,
+        obstacle: Option<UnknownReason>,
+    ) -> Result<Tally, ServiceError> {
+        let _slot = self.state.rehearsals.take(sides.account)?;
+        let context = self.context.isolated(READ_BYTES).unscoped();
+        let unscoped = self.with(&context);
+        let deadline = Instant::now() + TIME_MAX;
+        let now = context.clock().now();
+        let may_run = self.may_run_members(principal, sides);
+
+        let mut tally = Tally::new(sides, Timestamp(now.0.saturating_sub(HOUR_MS)));
+        let mut sources = Vec::new();
+        for route in sides
+            .entries
+            .iter()
+            .filter_map(|name| sides.catalogs[0].topics.get(name))
+        {
+            let topic = &route.topic;
+            if !sides.is_own(&topic.name) {
+                tally.impact.unknown.add(UnknownReason::ForeignSource, 1);
+                continue;
+            }
+
+            let range = unscoped.messaging().retained_range(topic).await?;
+            let retained = range.last + 1 - range.first;
+            let is_allowed = may_run && self.may_peek(principal, &topic.name);
+            if retained == 0 {
+                tally
+                    .impact
+                    .unknown
+                    .add(UnknownReason::NotRetained, range.last);
+            } else if let Some(reason) =
+                obstacle.or((!is_allowed).then_some(UnknownReason::Forbidden))
+            {
+                tally.impact.unknown.add(reason, retained);
+                tally.recent_unchecked += unscoped.events_last_hour(topic).await?;
+            } else {
+                sources.push((topic, range));
+            }
+        }
+
+        // Small topics come first, and leave the rest of their time to the large ones.
+        sources.sort_by_key(|(_, range)| range.last - range.first);
+        let mut routings = Routings::new(&context, sides)?;
+        for (index, (topic, range)) in sources.iter().enumerate() {
+            let topics_left = u32::try_from(sources.len() - index).unwrap_or(u32::MAX);
+            let own_deadline =
+                Instant::now() + deadline.saturating_duration_since(Instant::now()) / topics_left;
+            let mut run = TopicRun::new(unscoped.messaging(), sides, topic, *range, last);
+
+            while !run.is_done && Instant::now() < own_deadline {
+                let turn = async move |messaging: Messaging<'_>| {
+                    let until = Instant::now() + SCAN_TIME;
+                    while !run.is_done && Instant::now() < until {
+                        run.step(messaging, &mut routings, &mut tally).await?;
+                    }
+                    Ok((run, routings, tally))
+                };
+                (run, routings, tally) =
+                    unscoped.messaging().in_lane_of(sides.account, turn).await?;
+            }
+            run.finish(&mut routings, &mut tally);
+        }
+
+        tally.finish();
+        Ok(tally)
+    }
+
+    pub(super) fn may_peek(self, principal: Principal, topic: &Name) -> bool {
+        let topic = topic.short(self.context.account());
+        self.auth().may_do(
+            principal,
+            AccessRequest::new(Action::Peek, Resource::Topic(topic.as_str())),
+        )
+    }
+
+    fn may_run_members(self, principal: Principal, sides: &Sides) -> bool {
+        let mut members = sides
+            .members
+            .values()
+            .filter_map(|name| sides.catalogs[1].member(name));
+        members.all(|member| {
+            member.config.rules().version.stages.iter().all(|stage| {
+                let plugin = stage.name.short(sides.account);
+                self.auth().may_do(
+                    principal,
+                    AccessRequest::new(Action::Use, Resource::Plugin(plugin.as_str())),
+                )
+            })
+        })
+    }
+
+    /// Names the rows of a tally, and counts those that the caller may not read.
+    pub(super) fn visible_impact(
+        self,
+        principal: Principal,
+        sides: &Sides,
+        tally: &Tally,
+    ) -> ChangeImpact {
+        let mut impact = tally.impact.clone();
+        let names = VisibleNames::new(self, principal, sides);
+
+        for (id, row) in &tally.queues {
+            match names.queue(*id) {
+                Some(queue) => impact.queues.push(QueueImpact {
+                    queue,
+                    ..row.clone()
+                }),
+                None => impact.unknown.add(UnknownReason::Hidden, 1),
+            }
+        }
+        impact
+            .queues
+            .sort_by(|one, other| one.queue.cmp(&other.queue));
+
+        for (id, [before, after]) in tally.failures.clone() {
+            match names.resource(id) {
+                Some(name) => impact.failing.push(ImpactCount {
+                    name: name.path(),
+                    before,
+                    after,
+                }),
+                None => impact.unknown.add(UnknownReason::Hidden, 1),
+            }
+        }
+        for (topic, [before, after]) in tally.refusals.clone() {
+            let name = topic.short(sides.account).to_string();
+            impact.refused.push(ImpactCount {
+                name,
+                before,
+                after,
+            });
+        }
+        for ((id, to), [lost, gained]) in tally.paths.clone() {
+            let subscription = names.resource(id).map(|name| name.path());
+            impact
+                .paths
+                .extend(subscription.map(|subscription| PathImpact {
+                    subscription,
+                    to,
+                    gained,
+                    lost,
+                }));
+        }
+        impact
+    }
+}
+
+/// The short names that one caller may read.
+pub(super) struct VisibleNames {
+    resources: BTreeMap<SubscriptionId, MemberName>,
+    queues: BTreeMap<QueueId, String>,
+}
+
+impl VisibleNames {
+    pub(super) fn new(rollout: Rollout<'_>, principal: Principal, sides: &Sides) -> Self {
+        let mut resources = BTreeMap::new();
+        let mut queues = BTreeMap::new();
+        let needed = sides.needed.iter().map(|id| (id, &sides.names[id]));
+
+        for (id, name) in needed.chain(&sides.members) {
+            let name = name.short();
+            let is_visible = rollout.auth().may_get(principal, name.resource());
+            resources.extend(is_visible.then_some((*id, name)));
+
+            // A subscription shows the names of its queues anyway.
+            for queue in sides
+                .queues_of(*id)
+                .filter_map(|id| sides.catalogs[1].queue(id))
+            {
+                let name = queue.name.short(sides.account);
+                if is_visible
+                    || rollout
+                        .auth()
+                        .may_get(principal, Resource::Queue(name.as_str()))
+                {
+                    queues.insert(queue.id, name.to_string());
+                }
+            }
+        }
+        Self { resources, queues }
+    }
+
+    pub(super) fn resource(&self, id: SubscriptionId) -> Option<&MemberName> {
+        self.resources.get(&id)
+    }
+
+    pub(super) fn queue(&self, id: QueueId) -> Option<String> {
+        self.queues.get(&id).cloned()
+    }
+}

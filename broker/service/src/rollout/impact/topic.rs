@@ -1,0 +1,386 @@
+//! Runs the sample of one entry topic through both sides, in small steps.
+
+use std::slice;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::base::unknown::UnknownReason;
+use millrace_model::catalog::Topic;
+use millrace_model::messaging::output;
+use millrace_model::rollout::change::Side;
+use millrace_model::router::{Rejection, TopicRules};
+use millrace_model::{Event, Timestamp};
+
+use super::passage::{Passage, Visit};
+use super::sample::{Sample, Sampled};
+use super::tally::Tally;
+use crate::messaging::replan::SLICE_EVENTS;
+use crate::messaging::retained::SequenceRange;
+use crate::rollout::rehearsal::reach::Reach;
+use crate::rollout::rehearsal::sides::{Sides, direct_queues, onward_topics};
+use crate::rollout::rehearsal::{Batch, Rehearsal};
+use crate::schema::Schemas;
+use crate::{Context, Messaging, ServiceError};
+
+/// The size of the states is checked after this many events and timers.
+const CHECK_INTERVAL: usize = 256;
+
+/// An event as its topic would store it, or the code and message of its refusal.
+type Accepted = Result<(Event, Bytes), (String, String)>;
+
+pub(super) struct Routings {
+    /// The old and the new side, with only the plugins that the comparison needs.
+    sides: [Rehearsal; 2],
+    /// The new side with all plugins, which tells whether an event reaches any queue.
+    complete: Rehearsal,
+}
+
+impl Routings {
+    pub(super) fn new(context: &Context, sides: &Sides) -> Result<Self, ServiceError> {
+        let needed = |side| {
+            Rehearsal::new(
+                context,
+                sides.unpaused(side, |id| sides.needed.contains(&id)),
+            )
+        };
+        Ok(Self {
+            sides: [needed(Side::Old)?, needed(Side::New)?],
+            complete: Rehearsal::new(context, sides.unpaused(Side::New, |_| true))?,
+        })
+    }
+
+    fn all(&mut self) -> impl Iterator<Item = &mut Rehearsal> {
+        self.sides.iter_mut().chain([&mut self.complete])
+    }
+}
+
+pub(super) struct TopicRun {
+    sides: Arc<Sides>,
+    topic: Arc<Topic>,
+    sample: Sample,
+    /// If the topic is a member, its checks on each side that has it.
+    rules: [Option<Arc<dyn TopicRules>>; 2],
+    /// Whether the sides have different admission plugins, which then run again.
+    readmits: bool,
+    retained: u64,
+    compared: u64,
+    /// Those of them that were compared only at the admission.
+    unchecked: u64,
+    since_check: usize,
+    /// The sequence and time of the last event compared.
+    latest: (u64, Timestamp),
+    began_at: Timestamp,
+    is_out_of_memory: bool,
+    pub(super) is_done: bool,
+}
+
+impl TopicRun {
+    pub(super) fn new(
+        messaging: Messaging<'_>,
+        sides: &Arc<Sides>,
+        topic: &Arc<Topic>,
+        range: SequenceRange,
+        last: Option<u64>,
+    ) -> Self {
+        let is_member = sides.members.contains_key(&topic.admission_id());
+        let rules = sides.catalogs.each_ref().map(|catalog| {
+            let route = catalog.topics.get(&topic.name).filter(|_| is_member)?;
+            Some(messaging.rules_with(&Schemas::default(), catalog, &route.topic))
+        });
+        let new_route = sides.catalogs[1].topics.get(&topic.name);
+        let has_state = sides.needed.iter().any(|id| sides.is_stateful(*id));
+
+        Self {
+            sides: Arc::clone(sides),
+            topic: Arc::clone(topic),
+            sample: Sample::new(
+                Reach::of_members(sides, &topic.name),
+                range,
+                last,
+                has_state,
+            ),
+            rules,
+            readmits: new_route.is_some_and(|new| {
+                new.topic.settings.config.stages() != topic.settings.config.stages()
+            }),
+            retained: range.last + 1 - range.first,
+            compared: 0,
+            unchecked: 0,
+            since_check: 0,
+            latest: (0, Timestamp(0)),
+            began_at: messaging.context.clock().now(),
+            is_out_of_memory: false,
+            is_done: false,
+        }
+    }
+
+    /// Reads one page, fires one timer, or compares one batch.
+    pub(super) async fn step(
+        &mut self,
+        messaging: Messaging<'_>,
+        routings: &mut Routings,
+        tally: &mut Tally,
+    ) -> Result<(), ServiceError> {
+        if self.since_check >= CHECK_INTERVAL {
+            self.since_check = 0;
+            self.is_out_of_memory = routings.all().any(|rehearsal| rehearsal.is_full());
+            self.is_done = self.is_out_of_memory;
+            return Ok(());
+        }
+
+        let next_time = self
+            .sample
+            .pending
+            .front()
+            .map(|sampled| sampled.accepted_at);
+        if next_time.is_none() && !self.sample.is_window_read() {
+            return self.sample.read(messaging, &self.topic).await;
+        }
+        if self.fire_next(routings, tally, next_time).await? {
+            self.since_check += 1;
+            return Ok(());
+        }
+
+        let Some(time) = next_time else {
+            routings.all().for_each(Rehearsal::reset_states);
+            self.is_done = !self.sample.next_window();
+            return Ok(());
+        };
+        let pending = self.sample.pending.iter().take(SLICE_EVENTS);
+        let count = pending
+            .take_while(|sampled| sampled.accepted_at == time)
+            .count();
+        let batch = Vec::from_iter(self.sample.pending.drain(..count));
+        self.since_check += count;
+        self.compare(routings, tally, &batch).await
+    }
+
+    /// Counts the events that were not compared.
+    pub(super) fn finish(self, routings: &mut Routings, tally: &mut Tally) {
+        let examined = self.compared + self.sample.filtered;
+        tally.add_examined(&self.topic.name, examined, self.unchecked);
+
+        let left = self.retained.saturating_sub(examined);
+        if self.is_done && !self.is_out_of_memory {
+            tally.impact.unknown.add(UnknownReason::NotSampled, left);
+        } else {
+            // Without events left, it has stopped before a timer.
+            tally
+                .impact
+                .unknown
+                .add(UnknownReason::LimitReached, left.max(1));
+        }
+        routings.all().for_each(Rehearsal::reset_states);
+    }
+
+    /// Fires the earliest timer on each side that has it, if it is due by `until`. At the end of a
+    /// window, all fire.
+    async fn fire_next(
+        &self,
+        routings: &mut Routings,
+        tally: &mut Tally,
+        until: Option<Timestamp>,
+    ) -> Result<bool, ServiceError> {
+        let timers = routings.sides.each_ref().map(Rehearsal::next_timer);
+        let earliest = timers
+            .iter()
+            .flatten()
+            .map(|(id, timer)| (&timer.id, *id))
+            .min();
+        let Some((first, owner)) =
+            earliest.filter(|(first, _)| until.is_none_or(|until| first.due <= until))
+        else {
+            return Ok(false);
+        };
+
+        let window_end = if self.sample.is_at_newest() {
+            self.began_at
+        } else {
+            self.latest.1
+        };
+        let renews = first.due <= until.unwrap_or(window_end);
+        let mut passages: [Passage; 2] = Default::default();
+        for (side, rehearsal) in routings.sides.iter_mut().enumerate() {
+            if let Some((id, timer)) = &timers[side]
+                && (&timer.id, *id) == (first, owner)
+            {
+                let route = Arc::clone(&rehearsal.catalog.topics[&self.topic.name]);
+                let (event, plan) = rehearsal.fire(&route, owner, timer, renews).await?;
+                passages[side].add_plan(self.sides.account, &plan, &event.stored());
+            }
+        }
+
+        tally.add_timer(owner, self.latest.0, &first.key, &passages);
+        Ok(true)
+    }
+
+    async fn compare(
+        &mut self,
+        routings: &mut Routings,
+        tally: &mut Tally,
+        batch: &[Sampled],
+    ) -> Result<(), ServiceError> {
+        let time = batch[0].accepted_at;
+        let mut inputs: [Vec<Accepted>; 2] = Default::default();
+        let mut comparable = Vec::new();
+        for sampled in batch {
+            self.compared += 1;
+            self.latest = (sampled.sequence, time);
+            let old = self.admit(&routings.sides[0], Side::Old, sampled).await?;
+            let new = self.admit(&routings.sides[1], Side::New, sampled).await?;
+
+            // If the old admission alters its own result, that is no stand-in for what was published.
+            if self.readmits && !is_unchanged(&old, sampled) {
+                self.unchecked += 1;
+                tally.add_unchecked(sampled, &[self.begin(&old), self.begin(&new)]);
+                continue;
+            }
+            inputs[0].push(old);
+            inputs[1].push(new);
+            comparable.push(sampled);
+        }
+        if self.readmits && self.topic.settings.config.has_admission() {
+            tally
+                .impact
+                .unknown
+                .add(UnknownReason::AfterAdmission, comparable.len() as u64);
+        }
+
+        let old = self.route(&mut routings.sides[0], &inputs[0], time).await?;
+        let new = self.route(&mut routings.sides[1], &inputs[1], time).await?;
+        for (index, (old, new)) in old.into_iter().zip(new).enumerate() {
+            if is_dropped(&new) && !old.outcome.queues().is_empty() {
+                let input = slice::from_ref(&inputs[1][index]);
+                let complete = self.route(&mut routings.complete, input, time).await?;
+                tally.impact.nowhere += u64::from(is_dropped(&complete[0]));
+            }
+
+            let sampled = comparable[index];
+            let is_reached = tally.add_event(&self.topic, sampled, &[old, new]);
+            self.sample.missed += u64::from(!is_reached && !sampled.is_rare);
+        }
+        Ok(())
+    }
+
+    /// Runs the admission and the checks of one side, where the change alters them.
+    async fn admit(
+        &self,
+        rehearsal: &Rehearsal,
+        side: Side,
+        sampled: &Sampled,
+    ) -> Result<Accepted, ServiceError> {
+        let Some(route) = rehearsal.catalog.topics.get(&self.topic.name) else {
+            return Ok(Err((
+                "topic_not_found".to_owned(),
+                "the change removes the topic".to_owned(),
+            )));
+        };
+
+        let mut event = sampled.event.clone();
+        let mut stored = sampled.stored.clone();
+        if self.readmits {
+            let batch = Batch {
+                route,
+                events: &[],
+                accepted_at: sampled.accepted_at,
+            };
+            match rehearsal.admit(batch, &event).await? {
+                Ok(None) => {}
+                Ok(Some(changed)) => {
+                    stored = changed.stored();
+                    event = changed;
+                }
+                Err(Rejection::ByAdmission(why)) => return Ok(Err((why.code, why.detail))),
+                Err(Rejection::AdmissionFailed { code, detail }) => return Ok(Err((code, detail))),
+                Err(other) => return Ok(Err((other.code().to_owned(), other.to_string()))),
+            }
+        }
+
+        if let Some(rules) = &self.rules[side as usize]
+            && let Some(why) = rules.refusal(event.clone()).await
+        {
+            return Ok(Err((why.code, why.detail)));
+        }
+        Ok(Ok((event, stored)))
+    }
+
+    /// Returns a passage that has only the decision of the topic itself.
+    fn begin(&self, input: &Accepted) -> Passage {
+        let mut visit = Visit::default();
+        match input {
+            Ok((_, stored)) => {
+                let name = self.topic.name.short(self.sides.account).to_string();
+                visit.outputs.insert(name, vec![(None, stored.clone())]);
+            }
+            Err(refusal) => visit.failure = Some(refusal.clone()),
+        }
+
+        let mut passage = Passage::default();
+        passage.outcome.is_refused = input.is_err();
+        passage.visits.insert(self.topic.admission_id(), visit);
+        passage
+    }
+
+    /// Plans the accepted events as a publish does, and then as each cursor does.
+    async fn route(
+        &self,
+        rehearsal: &mut Rehearsal,
+        inputs: &[Accepted],
+        accepted_at: Timestamp,
+    ) -> Result<Vec<Passage>, ServiceError> {
+        let mut passages = Vec::from_iter(inputs.iter().map(|input| self.begin(input)));
+        let catalog = Arc::clone(&rehearsal.catalog);
+        let Some(route) = catalog.topics.get(&self.topic.name) else {
+            return Ok(passages);
+        };
+
+        for follower in [None].into_iter().chain(route.followers().map(Some)) {
+            let mut events = Vec::new();
+            let mut open = Vec::new();
+            for (passage, input) in passages.iter_mut().zip(inputs) {
+                if let Ok((event, stored)) = input
+                    && !passage.outcome.is_refused
+                {
+                    events.push(event.clone());
+                    open.push((passage, stored));
+                }
+            }
+
+            let plans = rehearsal
+                .plan(
+                    Batch {
+                        route,
+                        events: &events,
+                        accepted_at,
+                    },
+                    follower,
+                )
+                .await?;
+            for ((passage, stored), plan) in open.into_iter().zip(plans) {
+                passage.add_plan(self.sides.account, &plan, stored);
+
+                let is_held = plan.deliveries.is_empty() && plan.writes.iter().next().is_some();
+                if let Some(holder) = follower.filter(|_| is_held) {
+                    let behind =
+                        onward_topics(holder).flat_map(|topic| catalog.queues_behind(topic, None));
+                    passage
+                        .outcome
+                        .held_for
+                        .extend(direct_queues(&catalog, holder).chain(behind));
+                }
+            }
+        }
+        Ok(passages)
+    }
+}
+
+fn is_unchanged(result: &Accepted, sampled: &Sampled) -> bool {
+    result.as_ref().is_ok_and(|(event, stored)| {
+        *stored == sampled.stored || output::content(event) == output::content(&sampled.event)
+    })
+}
+
+fn is_dropped(passage: &Passage) -> bool {
+    let outcome = &passage.outcome;
+    !outcome.is_refused && outcome.failed.is_empty() && outcome.queues().is_empty()
+}

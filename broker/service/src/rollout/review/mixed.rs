@@ -1,0 +1,302 @@
+//! Finds where a change cannot give each event one side: at stored intermediate results, and at
+//! writes that run apart from it. Between two resources on one path, that is the objection `mixed`.
+//! Between siblings it is a warning.
+
+use std::collections::BTreeMap;
+
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::log::query::EventsWanted;
+use millrace_model::messaging::timer::TimerSelection;
+use millrace_model::rollout::change::{MemberName, Side};
+use millrace_model::rollout::review::RemarkCode;
+use millrace_model::{SubscriptionId, Timestamp, limit};
+
+use super::subject::{CursorFacts, Member, Progress, Remarks, Subject, count};
+use crate::rollout::rehearsal::sides::{Sides, onward_topics};
+use crate::{Rollout, ServiceError};
+
+impl Rollout<'_> {
+    /// Reads the asynchronous subscriptions that are members, or lead to one.
+    pub(super) async fn read_cursors(
+        self,
+        sides: &Sides,
+    ) -> Result<BTreeMap<SubscriptionId, CursorFacts>, ServiceError> {
+        let context = self.context.unscoped();
+        let mut cursors = BTreeMap::new();
+        for route in sides
+            .entries
+            .iter()
+            .filter_map(|name| sides.catalogs[0].topics.get(name))
+        {
+            for follower in route.followers() {
+                if sides.members.contains_key(&follower.id)
+                    || onward_topics(follower).any(|topic| sides.entries.contains(topic))
+                {
+                    cursors.insert(
+                        follower.id,
+                        self.with(&context)
+                            .read_cursor(&route.topic, follower)
+                            .await?,
+                    );
+                }
+            }
+        }
+        Ok(cursors)
+    }
+
+    async fn read_cursor(
+        self,
+        topic: &Topic,
+        follower: &Subscription,
+    ) -> Result<CursorFacts, ServiceError> {
+        let messaging = self.messaging();
+        let status = messaging.cursor_of(topic.group, follower.id).await??;
+        let timers = messaging
+            .timers_of(
+                topic.group,
+                follower.id,
+                TimerSelection::Summary(Timestamp(0)),
+            )
+            .await?;
+        let lag = (status.last + 1).saturating_sub(status.cursor.next);
+
+        let mut has_old_backlog = false;
+        if let Some(admission) = topic.history().last().filter(|_| lag > 0) {
+            let page = messaging
+                .retained_page(topic, EventsWanted::Following(admission.revision), 1)
+                .await?;
+            has_old_backlog = page
+                .events
+                .first()
+                .is_none_or(|first| status.cursor.next < first.sequence);
+        }
+
+        let progress = match &status.cursor.obstacle {
+            Some(obstacle) if obstacle.plugin.is_some() => Progress::Stopped,
+            _ if follower.settings.config.paused => Progress::Paused,
+            Some(_) => Progress::Blocked,
+            None => Progress::Running,
+        };
+        Ok(CursorFacts {
+            lag,
+            timers: timers.size.keys,
+            progress,
+            has_old_backlog,
+        })
+    }
+
+    /// Warns of parked and retained events that would get the new routing later.
+    pub(super) async fn warn_of_stored_events(
+        self,
+        subject: &Subject<'_>,
+        remarks: &mut Remarks,
+    ) -> Result<(), ServiceError> {
+        let context = self.context.unscoped();
+        let messaging = self.with(&context).messaging();
+        let rewriters = rewriters(subject);
+
+        for member in &subject.members {
+            let Some(route) = subject.current.topics.get(&member.name.topic) else {
+                continue;
+            };
+
+            let start = member
+                .subscription(Side::New)
+                .and_then(|config| config.start);
+            if let Some(start) = start.filter(|_| member.old.is_none()) {
+                let range = messaging.resolve_start(route, start).await?;
+                let events = count(
+                    (range.last + 1).saturating_sub(range.first),
+                    "earlier event",
+                );
+                let detail = format!(
+                    "its `start` is a replay of up to {events}, which begins at the promotion"
+                );
+                remarks.warn(member, RemarkCode::Replay, detail);
+            }
+
+            let source = rewriters.iter().find(|source| source.feeds(&member.name));
+            let Some(source) = source.filter(|_| member.changes_version()) else {
+                continue;
+            };
+            let parked = messaging
+                .parked_page(route.topic.group, member.id, None, limit::PAGE_ITEMS_MAX)
+                .await?;
+            let events = match parked.len() {
+                0 => continue,
+                full if full == limit::PAGE_ITEMS_MAX as usize => "many parked events".to_owned(),
+                number => count(number as u64, "parked event"),
+            };
+            let source = subject.describe(source.id);
+            let detail = format!(
+                "a later redrive gives its {events} the new version, after the old one of {source}"
+            );
+            remarks.warn(member, RemarkCode::Mixed, detail);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the members that can alter the form of the events that others read.
+fn rewriters<'s>(subject: &'s Subject<'_>) -> Vec<&'s Member<'s>> {
+    subject
+        .members
+        .iter()
+        .filter(|member| !member.below.is_empty() && member.changes_version())
+        .collect()
+}
+
+fn consent(member: &Member<'_>) -> String {
+    format!("mixed:{}", member.name.short().path())
+}
+
+/// Adds the objections and warnings. Returns the cursors whose backlog takes the new routing.
+pub(super) fn check(subject: &Subject<'_>, is_trial: bool, remarks: &mut Remarks) -> Vec<String> {
+    let rewriters = rewriters(subject);
+    let source_of = |name: &MemberName| rewriters.iter().copied().find(|source| source.feeds(name));
+
+    for member in subject
+        .members
+        .iter()
+        .filter(|member| member.old.is_some() && member.is_irreversible(is_trial))
+    {
+        let reader = subject
+            .members
+            .iter()
+            .find(|reader| member.feeds(&reader.name));
+        check_apart(
+            subject,
+            member,
+            source_of(&member.name).or(reader),
+            is_trial,
+            remarks,
+        );
+    }
+
+    let mut hand_over = Vec::new();
+    for (&id, cursor) in &subject.cursors {
+        let name = &subject.sides.names[&id];
+        let below = subject.sides.below(name);
+        let reader = subject.members.iter().find(|reader| {
+            reader.name.subscription.is_some() && below.contains(&reader.name.topic)
+        });
+        let own = subject.member(id);
+        let Some(member) = own.or(reader) else {
+            continue;
+        };
+
+        let changed_parts = [
+            source_of(name).is_some(),
+            own.is_some_and(Member::changes_version),
+            reader.is_some(),
+        ];
+        let shares_path = changed_parts.map(usize::from).iter().sum::<usize>() > 1;
+        if shares_path && cursor.timers > 0 {
+            let detail = format!(
+                "the pending timers of {} hold results of the old routing, which would go on \
+                 through the new: first apply readers that handle both forms, and the rest once \
+                 these timers have fired",
+                subject.describe(id)
+            );
+            remarks.object(subject, member, RemarkCode::Mixed, consent(member), detail);
+        }
+
+        let exchanges_events = own.is_some_and(Member::changes_filter) && subject.members.len() > 1;
+        let is_entangled = shares_path || cursor.has_old_backlog || exchanges_events;
+        if hands_over(subject, member, id, is_entangled, remarks) {
+            hand_over.extend(subject.names.resource(id).map(MemberName::path));
+        }
+    }
+    hand_over
+}
+
+/// Judges a write that runs after the change, because it cannot be undone.
+fn check_apart(
+    subject: &Subject<'_>,
+    member: &Member<'_>,
+    on_path: Option<&Member<'_>>,
+    is_trial: bool,
+    remarks: &mut Remarks,
+) {
+    const APART: &str =
+        "its `run`, `state` or `adopt_timers` cannot be undone, so it changes after";
+    const STEPS: &str =
+        "first apply that setting without a change of the results, and then the rest";
+
+    let detail = if let Some(other) = on_path {
+        format!(
+            "{APART} {}, which is on the same path: {STEPS}",
+            subject.describe(other.id)
+        )
+    } else if is_trial && member.changes_filter() {
+        format!("{APART} the trial, with which it may exchange events: {STEPS}")
+    } else if subject
+        .cursors
+        .get(&member.id)
+        .is_some_and(|cursor| cursor.has_old_backlog)
+    {
+        "its backlog has not passed the admission in force: let it catch up, and then apply this"
+            .to_owned()
+    } else {
+        if subject.members.len() > 1 {
+            remarks.warn(member, RemarkCode::Mixed, format!("{APART} the others"));
+        }
+        return;
+    };
+    remarks.object(subject, member, RemarkCode::Mixed, consent(member), detail);
+}
+
+/// Decides whether the backlog of a cursor takes the new routing. That is the purpose of a fix for
+/// one that is paused or stopped. Any other finishes its backlog on the old side.
+fn hands_over(
+    subject: &Subject<'_>,
+    member: &Member<'_>,
+    id: SubscriptionId,
+    is_entangled: bool,
+    remarks: &mut Remarks,
+) -> bool {
+    let cursor = &subject.cursors[&id];
+    let is_held = cursor.lag > 0 && matches!(cursor.progress, Progress::Paused | Progress::Stopped);
+
+    if member.id == id && member.new.is_none() {
+        let has_obstacle = matches!(cursor.progress, Progress::Blocked | Progress::Stopped);
+        let is_abandoned = is_held || (has_obstacle && subject.is_simple());
+        if is_abandoned {
+            let detail = "it drops its backlog, which no other subscription takes over";
+            remarks.warn(member, RemarkCode::Mixed, detail.to_owned());
+        }
+        return is_abandoned;
+    }
+    if !is_held {
+        return false;
+    }
+
+    let backlog = format!(
+        "the backlog of {} ({})",
+        subject.describe(id),
+        count(cursor.lag, "event")
+    );
+    if !is_entangled || subject.accepts(member, &consent(member)) {
+        remarks.warn(
+            member,
+            RemarkCode::Mixed,
+            format!("{backlog} gets the new routing from there on"),
+        );
+        return true;
+    }
+
+    if cursor.progress == Progress::Stopped {
+        let detail = format!(
+            "{backlog} is stopped, and the new routing may not fit it: first apply only the fix \
+             of that subscription, and the rest once it has caught up"
+        );
+        remarks.object(subject, member, RemarkCode::Mixed, consent(member), detail);
+    } else {
+        let detail = format!(
+            "{backlog} keeps the old routing, and the next change here waits for it; accepting \
+             `mixed` gives it the new one"
+        );
+        remarks.warn(member, RemarkCode::Mixed, detail);
+    }
+    false
+}
