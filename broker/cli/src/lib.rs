@@ -73,6 +73,8 @@ pub enum Command {
     Promote(config::EndChangeArgs),
     /// Restore the routing from before a change, on trial or promoted
     Rollback(config::EndChangeArgs),
+    /// Correct the events that a rolled-back or replaced routing handled
+    Redo(config::RedoArgs),
     /// Manage topics, which events are published to
     Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),
     /// Manage queues, which hold events for consumers
@@ -161,6 +163,7 @@ impl Command {
             Self::Test(args) => args.run().await,
             Self::Changes(args) => args.run().await,
             Self::Promote(args) => args.promote().await,
+            Self::Redo(args) => args.run().await,
             Self::Rollback(args) => args.roll_back().await,
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,

@@ -57,6 +57,8 @@ struct Results {
     results: Vec<Outcome>,
     #[serde(default)]
     impact: Value,
+    #[serde(default)]
+    verdict: Value,
 }
 
 #[derive(Deserialize)]
@@ -104,6 +106,33 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
     }
     let refused = rounds.refused;
     Ok(DryRun::Checked(Checked { accepted, refused }))
+}
+
+/// Asks for the verdict on a change of `account`, whose new side `changes` write. The inner error
+/// has the changes that were refused.
+pub(super) async fn review(
+    client: &mut Client,
+    account: Option<&String>,
+    changes: &[Change],
+    review: &Value,
+) -> Result<Result<Value, Refusals>> {
+    let requests = Vec::from_iter(changes.iter().map(Change::to_dry_run_item));
+    let body = json!({"plan": true, "requests": requests, "review": review});
+    let post =
+        async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
+    let Results {
+        results, verdict, ..
+    } = decode(&in_account(client, account, post).await?)?;
+
+    let outcomes = results.into_iter().enumerate();
+    let refused: Refusals = outcomes
+        .filter_map(|(index, outcome)| Some((index, outcome.problem?.into())))
+        .collect();
+    Ok(if refused.is_empty() {
+        Ok(verdict)
+    } else {
+        Err(refused)
+    })
 }
 
 /// Starts a backtest of `change` in a dry run that first makes the `prerequisites`. Returns the

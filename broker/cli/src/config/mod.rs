@@ -36,7 +36,7 @@ pub(crate) use listing::{Resources, all, list, read_resources, settings};
 use overwrite::Source;
 use pause::KeptPause;
 use prepared::Prepared;
-pub(crate) use project::{ApplyArgs, ChangesArgs, EndChangeArgs, PlanArgs, TestArgs};
+pub(crate) use project::{ApplyArgs, ChangesArgs, EndChangeArgs, PlanArgs, RedoArgs, TestArgs};
 use rounds::Refusals;
 pub use startup::{AppliedConfig, ApplyError, StartupConfig};
 

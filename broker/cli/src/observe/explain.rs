@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::client::response::{Decision, Page, Published, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure::{self, Problem};
+use crate::output::unknown::Unknowns;
 use crate::output::{self, Output, Verbatim, log_line};
 
 #[derive(Debug, Args)]
@@ -33,6 +34,8 @@ struct Explanation {
     #[serde(default)]
     subscriptions: Vec<Decision<Location>>,
     change: Option<RoutedBy>,
+    #[serde(default)]
+    unknown: Unknowns,
 }
 
 #[derive(Deserialize)]
@@ -120,6 +123,9 @@ fn print_explanation(
     if let Some(RoutedBy { number, side }) = &explanation.change {
         let sentence = format!("routed by the {side} side of change {number}");
         out.done(&sentence, &Value::Null)?;
+    }
+    for line in explanation.unknown.lines() {
+        out.done(&line, &Value::Null)?;
     }
 
     let rows = explanation.subscriptions.iter().map(|decision| {

@@ -6,6 +6,7 @@
 mod cells;
 mod escape;
 pub(crate) mod log_line;
+pub(crate) mod unknown;
 mod verbatim;
 
 use std::io::{self, IsTerminal, Write};

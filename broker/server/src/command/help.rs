@@ -12,12 +12,12 @@ const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run and configure a broker",
         "serve plan apply test queue topic subscription plugin cluster",
-        "changes promote rollback schedule alarm",
+        "changes promote rollback redo",
     ),
     (
         "Events",
         "publish send receive ack nack explain parked",
-        "reject extend release",
+        "reject extend release schedule",
     ),
     (
         "Access",
@@ -27,7 +27,7 @@ const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Tools",
         "top doctor config backup",
-        "bench restore import check error console completions",
+        "alarm bench restore import check error console completions",
     ),
 ];
 

@@ -58,10 +58,13 @@ impl FileArgs {
 /// The options that decide how a plan is rolled out.
 #[derive(Debug, Args)]
 struct RolloutArgs {
+    /// Number of recent events to backtest [default: 10000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    last: Option<u64>,
     /// Switch the routing at once, whatever rollout the file asks for
     #[arg(long)]
     now: bool,
-    /// Go on despite this objection: mixed or guard_exceeded, optionally with :NAME; repeatable
+    /// Go on despite guard_exceeded, outage, mixed or stranded, optionally with :NAME; repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = objection)]
     accept: Vec<String>,
 }
@@ -69,6 +72,7 @@ struct RolloutArgs {
 impl RolloutArgs {
     fn into_options(self) -> Options {
         Options {
+            backtest_events: self.last,
             switches_now: self.now,
             accepted: self.accept,
             ..Options::default()
@@ -78,8 +82,8 @@ impl RolloutArgs {
 
 fn objection(text: &str) -> Result<String, &'static str> {
     match text.split_once(':').map_or(text, |(code, _)| code) {
-        "mixed" | "guard_exceeded" => Ok(text.to_owned()),
-        _ => Err("the objections are mixed and guard_exceeded"),
+        "guard_exceeded" | "outage" | "mixed" | "stranded" => Ok(text.to_owned()),
+        _ => Err("the objections are guard_exceeded, outage, mixed and stranded"),
     }
 }
 
@@ -101,12 +105,12 @@ fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
     it.value_parser(plan_forms()).help(help)
 }))]
 #[command(after_help = "\
-Lists the fields that `apply` would change, and what each changed version or schema would have done
-to recent events. It shows no secret and no value of an event. The policy `viewer` suffices for the
+Shows what the new routing would have done to recent events, by queue, and the fields that `apply`
+would change. It shows no secret and no value of an event. The policy `viewer` suffices for the
 fields; the impact also needs `topic:peek` and `plugin:use`.
 
 Exit codes: 0 with or without changes, 1 the broker refuses a change, 2 the file is invalid, 3 a
-conflict, an exceeded guard or a version that was rolled back, 5 --check has found something.
+conflict, an objection or a version that was rolled back, 5 --check has found something.
 
 Examples:
   millrace plan
@@ -114,9 +118,6 @@ Examples:
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     project: FileArgs,
-    /// Number of recent events to backtest [default: 10000]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    last: Option<u64>,
     /// Store new components in the broker, so that they can be backtested
     #[arg(long)]
     upload: bool,
@@ -133,10 +134,7 @@ impl PlanArgs {
     pub(crate) async fn run(self) -> Result<()> {
         let project = self.project.read()?;
         let (mut client, out) = self.client.open()?;
-        let options = Options {
-            backtest_events: self.last,
-            ..self.rollout.into_options()
-        };
+        let options = self.rollout.into_options();
         let plan = make_plan(&mut client, &project, &options, self.upload).await?;
         report(&client, &project, &plan).print(out)?;
         check_blockers(&plan, "`apply` would refuse this plan")?;

@@ -7,11 +7,13 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::changes;
 use super::changes::status::ChangeStatus;
 use super::item::Item;
 use super::record::{Record, digest};
 use super::unit::{self, ChangeState};
 use crate::client::Client;
+use crate::client::response::decode;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::in_account;
 use crate::failure;
@@ -102,8 +104,11 @@ impl<'i> TrackedRollout<'i> {
     pub(super) fn note_switch(&mut self, client: &Client, change: &ChangeStatus) {
         self.state = State::Promoted;
         self.status = match change.state {
-            ChangeState::RolledBack => "rolled back, which gives the file's routing".to_owned(),
-            _ => self.promoted_status(client),
+            ChangeState::RolledBack => format!(
+                "rolled back, which gives the file's routing{}",
+                self.redo_advice(client, Some(change.number))
+            ),
+            _ => self.promoted_status(client, Some(change.number)),
         };
     }
 
@@ -133,8 +138,11 @@ impl<'i> TrackedRollout<'i> {
     async fn poll_change(&self, client: &mut Client, number: u64) -> Result<(State, String)> {
         let change: ChangeStatus = client.get_as(unit::endpoint(number)).await?;
         Ok(match change.state {
-            ChangeState::Promoted => (State::Promoted, self.promoted_status(client)),
-            ChangeState::RolledBack => (State::RolledBack, change.outcome()),
+            ChangeState::Promoted => (State::Promoted, self.promoted_status(client, Some(number))),
+            ChangeState::RolledBack => (
+                State::RolledBack,
+                change.outcome() + &self.redo_advice(client, change.has_routed().then_some(number)),
+            ),
             ChangeState::Running if change.promotes_itself() => (State::Running, change.phase()),
             ChangeState::Running => {
                 let promote = self.command(client, "promote", &[&number.to_string()]);
@@ -169,7 +177,8 @@ impl<'i> TrackedRollout<'i> {
             return Ok((State::AwaitsPromotion, status));
         }
         if is_file_version(fields.version()) {
-            return Ok((State::Promoted, self.promoted_status(client)));
+            let number = self.recorded_change(client).await;
+            return Ok((State::Promoted, self.promoted_status(client, number)));
         }
         let record = Record::from_response(&response);
         if record.is_some_and(|it| it.fields.get(VERSION) != file_digest) {
@@ -179,7 +188,35 @@ impl<'i> TrackedRollout<'i> {
         let mut status = "rolled back".to_owned();
         status.extend(by.map(|it| format!(" by {}", one_line(&it))));
         status.extend(reason.map(|it| format!(": {}", one_line(&it))));
-        Ok((State::RolledBack, status))
+        let number = self.recorded_change(client).await;
+        Ok((
+            State::RolledBack,
+            status + &self.redo_advice(client, number),
+        ))
+    }
+
+    /// Finds the number under which the broker has recorded a deployment, if it can be redone.
+    async fn recorded_change(&self, client: &mut Client) -> Option<u64> {
+        if !self.item.offers_redo {
+            return None;
+        }
+
+        let listed = changes::list(client, Some(&self.item.record.project))
+            .await
+            .ok()?;
+        let mut all = listed
+            .iter()
+            .filter_map(|change| decode::<ChangeStatus>(change).ok());
+        let own = all.find(|change| change.member_names() == self.item.key.name)?;
+        own.has_routed().then_some(own.number)
+    }
+
+    /// Suggests the redo of a change that has ended, if the plan has found it useful.
+    fn redo_advice(&self, client: &Client, number: Option<u64>) -> String {
+        let number = number.filter(|_| self.members.iter().all(|member| member.offers_redo));
+        let advice = number
+            .map(|number| changes::redo_advice(client, self.item.key.account.as_ref(), number));
+        advice.map_or_else(String::new, |advice| format!("\n  {advice}"))
     }
 
     async fn latest_deployment(&self, client: &mut Client) -> Result<Deployment> {
@@ -209,9 +246,10 @@ impl<'i> TrackedRollout<'i> {
     }
 
     /// Describes a promotion, and suggests a redo if the plan has found a safe one.
-    fn promoted_status(&self, client: &Client) -> String {
+    fn promoted_status(&self, client: &Client, number: Option<u64>) -> String {
         let Some(from) = &self.item.redo_from else {
-            return "the new version handles all events".to_owned();
+            return "the new version handles all events".to_owned()
+                + &self.redo_advice(client, number);
         };
         let redo = format!(
             "plugin redo --on {} --from {from} --waiting-only",

@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::outcomes::{Outcomes, period};
 use crate::client::Client;
 use crate::client::job::{Task, TaskState, Wait, wait_for_task};
 use crate::client::response::decode;
+use crate::config::key::Key;
 use crate::failure::Problem;
 use crate::input::values::Subscription;
 use crate::output::{count, one_line};
@@ -136,9 +137,9 @@ struct Failure {
 }
 
 /// The report of a backtest, without its examples and messages.
-#[derive(Default, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Report {
+pub(super) struct Report {
     events: u64,
     from_sequence: u64,
     filtered: u64,
@@ -152,7 +153,7 @@ struct Report {
 }
 
 /// The events with one kind of change. Each kind has only one of the lists.
-#[derive(Default, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Changes {
     count: u64,
@@ -162,12 +163,12 @@ struct Changes {
     reasons: Vec<Failure>,
 }
 
-#[derive(Deserialize)]
+#[derive(Debug, Deserialize)]
 struct ReportState {
     timers: Option<ReportTimers>,
 }
 
-#[derive(Deserialize)]
+#[derive(Debug, Deserialize)]
 struct ReportTimers {
     compared: u64,
 }
@@ -220,6 +221,26 @@ impl Impact {
         Self::NotChecked {
             not_checked: why.into(),
         }
+    }
+
+    /// Summarizes the report that a verdict has for one member, or says why it has none.
+    pub(super) fn of_member(
+        key: &Key,
+        report: Option<Report>,
+        outcomes: &Outcomes,
+        vocabulary: &Vocabulary,
+    ) -> Self {
+        if let Some(report) = report {
+            let mut counts = Counts::new(report, outcomes.since.clone(), vocabulary);
+            counts.is_after_admission = outcomes.unknown.has("after_admission");
+            return Self::Checked(Box::new(counts));
+        }
+        if !outcomes.unknown.is_empty() {
+            return Self::not_checked(Vec::from_iter(outcomes.unknown.details()).join("; "));
+        }
+
+        let topic = key.name.split('/').next().unwrap_or_default();
+        Self::not_checked(format!("topic {topic} has no retained events"))
     }
 
     /// Waits for the backtest that a dry run has started.
@@ -342,18 +363,7 @@ impl Counts {
         if self.timers > 0 {
             heading += &format!(" and {}", count(self.timers, "timer"));
         }
-        if let Some(since) = &self.since
-            && let Ok(since) = since.parse::<Timestamp>()
-        {
-            let seconds = u64::try_from(Timestamp::now().as_second() - since.as_second());
-            heading += &match seconds.unwrap_or_default().div_ceil(60) {
-                0 | 1 => " of the last minute".to_owned(),
-                minutes @ 2..120 => format!(" of the last {minutes} minutes"),
-                minutes @ 120..2_880 => format!(" of the last {} hours", minutes.div_ceil(60)),
-                minutes => format!(" of the last {} days", minutes.div_ceil(1_440)),
-            };
-        }
-        heading + ":"
+        heading + &period(self.since.as_deref()) + ":"
     }
 
     fn effects(&self, is_topic: bool) -> Vec<String> {
@@ -368,7 +378,13 @@ impl Counts {
         } else {
             "the same"
         };
+        let explained = self.rerouted + self.edited + self.newly_failing + self.newly_passing;
         let others = [
+            (
+                self.changed.saturating_sub(explained),
+                "fire",
+                "at another time or for another key, or on one side only",
+            ),
             (unlisted_moves, "move", "in other ways"),
             (self.other_edits, "change", "in other places"),
             (self.newly_passing, "no longer fail", ""),
@@ -418,9 +434,18 @@ fn sentence(number: u64, verb: &str, rest: &str) -> String {
         .to_owned()
 }
 
+/// Joins sorted names, as in "a and b (2 times)".
+fn list_destinations(names: &[String]) -> String {
+    let parts = names.chunk_by(String::eq).map(|same| match same.len() {
+        1 => same[0].clone(),
+        times => format!("{} ({times} times)", same[0]),
+    });
+    Vec::from_iter(parts).join(" and ")
+}
+
 impl Move {
     fn line(&self) -> String {
-        let [from, to] = [&self.from, &self.to].map(|it| one_line(&it.join(" and ")));
+        let [from, to] = [&self.from, &self.to].map(|it| one_line(&list_destinations(it)));
         match (from.is_empty(), to.is_empty()) {
             (true, _) => sentence(self.count, "now go", &format!("to {to}")),
             (_, true) => sentence(self.count, "no longer go", &format!("to {from}")),

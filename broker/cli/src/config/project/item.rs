@@ -10,9 +10,11 @@ use super::file::{Component, Included};
 use super::impact::Impact;
 use super::loss::{Backlog, Loss};
 use super::merge::Merge;
+use super::outcomes::Outcomes;
 use super::record::Record;
 use super::strategy::Strategy;
 use super::unit::{ChangeState, Membership, ROUTING_FIELDS, Role, Unit};
+use super::verdict::Warning;
 use crate::config::change::{Change, Verb};
 use crate::config::difference::Difference;
 use crate::config::fields::Fields;
@@ -171,12 +173,17 @@ pub(super) struct Item {
     pub(super) impact: Option<Impact>,
     pub(super) strategy: Option<Strategy>,
     pub(super) prerequisites: Vec<Prerequisite>,
-    /// The `--from` of a redo that corrects earlier events, if one would be right.
+    /// Whether the redo of its change would correct earlier events.
+    pub(super) offers_redo: bool,
+    /// Whether it is removed without finishing its unprocessed events.
+    pub(super) drops_backlog: bool,
+    /// Below format 6, the `--from` of a redo of the subscription, if one would be right.
     pub(super) redo_from: Option<String>,
     /// What the plan must not show of the fields.
     pub(super) included: Included,
     pub(super) loss: Option<Loss>,
     pub(super) notes: Vec<String>,
+    pub(super) warnings: Vec<Warning>,
     pub(super) blockers: Vec<Blocker>,
     /// The stored resource's part in an earlier change. A dormant one has that, but no `current`.
     pub(super) membership: Option<Membership>,
@@ -209,7 +216,10 @@ impl Item {
             impact: None,
             strategy: None,
             prerequisites: Vec::new(),
+            offers_redo: false,
+            drops_backlog: false,
             redo_from: None,
+            warnings: Vec::new(),
             included: Included::default(),
             loss: None,
             notes: Vec::new(),
@@ -262,7 +272,7 @@ impl Item {
     }
 
     pub(super) fn backlog(&self) -> Backlog {
-        if self.is_retired_first() {
+        if self.is_retired_first() && !self.drops_backlog {
             Backlog::Finished
         } else {
             Backlog::Lost
@@ -374,6 +384,17 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// Sums the outcomes of all changes, if any has retained events.
+    pub(super) fn outcomes(&self) -> Option<Outcomes> {
+        let mut sum = Outcomes::default();
+        for unit in &self.units {
+            for verdict in &unit.verdicts {
+                sum.add(&verdict.impact, unit.account.as_ref());
+            }
+        }
+        (!sum.is_empty()).then_some(sum)
+    }
+
     pub(super) fn count(&self, action: Action) -> usize {
         self.items.iter().filter(|it| it.action == action).count()
     }

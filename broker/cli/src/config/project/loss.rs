@@ -5,8 +5,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::client::Client;
 use crate::client::response::{Cursor, Page, Queue};
+use crate::client::{Client, Endpoint};
 use crate::config::fields::Fields;
 use crate::config::key::{Key, in_account};
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
@@ -110,6 +110,34 @@ pub(super) async fn find(
         holds,
         awaits_timers,
     }))
+}
+
+/// Warns if consumers have asked a queue for messages within the last hour, or that is not known.
+pub(super) async fn consumers(client: &mut Client, queue: &Key) -> Result<Option<String>> {
+    let object = format!("queue:{}", queue.name);
+    let endpoint = Endpoint::of(["v1", "history"])
+        .query("object", Some(&object))
+        .query("series", Some("receives,waiting"));
+    let read = async |client: &mut Client| client.get(endpoint).await;
+    let history = match in_account(client, queue.account.as_ref(), read).await {
+        Ok(history) => history,
+        Err(error) => {
+            let code = error.downcast::<Problem>()?.code;
+            return Ok(Some(format!(
+                "whether it has consumers is not known ({code})"
+            )));
+        }
+    };
+
+    let series = &history["objects"][&object];
+    let number = |point: &Value| point.as_f64().unwrap_or(0.0);
+    let mut waiting = series["waiting"].as_array().into_iter().flatten();
+    let mut totals = series["receives"].as_array().into_iter().flatten();
+    let is_polled = waiting.any(|point| number(point) > 0.0)
+        || totals.any(|point| number(point) > number(&series["receives"][0]));
+
+    let warning = "it had consumers in the last hour, which will get `queue_not_found`";
+    Ok(is_polled.then(|| warning.to_owned()))
 }
 
 struct Holdings {

@@ -3,18 +3,17 @@
 //! 1. [`state`] reads the broker.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
 //! 3. [`compare`] decides what to write.
-//! 4. [`units`] groups the routing differences into changes. [`review`] backtests the changed
-//!    versions, and finds losses.
-//! 5. [`rollouts`] chooses one rollout for each change, and [`mixed`] finds its exceptions. Below
-//!    format 6, [`format_5`] sorts the single writes instead.
+//! 4. [`units`] groups the routing differences into changes, and [`review`] gets the broker's
+//!    verdict on each. Below format 6, [`format_5`] judges and sorts the single writes instead.
+//! 5. [`effects`] finds the data that would be lost.
 //! 6. A second dry run checks the actual writes, and postpones those that need another one.
 
 mod compare;
 mod earlier;
+mod effects;
 mod format_5;
-mod mixed;
+mod links;
 mod review;
-mod rollouts;
 mod routing;
 mod selection;
 mod state;
@@ -84,18 +83,16 @@ pub(super) async fn make(
     if planner.state.has_changes {
         units = planner.group(&mut items);
         together::note_renames(&mut items);
-        let routing = planner.routing(&items);
-        planner.review(client, &mut items, &routing).await?;
-        notes = planner
-            .choose_rollouts(client, &mut items, &mut units)
-            .await?;
+        notes = planner.review(client, &mut items, &mut units).await?;
+        effects::find_losses(client, &mut items).await?;
         together::note_postponed_deletions(&mut items);
     } else if !options.overwrites_all {
         together::block_on_upstream(&mut items, project);
         together::note_renames(&mut items);
 
         let routing = planner.routing(&items);
-        planner.review(client, &mut items, &routing).await?;
+        planner.review_each(client, &mut items, &routing).await?;
+        effects::find_losses(client, &mut items).await?;
         if routing.can_mix() {
             notes.push(NOT_ATOMIC.to_owned());
         }

@@ -1,13 +1,14 @@
 //! Formats a plan as text, Markdown or JSON, with the same content in each. *Drift* is a change
 //! that was made in the broker since the last apply. A *trial* is a rollout that is still open.
 
+mod markdown;
+
 use std::fmt::Write as _;
 
 use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::file::Project;
-use super::impact::Impact;
 use super::item::{Action, Item, Plan, Prerequisite};
 use super::loss::Loss;
 use super::merge::VersionState;
@@ -99,6 +100,8 @@ impl Report<'_> {
 
     fn text(&self) -> String {
         let mut text = format!("Project {} on {}\n\n", self.title(), self.server);
+        text.extend(self.plan.outcomes().map(|outcomes| outcomes.text() + "\n"));
+
         // An item with details stands between blank lines. The others follow each other directly.
         let mut ends_with_blank_line = true;
         for item in self.items() {
@@ -116,31 +119,6 @@ impl Report<'_> {
         text + &self.summary() + "\n"
     }
 
-    fn markdown(&self) -> String {
-        let (name, server) = (code(&self.title()), code(&self.server));
-        let mut text = format!(
-            "### Millrace plan for {name} on {server}\n\n**{}**\n\n",
-            self.summary()
-        );
-        if self.items().next().is_some() {
-            text += "| resource | change | impact | attention |\n|---|---|---|---|\n";
-            text.extend(self.items().map(row));
-            text.push('\n');
-        }
-        text.extend(self.notes().iter().map(|it| format!("{}\n\n", escaped(it))));
-        for item in self.items() {
-            let lines = lines(item);
-            if lines.is_empty() {
-                continue;
-            }
-            let body: String = lines.iter().map(|it| to_diff_line(it)).collect();
-            let fence = "`".repeat(longest_run(&body).max(2) + 1);
-            let heading = code(&item.key.to_string());
-            let _ = write!(text, "#### {heading}\n\n{fence}diff\n{body}{fence}\n\n");
-        }
-        text.trim_end().to_owned() + "\n"
-    }
-
     pub(super) fn json(&self) -> Value {
         let (changes, kept_items): (Vec<_>, Vec<_>) =
             self.items().partition(|it| it.action != Action::Keep);
@@ -154,6 +132,8 @@ impl Report<'_> {
                 "delete": self.plan.count(Action::Delete),
                 "unchanged": self.unchanged(),
             },
+            "outcomes": self.plan.outcomes(),
+            "verdicts": Vec::from_iter(self.plan.units.iter().flat_map(|unit| &unit.verdicts)),
             "changes": Vec::from_iter(changes.into_iter().map(json)),
             "kept": Vec::from_iter(kept_items.into_iter().map(json)),
             "adopted": self.adopted(),
@@ -162,17 +142,6 @@ impl Report<'_> {
             "blocked": self.plan.blocked().is_some(),
         })
     }
-}
-
-/// Moves the sign of a line to its first column, by which Markdown colours a diff.
-fn to_diff_line(line: &str) -> String {
-    let content = line.trim_start();
-    let Some((sign @ ("+ " | "- "), rest)) = content.split_at_checked(2) else {
-        return format!("  {line}\n");
-    };
-    let indent = &line[..line.len() - content.len()];
-    let padding = if indent.is_empty() { "" } else { "  " };
-    format!("{sign}{indent}{padding}{rest}\n")
 }
 
 /// Joins the first names of a list, and counts the rest.
@@ -268,6 +237,9 @@ fn lines(item: &Item) -> Vec<String> {
         let awaited = abridged(&awaited);
         lines.push(format!("waits for {awaited}"));
     }
+    for warning in &item.warnings {
+        lines.push(format!("warning: {}", one_line(&warning.detail)));
+    }
     for note in &item.notes {
         lines.push(format!("note: {}", one_line(note)));
     }
@@ -306,32 +278,6 @@ fn version_state(item: &Item) -> Option<String> {
     })
 }
 
-/// Formats an item as a row of the Markdown table.
-fn row(item: &Item) -> String {
-    let impact_cell = |impact: &Impact| match impact.lines(item.key.kind == TOPICS) {
-        (heading, effects) if effects.is_empty() => escaped(&heading),
-        (_, effects) => Vec::from_iter(effects.iter().map(|it| escaped(it))).join("<br>"),
-    };
-    let impact = item.impact.as_ref().map(impact_cell).unwrap_or_default();
-    let mut attention = Vec::new();
-    for blocker in &item.blockers {
-        attention.push(format!("**blocked** ({})", code(&blocker.code)));
-    }
-    let flags = [
-        (item.loss.is_some(), "**destroys data**"),
-        (item.merge.is_rolled_back(), "**rolled back**"),
-        (item.merge.is_on_trial(), "on trial"),
-        (!item.merge.drifted.is_empty(), "drift"),
-        (!item.notes.is_empty(), "see the note"),
-    ];
-    let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
-    attention.extend(flags.map(|(_, label)| label.to_owned()));
-    let resource = code(&item.key.to_string()).replace('|', "\\|");
-    let action = item.action.word();
-    let attention = attention.join(", ");
-    format!("| {resource} | {action} | {impact} | {attention} |\n")
-}
-
 fn json(item: &Item) -> Value {
     let version_state = item.merge.version_state.map(|it| match it {
         VersionState::OnTrial => "on_trial",
@@ -348,6 +294,8 @@ fn json(item: &Item) -> Value {
         _ => None,
     };
     let awaited = item.prerequisites.iter().filter_map(Prerequisite::awaited);
+    // Programs that know only `notes` must see the warnings too.
+    let warned = item.warnings.iter().map(|warning| &warning.detail);
     let mut json = json!({
         "change": item.action.word(),
         "kind": item.key.kind,
@@ -363,36 +311,12 @@ fn json(item: &Item) -> Value {
         "rollout": item.strategy,
         "waits_for": Vec::from_iter(awaited.map(Key::id)),
         "destroys": item.loss,
-        "notes": item.notes,
+        "notes": Vec::from_iter(warned.chain(&item.notes)),
+        "warnings": item.warnings,
         "errors": item.blockers,
     });
     if let Some(members) = json.as_object_mut() {
         members.retain(|_, it| !it.is_null() && *it != json!([]));
     }
     json
-}
-
-/// Returns the length of the longest run of backticks.
-fn longest_run(text: &str) -> usize {
-    let runs = text.split(|it| it != '`');
-    runs.map(str::len).max().unwrap_or_default()
-}
-
-/// Formats `text` as a Markdown code span.
-fn code(text: &str) -> String {
-    let ticks = "`".repeat(longest_run(text) + 1);
-    let padding = if ticks.len() > 1 { " " } else { "" };
-    format!("{ticks}{padding}{text}{padding}{ticks}")
-}
-
-/// Escapes the characters that Markdown would treat as markup.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
-    for character in text.chars() {
-        if "\\`*_[]<>|&~#@".contains(character) {
-            escaped.push('\\');
-        }
-        escaped.push(character);
-    }
-    escaped
 }

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::strategy::Strategy;
+use super::verdict::Verdict;
 use crate::client::Endpoint;
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
@@ -91,9 +92,19 @@ pub(super) struct Unit {
     pub(super) hand_over: BTreeSet<Key>,
     /// Whether the user has accepted a mixture, so that no cursor is waited for.
     pub(super) accepts_mixture: bool,
+    /// The broker's verdict. A unit that joins the additions of others has theirs too.
+    pub(super) verdicts: Vec<Verdict>,
 }
 
 /// Returns the path of a change.
 pub(super) fn endpoint(number: u64) -> Endpoint {
     Endpoint::of(["v1", "changes", &number.to_string()])
+}
+
+/// Names a topic or subscription in a request.
+pub(super) fn names(key: &Key) -> Value {
+    match key.name.split_once('/') {
+        Some((topic, subscription)) => json!({"topic": topic, "subscription": subscription}),
+        None => json!({"topic": key.name}),
+    }
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::client::response::{Versions, decode, numbered_name};
 use crate::input::values::Subscription;
+use crate::output::unknown::Unknowns;
 use crate::output::{self, Output, Verbatim};
 
 /// The most groups of changes in a report, and the most examples in a group.
@@ -41,6 +42,8 @@ pub(super) struct Report {
     /// Present if a version is stateful.
     pub(super) state: Option<States>,
     redo: Option<Forecast>,
+    #[serde(default)]
+    unknown: Unknowns,
 }
 
 #[derive(Deserialize)]
@@ -148,6 +151,7 @@ pub(crate) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
         summary +=
             "\nretained events have already passed admission; refused events were never stored";
     }
+    summary.extend(report.unknown.lines().map(|line| format!("\n{line}")));
     out.headed_rows(&summary, &changes(&report), &columns, &json)
 }
 

@@ -15,7 +15,7 @@ use crate::config::project::changes::status::ChangeStatus;
 use crate::config::project::follow::{State, TrackedRollout};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::strategy::Strategy;
-use crate::config::project::unit::{self, Unit};
+use crate::config::project::unit::{self, Unit, names};
 use crate::failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -142,7 +142,7 @@ impl<'r> Run<'r> {
             "after": unit.after,
             "reason": options.reason(),
             "members": Value::from_iter(members.iter().map(member)),
-            "rollout": strategy.trial_options(),
+            "rollout": strategy.options,
             "hand_over": Value::from_iter(unit.hand_over.iter().map(names)),
         })
     }
@@ -218,7 +218,11 @@ impl<'r> Run<'r> {
 
         // Mere additions, removals or settings are reported by their own lines.
         let actions = BTreeSet::from_iter(members.iter().map(|member| member.action.word()));
-        if actions.len() == 1 && members.iter().all(|member| member.strategy.is_none()) {
+        if actions.len() == 1
+            && members
+                .iter()
+                .all(|member| member.strategy.is_none() && !member.offers_redo)
+        {
             return Ok(());
         }
         if let Some(mut rollout) = TrackedRollout::of_change(status.number, members) {
@@ -309,12 +313,4 @@ fn settings(response: &Value) -> Value {
     let mut fields = response.as_object().cloned().unwrap_or_default();
     fields.retain(|name, _| !TRIAL_FIELDS.contains(&name.as_str()));
     fields.into()
-}
-
-/// Names a topic or subscription in a request.
-fn names(key: &Key) -> Value {
-    match key.name.split_once('/') {
-        Some((topic, subscription)) => json!({"topic": topic, "subscription": subscription}),
-        None => json!({"topic": key.name}),
-    }
 }

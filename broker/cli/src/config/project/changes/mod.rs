@@ -1,5 +1,6 @@
-//! `millrace changes`, `promote` and `rollback`, which work on whole changes.
+//! `millrace changes`, `promote`, `rollback` and `redo`, which work on whole changes.
 
+mod redo;
 pub(super) mod status;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use crate::client::{Client, ClientArgs, Endpoint};
 use crate::config::key::in_account;
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
+pub(crate) use redo::RedoArgs;
 use status::ChangeStatus;
 
 const MISSING_RESOURCES: [&str; 3] = ["topic_not_found", "queue_not_found", "plugin_not_found"];
@@ -94,7 +96,7 @@ impl EndChangeArgs {
         let (mut client, out) = self.client.open()?;
         let (account, number) = match self.number {
             Some(number) => (None, number),
-            None => find_latest(&mut client, self.project, goal).await?,
+            None => find_latest(&mut client, self.project, Some(goal)).await?,
         };
 
         let body = json!({"reason": self.reason});
@@ -114,15 +116,29 @@ impl EndChangeArgs {
             }
             _ => "fix or revert the project file: `millrace apply` does not repeat this change",
         });
+        if goal == ChangeState::RolledBack && !out.is_json() {
+            output::write((redo_advice(&client, account.as_ref(), number) + "\n").as_bytes())?;
+        }
         Ok(())
     }
 }
 
+/// Returns two lines that suggest the redo of a change.
+pub(super) fn redo_advice(client: &Client, account: Option<&String>, number: u64) -> String {
+    let words = account.map_or_else(
+        || "redo".to_owned(),
+        |account| format!("redo --account {account}"),
+    );
+    let command = client.hints.command(&words, &[&number.to_string()]);
+    format!("To give earlier events the routing in force (--dry-run only counts):\n    {command}")
+}
+
 /// Finds the account and number of a project's latest change. A promotion prefers one on trial.
+/// A redo has no `goal`.
 async fn find_latest(
     client: &mut Client,
     given: Option<String>,
-    goal: ChangeState,
+    goal: Option<ChangeState>,
 ) -> Result<(Option<String>, u64)> {
     let (project, sections) = match (given, text::read(Path::new(DEFAULT_FILE))) {
         (None, Ok(file)) => Project::name_and_accounts(&file),
@@ -142,7 +158,8 @@ async fn find_latest(
     }
 
     changes.sort_by_cached_key(|(_, change)| {
-        let is_preferred = goal == ChangeState::Promoted && change.state == ChangeState::Running;
+        let is_preferred =
+            goal == Some(ChangeState::Promoted) && change.state == ChangeState::Running;
         (is_preferred, change.opened.at.clone(), change.number)
     });
     let Some((account, latest)) = changes.pop() else {
@@ -153,7 +170,7 @@ async fn find_latest(
         Some(account) => format!("change {number} of account {account}"),
         None => format!("change {number}"),
     };
-    if goal == ChangeState::RolledBack && latest.state != goal && latest.is_creation() {
+    if goal == Some(ChangeState::RolledBack) && Some(latest.state) != goal && latest.is_creation() {
         let why = format!(
             "the latest change of routing, {}, created {}. Without their topics, publishes get \
              404: give its number to roll it back. To undo other settings, revert the file",
@@ -163,7 +180,7 @@ async fn find_latest(
         return Err(Usage::new(why).into());
     }
 
-    let done = if latest.state == goal {
+    let done = if Some(latest.state) == goal {
         format!(", which is already {}", latest.phase())
     } else {
         String::new()
@@ -175,7 +192,7 @@ async fn find_latest(
 
     // One apply can make several changes, so a rollback also names the one before.
     for (age, (account, other)) in changes.iter().rev().enumerate() {
-        let is_previous = age == 0 && goal == ChangeState::RolledBack && !other.is_creation();
+        let is_previous = age == 0 && goal == Some(ChangeState::RolledBack) && !other.is_creation();
         let state = match other.state {
             ChangeState::Running => "on trial",
             ChangeState::Promoted if is_previous => "in force",
@@ -191,7 +208,7 @@ async fn find_latest(
     Ok((account, latest.number))
 }
 
-async fn list(client: &mut Client, project: Option<&str>) -> Result<Vec<Value>> {
+pub(super) async fn list(client: &mut Client, project: Option<&str>) -> Result<Vec<Value>> {
     let mut pages = Pages::new(Endpoint::of(["v1", "changes"]).query("project", project));
     let mut changes = Vec::new();
     loop {

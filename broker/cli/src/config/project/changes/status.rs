@@ -98,6 +98,11 @@ impl ChangeStatus {
         Some((self.score.as_ref()?.events, self.guard.as_ref()?.min_events))
     }
 
+    /// Returns false for a shadow that was rolled back, whose new side has had no event.
+    pub(in crate::config::project) fn has_routed(&self) -> bool {
+        self.state == ChangeState::Promoted || self.mode != "shadow"
+    }
+
     /// Says which cursors keep an ended change open.
     pub(in crate::config::project) fn backlog(&self) -> String {
         let names = match self.waits_for.join(", ") {
@@ -114,7 +119,7 @@ impl ChangeStatus {
     }
 
     /// Names the first members, and counts the rest.
-    pub(super) fn member_names(&self) -> String {
+    pub(in crate::config::project) fn member_names(&self) -> String {
         let first = Vec::from_iter(
             self.members
                 .iter()

@@ -1,342 +1,423 @@
-//! Reviews the changes of a plan against the broker's data. A *backtest* runs a changed version on
-//! retained events, and its result decides how the version is rolled out.
+//! Asks the broker for its verdict on each unit, and puts that into the plan.
 
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::Planner;
-use super::routing::Routing;
-use super::together::topic_of_new_reader;
-use super::upstream::{Upstream, destinations};
+use super::effects::{
+    BUSY_RETRY_INTERVAL, BUSY_WAIT_MAX, DESTINATIONS, LACKS_COMPONENT, add_caveats, planned_put,
+    refuse_state_with,
+};
+use super::units;
+use super::upstream::destinations;
 use crate::client::Client;
 use crate::client::response::decode;
-use crate::config::change::{Change, Verb};
+use crate::config::change::Change;
 use crate::config::dry_run;
-use crate::config::fields::{Fields, VERSION};
-use crate::config::key::{Key, in_account};
-use crate::config::listing::{ACCOUNTS, TOPICS};
-use crate::config::project::file::{Resource, Rollout};
-use crate::config::project::impact::{Impact, VersionFacts, Vocabulary};
+use crate::config::fields::VERSION;
+use crate::config::key::Key;
+use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::config::project::file::Rollout;
+use crate::config::project::impact::{Impact, Vocabulary};
 use crate::config::project::item::{Action, Exit, Item};
-use crate::config::project::loss;
-use crate::config::project::strategy::{self, COUPLED, Situation, Strategy};
-use crate::failure;
-use crate::input::stages::{self, timers};
-use crate::input::values::Subscription;
-
-/// The settings of a topic, beside its admission, that decide which events it accepts.
-const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_message_bytes"];
-
-/// The kinds that a version can need as its destinations.
-const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
-
-/// How long, and how often, a backtest is retried while the node is busy.
-const BUSY_WAIT_MAX: Duration = Duration::from_secs(600);
-const BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+use crate::config::project::report::abridged;
+use crate::config::project::strategy::{self, Strategy};
+use crate::config::project::unit::{self, Role, Unit};
+use crate::config::project::verdict::Verdict;
+use crate::config::rounds::Refusals;
+use crate::failure::{self, Problem};
 
 impl Planner<'_> {
-    /// Backtests the changed versions, chooses their rollouts, and finds the data that would be
-    /// lost.
+    /// Completes the units and their members. Returns notes for the plan.
     pub(super) async fn review(
         &self,
         client: &mut Client,
         items: &mut [Item],
-        routing: &Routing,
-    ) -> Result<()> {
-        let is_destination = |it: &&Item| {
-            it.action == Action::Create
-                && it.blockers.is_empty()
-                && DESTINATIONS.contains(&it.key.kind.as_str())
-        };
-        let new_destinations = items.iter().filter(is_destination).filter_map(|it| {
-            let mut body = self.as_declared(&it.key, self.project.resources.get(&it.key)?);
-            // A dead-letter setting may depend on another change, and has no effect on a backtest.
-            body.as_object_mut()?.remove("dead_letter");
-            Some(Change::new(&it.key, Verb::Create(body)))
-        });
-        let creations = Vec::from_iter(new_destinations);
+        units: &mut [Unit],
+    ) -> Result<Vec<String>> {
         let vocabulary = self.vocabulary(items);
-        let read_topics = items.iter().filter_map(topic_of_new_reader);
-        let upstream_of_new_readers = Upstream::new(self.project.bodies()).of(read_topics);
-        let keys = Vec::from_iter(items.iter().map(|item| item.key.clone()));
+        self.check_links(items);
 
+        let mut members_by_unit = BTreeMap::<usize, Vec<usize>>::new();
         for (index, item) in items.iter_mut().enumerate() {
-            if !item.blockers.is_empty() {
-                continue;
-            }
-            let Some(current) = item.current.clone() else {
-                continue;
-            };
-            let changes_acceptance =
-                item.key.kind == TOPICS && ACCEPTANCE.iter().any(|it| item.merge.writes(it));
-            if (item.merge.writes(VERSION) || changes_acceptance)
-                && let Some(resource) = self.project.resources.get(&item.key)
-                && let Some(target) = item.key.deployable()
+            self.take_file_options(item);
+            // The verdict of an earlier apply is gone. A redo leaves alone what it cannot correct.
+            item.offers_redo = item.merge.is_on_trial() && item.key.kind == SUBSCRIPTIONS;
+            if let Some(unit) = item
+                .member_of()
+                .filter(|unit| units[*unit].existing.is_none())
             {
-                let backtest =
-                    self.backtest(client, item, &target, resource, &creations, &vocabulary);
-                let facts = backtest.await?;
-                if let Some(change) = routing.of_item(index) {
-                    let coupled = self.coupled(item, upstream_of_new_readers.contains(&item.key));
-                    // Below format 6, each version has a rollout of its own.
-                    let related = (!self.state.has_changes).then(|| routing.met_with(change));
-                    let related = related.into_iter().flatten().find(|other| other.is_written);
-                    let related = related.map(|other| &keys[other.item]);
-                    choose_rollout(
-                        self,
-                        item,
-                        &resource.rollout,
-                        &facts,
-                        coupled.as_deref(),
-                        related,
-                    );
-
-                    let is_alone = routing.connected(change).next().is_none();
-                    if is_alone && !facts.stateful && can_redo(item, &current.fields) {
-                        item.redo_from = facts.redo_from();
-                    }
-                }
-                add_caveats(client, item, &target, &current.fields).await;
-            }
-            let cause = match item.action {
-                Action::Delete => Some(loss::DELETION.to_owned()),
-                _ if item.strategy.as_ref().is_some_and(Strategy::resets_state) => {
-                    Some(loss::RESET.to_owned())
-                }
-                _ => loss::cause(&item.key.kind, &current.fields, &item.result),
-            };
-            if let Some(cause) = cause {
-                item.loss =
-                    loss::find(client, &item.key, &current.fields, &cause, item.backlog()).await?;
+                members_by_unit.entry(unit).or_default().push(index);
             }
         }
-        spare_timers(items);
+
+        let mut notes = Vec::new();
+        for (index, mut members) in members_by_unit {
+            let unit = &mut units[index];
+            self.review_unit(client, unit, items, &members, &vocabulary)
+                .await?;
+
+            members.retain(|member| items[*member].member_of().is_some());
+            unit.strategy.take_if(|_| members.is_empty());
+            let only_adds = members
+                .iter()
+                .all(|member| items[*member].action == Action::Create);
+            if let Some(strategy) = unit
+                .strategy
+                .as_ref()
+                .filter(|_| members.len() > 1 && !only_adds)
+            {
+                let names = Vec::from_iter(members.iter().map(|member| items[*member].key.id()));
+                notes.push(format!(
+                    "One change, rollout {}: {}",
+                    strategy.text,
+                    abridged(&names)
+                ));
+            }
+        }
+
+        for number in units.iter().flat_map(|unit| &unit.replaces) {
+            notes.push(format!(
+                "Change {number} is rolled back first: the open trial ends."
+            ));
+        }
+        units::join_additions(items, units);
+        units::assign_followers(items, units);
+        Ok(notes)
+    }
+
+    /// Gives a changed version a switch with the file's other options, unless a verdict follows.
+    fn take_file_options(&self, item: &mut Item) {
+        let resource = self.project.resources.get(&item.key);
+        let Some(resource) = resource.filter(|_| {
+            item.current.is_some() && item.merge.writes(VERSION) && item.blockers.is_empty()
+        }) else {
+            return;
+        };
+
+        let mut strategy = Strategy::switch("switch");
+        if item.merge.writes("run") {
+            refuse_state_with(item, &resource.rollout, "`run`");
+            strategy.text += ", together with `run`";
+            strategy.options = None;
+        } else if let Rollout::Options(options) = &resource.rollout {
+            strategy.options = Some(options.clone());
+            strategy.make_immediate();
+        }
+        item.strategy = Some(strategy);
+    }
+
+    async fn review_unit(
+        &self,
+        client: &mut Client,
+        unit: &mut Unit,
+        items: &mut [Item],
+        members: &[usize],
+        vocabulary: &Vocabulary,
+    ) -> Result<()> {
+        if let [only] = members
+            && !alters_routing(&items[*only])
+        {
+            items[*only].role = None;
+            return Ok(());
+        }
+
+        // No event can have reached new topics.
+        unit.strategy = Some(Strategy::switch("switch"));
+        if unit
+            .topics
+            .iter()
+            .all(|topic| self.state.live(topic).is_none())
+        {
+            return Ok(());
+        }
+
+        let lacks_component = members.iter().any(|member| {
+            let key = &items[*member].key;
+            self.project
+                .resources
+                .get(key)
+                .is_some_and(|resource| self.lacks_component(key, resource))
+        });
+        if lacks_component {
+            leave_unchecked(
+                unit,
+                items,
+                members,
+                LACKS_COMPONENT,
+                "chosen once the broker has the component",
+            );
+            return Ok(());
+        }
+        let Some(verdict) = self.ask(client, unit, items, members).await? else {
+            leave_unchecked(
+                unit,
+                items,
+                members,
+                "another part of its change is blocked",
+                "not chosen yet",
+            );
+            return Ok(());
+        };
+
+        unit.accepts_mixture = members
+            .iter()
+            .any(|member| self.accepts(&items[*member].key, "mixed"));
+        adopt(verdict, unit, items, members, vocabulary);
+        for member in members {
+            let item = &mut items[*member];
+            if let Some((current, target)) = item.current.clone().zip(item.key.deployable())
+                && (item.merge.writes(VERSION) || item.merge.writes("schema"))
+            {
+                add_caveats(client, item, &target, &current.fields).await;
+            }
+        }
         Ok(())
     }
 
-    /// Names what changes together with an item's version, and rules out a trial of it.
-    fn coupled(&self, item: &Item, has_new_readers: bool) -> Option<String> {
-        if self.state.has_changes {
-            return item.merge.writes("run").then(|| "`run`".to_owned());
-        }
-        match COUPLED.into_iter().find(|field| item.merge.writes(field)) {
-            Some(field) => Some(format!("`{field}`")),
-            None => has_new_readers.then(|| "the subscriptions or links after it".to_owned()),
-        }
-    }
-
-    /// Collects the words of the file and of the versions that it replaces, since the plan shows
-    /// both.
-    fn vocabulary(&self, items: &[Item]) -> Vocabulary {
-        let mut shown = Vec::new();
-        for resource in self.project.resources.values() {
-            shown.push(resource.included.mask(&resource.body));
-        }
-        for item in items.iter().filter(|item| item.merge.writes(VERSION)) {
-            let replaced = item.current.iter().map(|stored| stored.fields.get(VERSION));
-            shown.extend(replaced.map(|version| item.included.mask(version)));
-        }
-        Vocabulary::from_settings(shown.iter())
-    }
-
-    /// Sets the impact of an item. `creations` add the resources that its version may need.
-    async fn backtest(
+    /// Returns the verdict, or `None` if a member is or becomes blocked.
+    async fn ask(
         &self,
         client: &mut Client,
-        item: &mut Item,
-        target: &Subscription,
-        resource: &Resource,
-        creations: &[Change],
-        vocabulary: &Vocabulary,
-    ) -> Result<VersionFacts> {
-        if self.lacks_component(&item.key, resource) {
-            let why = "the broker lacks the component; `millrace plan --upload` stores it";
-            item.impact = Some(Impact::not_checked(why));
-            return Ok(VersionFacts::default());
-        }
-        let mut fields = item.result.clone();
-        fields.trial = None;
-        let mut body = fields.body(&item.key.kind);
-        resource.secrets.add_to(&mut body, &fields, &fields, &[]);
-        let change = Change::new(&item.key, Verb::Change(body));
-        let mut request = json!({"topic": target.topic, "last": self.options.backtest_events});
-        if !target.is_admission() {
-            request["subscription"] = json!(target.name);
-        }
-        let facts = match start_backtest(client, creations, &change, &request).await? {
-            Ok(facts) => facts,
-            Err(refusal) => {
-                item.blockers.push(self.refusal(&item.key, &refusal));
-                return Ok(VersionFacts::default());
-            }
-        };
-        let wait = async |client: &mut Client| {
-            Impact::wait_for_backtest(client, target, &facts, vocabulary).await
-        };
-        item.impact = Some(in_account(client, item.key.account.as_ref(), wait).await?);
-        Ok(facts)
-    }
-}
-
-/// Lets a subscription that a change replaces fire its timers, instead of asking to destroy them.
-/// Whatever it holds afterwards still needs consent.
-fn spare_timers(items: &mut [Item]) {
-    let staying = items.iter().filter(|item| item.action != Action::Delete);
-    let replacing_units = BTreeSet::from_iter(staying.filter_map(Item::member_of));
-
-    for item in items {
-        let is_replaced = item
-            .member_of()
-            .is_some_and(|unit| replacing_units.contains(&unit));
-        if (is_replaced || item.is_dormant())
-            && item.loss.take_if(|loss| loss.awaits_timers).is_some()
+        unit: &Unit,
+        items: &mut [Item],
+        members: &[usize],
+    ) -> Result<Option<Verdict>> {
+        if members
+            .iter()
+            .any(|member| !items[*member].blockers.is_empty())
         {
-            let note = "it is deleted once its timers have fired; `--destroy` drops them at once, \
-                        with the events that they hold";
-            item.notes.push(note.to_owned());
+            return Ok(None);
         }
+
+        // New destinations nearly always suffice. Otherwise, the members need some other write.
+        let request = self.review_request(items, members);
+        let mut refusals = Vec::new();
+        for with_all_writes in [false, true] {
+            let (owners, changes) = self.puts(unit, items, members, with_all_writes);
+            match send(client, unit, &changes, &request).await {
+                Ok(Ok(verdict)) => return decode(&verdict).map(Some),
+                Ok(Err(refused)) => {
+                    refusals = refused
+                        .into_iter()
+                        .map(|(index, error)| (owners[index], error))
+                        .collect()
+                }
+                Err(mut error) => {
+                    let Some(index) = take_member_index(&mut error) else {
+                        return Err(error).with_context(|| {
+                            format!("cannot check the change of {}", items[members[0]].key)
+                        });
+                    };
+                    refusals = vec![(members[index], error)];
+                    break;
+                }
+            }
+        }
+
+        for (owner, error) in refusals {
+            let blocker = self.refusal(&items[owner].key, &error);
+            items[owner].blockers.push(blocker);
+        }
+        Ok(None)
+    }
+
+    fn review_request(&self, items: &[Item], members: &[usize]) -> Value {
+        let members = Vec::from_iter(members.iter().map(|member| &items[*member]));
+        let may_have_trial = members
+            .iter()
+            .any(|item| item.action != members[0].action || item.strategy.is_some());
+
+        let describe = |item: &&Item| {
+            let mut member = unit::names(&item.key);
+            match self
+                .project
+                .resources
+                .get(&item.key)
+                .map(|resource| &resource.rollout)
+            {
+                None => member["removed"] = json!(true),
+                Some(Rollout::Switch) => member["switch"] = json!(true),
+                Some(Rollout::Options(options)) if may_have_trial => {
+                    member["rollout"] = json!(options)
+                }
+                // An invalid option that has no effect does not stop an apply.
+                Some(rollout) => {
+                    member["rollout"] =
+                        json!({"accept": Vec::from_iter(strategy::accepted(rollout))})
+                }
+            }
+            member
+        };
+        json!({
+            "members": Value::from_iter(members.iter().map(describe)),
+            "project": self.project.name,
+            "last": self.options.backtest_events,
+            "now": self.options.switches_now,
+            "accept": self.options.accepted,
+        })
+    }
+
+    /// Returns the requests that write the new side, each with the index of its item.
+    fn puts(
+        &self,
+        unit: &Unit,
+        items: &[Item],
+        members: &[usize],
+        with_all_writes: bool,
+    ) -> (Vec<usize>, Vec<Change>) {
+        let versions = members
+            .iter()
+            .map(|member| items[*member].result.get(VERSION));
+        let queues = BTreeSet::from_iter(
+            versions
+                .flat_map(destinations)
+                .filter_map(|to| to["queue"].as_str()?.rsplit(':').next()),
+        );
+
+        let mut puts = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            let key = &item.key;
+            let is_destination =
+                DESTINATIONS.contains(&key.kind.as_str()) && queues.contains(key.name.as_str());
+            // The request is made in the unit's account, from where the client's own has no name.
+            let is_reachable = key.account.is_some() || unit.account.is_none();
+            let is_needed = (with_all_writes || is_destination)
+                && is_reachable
+                && item.action != Action::Keep
+                && item.blockers.is_empty();
+
+            if (is_needed || members.binary_search(&index).is_ok())
+                && let Some(resource) = self.project.resources.get(key)
+                && !self.lacks_component(key, resource)
+            {
+                puts.push((index, planned_put(item, resource)));
+            }
+        }
+        puts.into_iter().unzip()
     }
 }
 
-/// Starts the backtest of `change`, and retries while the node is busy. The inner error is the
-/// refusal of `change`.
-async fn start_backtest(
+/// Returns false for a topic that comes or goes alone, and for the mere end of a trial.
+fn alters_routing(item: &Item) -> bool {
+    if item.current.is_none() || item.action == Action::Delete {
+        return item.key.kind != TOPICS || item.membership.is_some();
+    }
+    item.writes_routing()
+}
+
+/// Sends a review, and retries while the node is busy.
+async fn send(
     client: &mut Client,
-    creations: &[Change],
-    change: &Change,
+    unit: &Unit,
+    changes: &[Change],
     request: &Value,
-) -> Result<Result<VersionFacts>> {
+) -> Result<Result<Value, Refusals>> {
     let began = Instant::now();
     let mut is_announced = false;
     loop {
-        let facts: VersionFacts = match dry_run::impact(client, creations, change, request).await? {
-            Ok(response) => decode(&response)?,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        let reason = match facts.busy_reason() {
-            Some(reason) if began.elapsed() < BUSY_WAIT_MAX => reason,
-            _ => return Ok(Ok(facts)),
+        let result = dry_run::review(client, unit.account.as_ref(), changes, request).await;
+        let problem = result
+            .as_ref()
+            .err()
+            .and_then(|error| error.downcast_ref::<Problem>());
+        let Some(busy) = problem.filter(|problem| {
+            matches!(problem.status, 429 | 503) && began.elapsed() < BUSY_WAIT_MAX
+        }) else {
+            return result;
         };
 
-        if !is_announced {
-            failure::note(&format!("waiting to backtest {}: {reason}", change.key()));
-            is_announced = true;
+        if !std::mem::replace(&mut is_announced, true) {
+            failure::note(&format!("waiting to backtest: {}", busy.detail));
         }
         tokio::time::sleep(BUSY_RETRY_INTERVAL).await;
     }
 }
 
-/// Returns whether a redo would give earlier events the result of the item's new version. A redo
-/// skips the filter, and corrects only the queues of its own account.
-fn can_redo(item: &Item, current: &Fields) -> bool {
-    let counts = item.impact.as_ref().and_then(Impact::counts);
-    let changes_results = counts.is_some_and(|counts| counts.changed > 0);
-    let changes_only_version = !COUPLED.iter().any(|field| item.merge.writes(field));
+/// If an error points into a member of the review, returns that, and makes it point into the file.
+fn take_member_index(error: &mut anyhow::Error) -> Option<usize> {
+    let problem = error.downcast_mut::<Problem>()?;
+    let pointer = problem
+        .pointer
+        .as_ref()
+        .or_else(|| problem.errors.first()?.pointer.as_ref())?;
+    let (index, rest) = pointer.strip_prefix("/review/members/")?.split_once('/')?;
 
-    let new_version = item.result.get(VERSION);
-    let trial_version = current.trial_version();
-    let mut versions = [current.get(VERSION), new_version]
-        .into_iter()
-        .chain(&trial_version);
-    let is_own_queue = |to: &Value| to["queue"].as_str().is_some_and(|name| !name.contains(':'));
-    let are_comparable = versions.all(|version| {
-        version["filter"] == new_version["filter"] && destinations(version).all(is_own_queue)
-    });
-
-    changes_results && changes_only_version && are_comparable
+    let index = index.parse().ok()?;
+    problem.pointer = Some(format!("/{rest}"));
+    Some(index)
 }
 
-/// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
-fn choose_rollout(
-    planner: &Planner<'_>,
-    item: &mut Item,
-    rollout: &Rollout,
-    facts: &VersionFacts,
-    coupled: Option<&str>,
-    related: Option<&Key>,
+fn leave_unchecked(
+    unit: &mut Unit,
+    items: &mut [Item],
+    members: &[usize],
+    why: &str,
+    rollout: &str,
 ) {
-    if !item.merge.writes(VERSION) || !item.blockers.is_empty() {
-        return;
-    }
-    let counts = item.impact.as_ref().and_then(Impact::counts);
-    let situation = Situation {
-        facts,
-        counts,
-        is_paused: item.result.is_paused(),
-        is_revert: item.is_revert,
-        coupled,
-        related,
-    };
-    let mut strategy = Strategy::choose(rollout, &situation);
-    if planner.options.switches_now {
-        strategy.make_immediate();
-    } else if !facts.is_known {
-        "chosen once the broker has the component".clone_into(&mut strategy.text);
-    }
-    item.notes.extend(strategy.long_wait(&situation));
-    if let Some(related) = related
-        && strategy.is_trial()
-        && !strategy.is_shadow()
-    {
-        item.notes.push(format!(
-            "its trial runs apart from the change of {related}, so events can meet one without the \
-             other; to undo both, revert the file"
-        ));
-    }
-    let guard_failure = counts.and_then(|it| strategy::exceeded_guard(rollout, it));
-    let changes_state = matches!(rollout, Rollout::Options(it) if strategy::changes_state(it));
-    if changes_state && let Some(field) = situation.coupled {
-        let detail = format!(
-            "`rollout.state` cannot apply together with {field}: apply one after the other"
-        );
-        item.block(Exit::Refused, "conflicting_settings", detail);
-    }
-    if let Some(detail) = guard_failure.filter(|_| !planner.accepts(&item.key, "guard_exceeded")) {
-        item.block(Exit::Unsafe, "guard_exceeded", detail);
-    }
-    let is_unfinished = matches!(item.impact, Some(Impact::Unfinished { .. }));
-    if is_unfinished && !matches!(rollout, Rollout::Switch) {
-        let detail = "its backtest has no result: repeat the command, or set `rollout: switch`";
-        item.block(Exit::Refused, "backtest_unfinished", detail.to_owned());
-    }
-    let permissions = strategy::unaccepted(rollout, facts);
-    if !permissions.is_empty() {
-        let detail = format!(
-            "the new version has more permissions than the one in force: allow them with \
-             `rollout: {{accept: {}}}`",
-            json!(permissions)
-        );
-        item.block(Exit::Unsafe, "consent_needed", detail);
-    }
-    item.strategy = Some(strategy);
-}
-
-/// Notes what a backtest cannot show.
-async fn add_caveats(
-    client: &mut Client,
-    item: &mut Item,
-    target: &Subscription,
-    current: &Fields,
-) {
-    let has_stages = !stages::listed_in(current.get(VERSION)).is_empty();
-    if target.is_admission() && has_stages && item.merge.writes(VERSION) {
-        let note = "retained events have passed the old admission, so the impact does not show \
-                    what that has removed or refused";
-        item.notes.push(note.to_owned());
-        if let Some(Impact::Checked(counts)) = &mut item.impact {
-            counts.is_after_admission = true;
+    unit.strategy = Some(Strategy::switch(rollout));
+    for member in members {
+        let item = &mut items[*member];
+        item.strategy.take_if(|_| !item.blockers.is_empty());
+        item.impact = item.blockers.is_empty().then(|| Impact::not_checked(why));
+        if let Some(strategy) = &mut item.strategy {
+            rollout.clone_into(&mut strategy.text);
         }
     }
-    if item.merge.writes("schema") && !current.get("schema").is_null() {
-        let note = "events that the old schema has refused are not retained, and not counted";
-        item.notes.push(note.to_owned());
+}
+
+/// Copies a verdict into a unit and its members.
+fn adopt(
+    mut verdict: Verdict,
+    unit: &mut Unit,
+    items: &mut [Item],
+    members: &[usize],
+    vocabulary: &Vocabulary,
+) {
+    let cursors = verdict.hand_over.iter();
+    unit.hand_over = cursors
+        .map(|name| Key::new(unit.account.as_deref(), SUBSCRIPTIONS, name))
+        .collect();
+    unit.strategy = Some(verdict.rollout.clone());
+
+    for (member, own) in members.iter().zip(std::mem::take(&mut verdict.members)) {
+        let item = &mut items[*member];
+        verdict.resources.push(item.key.id());
+        item.offers_redo = verdict.redo && !own.apart;
+        item.drops_backlog = item.action == Action::Delete && unit.hand_over.contains(&item.key);
+        if item.key.kind != TOPICS || item.action == Action::Change {
+            item.impact = Some(Impact::of_member(
+                &item.key,
+                own.report,
+                &verdict.impact,
+                vocabulary,
+            ));
+        }
+
+        if verdict.self_contained {
+            item.role = None;
+        } else if own.apart {
+            item.role = item.member_of().map(Role::Follower);
+        } else if item.strategy.is_some() {
+            item.strategy.clone_from(&unit.strategy);
+        }
+        item.strategy = own.rollout.or(item.strategy.take());
     }
-    if current.get("run") == "from_events" {
-        let describe = async |client: &mut Client| timers::before_change(client, target).await;
-        let note = in_account(client, item.key.account.as_ref(), describe).await;
-        item.notes.extend(note);
+
+    for objection in &verdict.objections {
+        items[members[objection.member]].block(
+            Exit::Unsafe,
+            &objection.code,
+            objection.with_advice(),
+        );
     }
+    for warning in &verdict.warnings {
+        items[members[warning.member]]
+            .warnings
+            .push(warning.to_warning());
+    }
+    unit.verdicts.push(verdict);
 }

@@ -162,21 +162,6 @@ impl BrokerState {
         })
     }
 
-    pub(super) fn subscriptions_of(
-        &self,
-        topic: &Key,
-    ) -> impl Iterator<Item = (&Key, &StoredResource)> {
-        let bound = |end: char| {
-            Key::new(
-                topic.account.as_deref(),
-                SUBSCRIPTIONS,
-                &format!("{}{end}", topic.name),
-            )
-        };
-        // `0` is the character after `/`.
-        self.resources.range(bound('/')..bound('0'))
-    }
-
     /// Returns each resource whose change has ended but still has a backlog, with its number.
     pub(super) fn closing_changes(&self) -> impl Iterator<Item = (&Key, u64)> {
         self.resources.iter().filter_map(|(key, stored)| {

@@ -10,8 +10,9 @@ use super::{Planner, compare};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::config::project::file::Rollout;
 use crate::config::project::item::{Action, Item};
-use crate::config::project::strategy::Strategy;
+use crate::config::project::strategy;
 use crate::config::project::unit::{ChangeState, Role, Unit};
 
 /// Returns the topic of a subscription, or the topic itself.
@@ -170,8 +171,7 @@ impl Planner<'_> {
             .resources
             .get(&item.key)
             .map(|resource| &resource.rollout);
-        let takes_over_state =
-            rollout.is_some_and(|rollout| Strategy::unchecked(rollout).takes_over_state());
+        let takes_over_state = matches!(rollout, Some(Rollout::Options(options)) if strategy::takes_over_state(options));
         item.membership.is_none()
             && (item.starts_cursor() || (takes_over_state && item.merge.writes(VERSION)))
     }
@@ -210,7 +210,10 @@ pub(super) fn join_additions(items: &mut [Item], units: &mut [Unit]) {
             .entry(unit.account.clone())
             .or_insert(index);
         if first != index {
-            let topics = std::mem::take(unit).topics;
+            let Unit {
+                topics, verdicts, ..
+            } = std::mem::take(unit);
+            units[first].verdicts.extend(verdicts);
             units[first].topics.extend(topics);
             targets.insert(index, first);
         }

@@ -2,3 +2,5 @@
 
 mod handover;
 pub(super) mod order;
+mod review;
+mod strategy;

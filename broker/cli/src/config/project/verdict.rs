@@ -1,0 +1,86 @@
+//! The broker's verdict on a change, and the advice that the command adds to it.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::impact::Report;
+use super::outcomes::Outcomes;
+use super::strategy::Strategy;
+
+/// Its JSON form leaves out the members' reports, which quote events.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Verdict {
+    /// The members, as in `subscription/orders/route`.
+    #[serde(skip_deserializing)]
+    pub(super) resources: Vec<String>,
+    pub(super) rollout: Strategy,
+    pub(super) objections: Vec<Remark>,
+    pub(super) warnings: Vec<Remark>,
+    pub(super) impact: Outcomes,
+    #[serde(skip_serializing)]
+    pub(super) members: Vec<MemberVerdict>,
+    pub(super) self_contained: bool,
+    pub(super) hand_over: Vec<String>,
+    pub(super) redo: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct MemberVerdict {
+    /// Whether it is written after the promotion.
+    pub(super) apart: bool,
+    /// The options of its own deployment.
+    pub(super) rollout: Option<Strategy>,
+    pub(super) report: Option<Report>,
+}
+
+/// An objection or a warning.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Remark {
+    pub(super) code: String,
+    /// The index of the member that it concerns.
+    pub(super) member: usize,
+    detail: String,
+    /// The words that override it.
+    accept: Vec<String>,
+}
+
+/// Something that a reviewer should see, and that does not stop an apply.
+#[derive(Debug, Serialize)]
+pub(super) struct Warning {
+    pub(super) code: String,
+    pub(super) detail: String,
+}
+
+impl Remark {
+    /// Describes an objection, and the ways around it.
+    pub(super) fn with_advice(&self) -> String {
+        let detail = &self.detail;
+        let flag = format!("`--accept {}`", self.accept.join(" "));
+        match self.code.as_str() {
+            "consent_needed" => format!(
+                "{detail}: allow them with `rollout: {{accept: {}}}`",
+                json!(self.accept)
+            ),
+            "guard_exceeded" => format!(
+                "{detail}: fix the version, raise `failures_percent` or `drift_percent` in \
+                 `rollout.guard`, set `rollout: switch`, or add {flag}"
+            ),
+            "outage" => format!("{detail}: if that is intended, add {flag}"),
+            _ => format!("{detail}; or add {flag}"),
+        }
+    }
+
+    pub(super) fn to_warning(&self) -> Warning {
+        let Self { code, detail, .. } = self;
+        let detail = match code.as_str() {
+            _ if !self.accept.is_empty() => format!("{code}, as accepted: {detail}"),
+            "mixed" => format!("{code}: {detail}"),
+            "exposed" => format!("{detail}; `apply --now` removes them at once"),
+            _ => detail.clone(),
+        };
+        Warning {
+            code: code.clone(),
+            detail,
+        }
+    }
+}
