@@ -6,12 +6,15 @@ use crate::oracle::{Observed, Outcome};
 use crate::routing::{BYSTANDER, EDITED, Routing};
 use crate::traffic::{KEYS, NEW_FLAW, OLD_FLAW, Promise, Published, SAMPLES, VARIANTS};
 
-const EXAMPLES_MAX: usize = 3;
+pub(crate) const EXAMPLES_MAX: usize = 3;
 
 /// The outcome of each sample on each side.
 pub(crate) struct Allowed {
     pub(crate) old: Vec<Outcome>,
     pub(crate) new: Vec<Outcome>,
+    /// The subscriptions that fail on each sample, whether they park it or skip it.
+    pub(crate) old_failures: Vec<Vec<String>>,
+    pub(crate) new_failures: Vec<Vec<String>>,
 }
 
 /// The side whose outcome an event has.

@@ -52,8 +52,27 @@ impl Pair {
                     .any(|part| old[part] != new[part])
         };
 
+        self.changes_the_admission() || self.old.subscriptions.iter().any(has_new_version)
+    }
+
+    pub(crate) fn changes_the_admission(&self) -> bool {
         self.old.entry_topic()["admission"] != self.new.entry_topic()["admission"]
-            || self.old.subscriptions.iter().any(has_new_version)
+    }
+
+    /// The topics and subscriptions that differ, as `KIND/NAME`.
+    pub(crate) fn members(&self) -> BTreeSet<String> {
+        let old = self.old.resources();
+        let new = self.new.resources();
+        old.keys()
+            .chain(new.keys())
+            .filter(|id| old.get(*id) != new.get(*id))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn only_adds(&self) -> bool {
+        let old = self.old.resources();
+        self.members().iter().all(|id| !old.contains_key(id))
     }
 
     /// Whether only one remaining cursor differs. That is a plain deployment, in which a backlog

@@ -9,15 +9,20 @@
 //! | 4 | Within a step, a key has one side, fallbacks apart. FIFO order holds on each path. |
 //! | 5 | A refused change alters no routing. One repeat completes a killed apply. |
 //! | 6 | Nothing is deleted before promotion, and no data without consent. |
+//! | 7 | A plan's checked counts equal the difference between the two brokers. |
+//! | 8 | A redo leaves each event correct, or untouched and counted. A second changes nothing. |
 //! | 9 | Edits of non-members survive promotion and rollback. |
+//! | 10 | The CLI and the console get equal verdicts. |
 //!
 //! `CHANGES_SEEDS=A..B` chooses the seeds from A up to but excluding B, `CHANGES_NODES` is 1 or 3,
 //! and `MILLRACE_BIN` names another binary. A seed fixes the files and steps, but not their timing.
 
 mod checks;
+mod counts;
 mod generator;
 mod operator;
 mod oracle;
+mod repair;
 mod routing;
 mod scenario;
 mod traffic;
@@ -30,9 +35,12 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use millrace_tests::{Cluster, Groups, Wait};
+use serde_json::Value;
 
 use checks::{Allowed, Evidence};
 use generator::Pair;
+use oracle::Observed;
+use repair::Repair;
 use scenario::plants::PLANTS;
 use scenario::{Run, SCENARIOS, Scenario};
 use traffic::Promise;
@@ -126,15 +134,26 @@ impl Brokers {
 
         let mut run = Run::new(&mut self.changing, &pair, random);
         let violations = catch_failure(|| {
+            let old = oracle::outcomes(&self.old, &pair.old);
+            let new = oracle::outcomes(&self.new, &pair.new);
             let allowed = Allowed {
-                old: oracle::outcomes(&self.old, &pair.old),
-                new: oracle::outcomes(&self.new, &pair.new),
+                old_failures: oracle::failures(&self.old, &pair.old, &old),
+                new_failures: oracle::failures(&self.new, &pair.new, &new),
+                old,
+                new,
             };
             run.play(scenario);
 
             let evidence = await_messages(&run, &allowed, self.transit);
             totals.add_events(&evidence);
-            evidence.violations()
+            let mut violations = evidence.violations();
+            if violations.is_empty() {
+                violations = catch_failure(|| run.redo(&allowed, self.transit, totals));
+            }
+
+            totals.add_plan(&run.plan);
+            violations.extend(counts::violations(&pair, &allowed, &run.plan["outcomes"]));
+            violations
         });
         totals.add(format!("scenarios: {name}"), 1);
         for step in &run.covered {
@@ -174,7 +193,7 @@ impl Brokers {
 /// Queues only grow, so waiting hides no wrong message.
 fn await_messages<'a>(run: &'a Run<'_>, allowed: &'a Allowed, transit: Wait) -> Box<Evidence<'a>> {
     let last_read = transit.retry(|| {
-        let evidence = Box::new(run.evidence(allowed));
+        let evidence = Box::new(run.evidence(allowed, run.observe()));
         if evidence.violations().is_empty() {
             Ok(evidence)
         } else {
@@ -200,6 +219,49 @@ struct Totals(BTreeMap<String, usize>);
 impl Totals {
     fn add(&mut self, what: impl Into<String>, count: usize) {
         *self.0.entry(what.into()).or_default() += count;
+    }
+
+    fn add_plan(&mut self, plan: &Value) {
+        let outcomes = &plan["outcomes"];
+        let gaps = Vec::from_iter(counts::unknown(outcomes).into_keys());
+        self.add(format!("plans with the unknowns {gaps:?}"), 1);
+        self.add(
+            "planned events that go nowhere",
+            counts::number(&outcomes["nowhere"]),
+        );
+
+        for (list, column) in [
+            ("queues", "gained"),
+            ("queues", "lost"),
+            ("queues", "edited"),
+            ("failing", "after"),
+            ("refused", "after"),
+        ] {
+            for row in counts::rows(&outcomes[list]) {
+                self.add(
+                    format!("planned in {list}: {column}"),
+                    counts::number(&row[column]),
+                );
+            }
+        }
+        for objection in counts::rows(&plan["verdicts"][0]["objections"]) {
+            self.add(format!("objections in verdicts: {}", objection["code"]), 1);
+        }
+    }
+
+    fn add_redo(&mut self, repair: &Repair<'_>, after: &Observed) {
+        self.add(
+            "redo: events wrong before",
+            repair.wrong(&repair.before.observed).count(),
+        );
+        self.add("redo: events wrong after", repair.wrong(after).count());
+        self.add(
+            "redo: events corrected",
+            counts::number(&repair.predicted["changed"]),
+        );
+        for (reason, count) in repair::left(&repair.predicted) {
+            self.add(format!("redo: events left as {reason}"), count);
+        }
     }
 
     fn add_events(&mut self, evidence: &Evidence<'_>) {

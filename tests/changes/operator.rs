@@ -1,6 +1,8 @@
 //! Runs commands in a project's directory, and keeps a transcript.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::process::Child;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -63,15 +65,30 @@ impl Operator {
         }
     }
 
-    pub(crate) fn kill_apply_after(&mut self, delay: Duration) {
-        let mut child = self.command("apply").spawn();
+    pub(crate) fn kill_after(&mut self, line: &str, delay: Duration) {
+        let child = self.command(line).spawn();
         thread::sleep(delay);
+        self.kill(child, line, &format!("{delay:?}"));
+    }
+
+    /// Kills a command once it says that it waits, unless it ends before that.
+    pub(crate) fn kill_when_waiting(&mut self, line: &str) {
+        let mut child = self.command(line).spawn();
+        let notes = BufReader::new(child.stderr.as_mut().expect("a pipe"));
+        let note = notes
+            .lines()
+            .map_while(Result::ok)
+            .find(|note| note.contains("waiting:"));
+        self.kill(child, line, note.as_deref().unwrap_or("its end"));
+    }
+
+    fn kill(&mut self, mut child: Child, line: &str, moment: &str) {
         child.kill().expect("a child can be killed");
 
         let output = child.wait_with_output().expect("a killed child ends");
         let text = String::from_utf8_lossy(&output.stdout);
         self.transcript.push(format!(
-            "$ millrace apply\n{text}({} after {delay:?})",
+            "$ millrace {line}\n{text}({} after {moment})",
             output.status
         ));
     }

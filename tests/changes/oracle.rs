@@ -21,6 +21,14 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
+    /// The data of its messages in one queue.
+    pub(crate) fn messages_in(&self, queue: &str) -> Vec<&str> {
+        self.messages
+            .iter()
+            .filter_map(|message| message.strip_prefix(queue)?.strip_prefix(' '))
+            .collect()
+    }
+
     pub(crate) fn without_parks_of(&self, subscriptions: &BTreeSet<String>) -> Self {
         let mut outcome = self.clone();
         outcome.parks.retain(|name| !subscriptions.contains(name));
@@ -37,8 +45,10 @@ impl fmt::Display for Outcome {
     }
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Message {
     pub(crate) queue: &'static str,
+    pub(crate) sequence: u64,
     pub(crate) event: usize,
     /// The readers that it has passed.
     pub(crate) via: String,
@@ -49,6 +59,25 @@ pub(crate) struct Observed {
     pub(crate) outcomes: Vec<Outcome>,
     /// In the order of each queue.
     pub(crate) messages: Vec<Message>,
+}
+
+impl Observed {
+    pub(crate) fn sequences(&self, queue: &str) -> BTreeSet<u64> {
+        self.messages
+            .iter()
+            .filter(|message| message.queue == queue)
+            .map(|message| message.sequence)
+            .collect()
+    }
+
+    /// Also finds an event whose message was replaced with an equal one.
+    pub(crate) fn events_differing_from(&self, other: &Self) -> BTreeSet<usize> {
+        let unshared = &BTreeSet::from_iter(&self.messages) ^ &BTreeSet::from_iter(&other.messages);
+        (0..self.outcomes.len())
+            .filter(|&event| self.outcomes[event] != other.outcomes[event])
+            .chain(unshared.iter().map(|message| message.event))
+            .collect()
+    }
 }
 
 /// The outcome of each sample. The broker must have one group, so that no message is in transit.
@@ -62,6 +91,31 @@ pub(crate) fn outcomes(broker: &Cluster, routing: &Routing) -> Vec<Outcome> {
     traffic.publish(SAMPLES, Promise::Either);
     await_cursors(&client, routing);
     observe(&client, &[routing], &traffic.events).outcomes
+}
+
+/// The subscriptions that fail on each sample. A skipped failure leaves no trace in the `known`
+/// outcomes, so a routing that skips runs once more, as another project that parks.
+pub(crate) fn failures(broker: &Cluster, routing: &Routing, known: &[Outcome]) -> Vec<Vec<String>> {
+    const PREFIX: &str = "parking-";
+    if !routing
+        .subscriptions
+        .iter()
+        .any(|subscription| subscription.skips_failures)
+    {
+        return known.iter().map(|outcome| outcome.parks.clone()).collect();
+    }
+
+    let mut parking = routing.clone();
+    parking.project.insert_str(0, PREFIX);
+    for subscription in &mut parking.subscriptions {
+        subscription.skips_failures = false;
+    }
+
+    let original = |name: &String| name.trim_start_matches(PREFIX).to_owned();
+    outcomes(broker, &parking)
+        .iter()
+        .map(|outcome| outcome.parks.iter().map(original).collect())
+        .collect()
 }
 
 pub(crate) fn await_cursors(client: &Client, routing: &Routing) {
@@ -86,12 +140,14 @@ pub(crate) fn observe(client: &Client, sides: &[&Routing], events: &[Published])
         // The edit by hand is in neither file, and has a check of its own.
         let counted_as = if queue == EDITED { BYSTANDER } else { queue };
         let path = format!("/v1/queues/{}/messages", sides[0].scoped(queue));
-        for (event, data) in list_events(client, &path) {
+        for (event, item) in list_events(client, &path) {
+            let data = &item["event"]["data"];
             outcomes[event]
                 .messages
                 .push(format!("{counted_as} {data}"));
             messages.push(Message {
                 queue,
+                sequence: item["sequence"].as_u64().expect("a message has a sequence"),
                 event,
                 via: data["via"].to_string(),
             });
@@ -116,7 +172,12 @@ pub(crate) fn observe(client: &Client, sides: &[&Routing], events: &[Published])
     Observed { outcomes, messages }
 }
 
-/// The number and data of each event in a list. A deleted resource has none.
+pub(crate) fn event_number(item: &Value) -> usize {
+    let number = item["event"]["id"].as_str().and_then(|id| id.parse().ok());
+    number.expect("an event keeps its id")
+}
+
+/// The items of a list, each with its event's number. A deleted resource has none.
 fn list_events(client: &Client, path: &str) -> Vec<(usize, Value)> {
     let mut events = Vec::new();
     let mut after = String::new();
@@ -128,11 +189,7 @@ fn list_events(client: &Client, path: &str) -> Vec<(usize, Value)> {
 
         let page = response.with(200).json();
         for item in page["items"].as_array().expect("a page has items") {
-            let number = item["event"]["id"].as_str().and_then(|id| id.parse().ok());
-            events.push((
-                number.expect("an event keeps its id"),
-                item["event"]["data"].clone(),
-            ));
+            events.push((event_number(item), item.clone()));
         }
         match page["next"].as_str() {
             Some(next) => after = format!("&after={next}"),

@@ -1,6 +1,6 @@
 //! A stateless routing, and its project file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -130,6 +130,18 @@ impl Routing {
         file["subscriptions"][format!("{entry}/{BYSTANDER}")] = self.bystander(BYSTANDER);
         file["topics"][entry] = self.entry_topic();
         file
+    }
+
+    /// The file's topics and subscriptions, by `KIND/NAME`.
+    pub(crate) fn resources(&self) -> BTreeMap<String, Value> {
+        let file = self.file();
+        let mut resources = BTreeMap::new();
+        for kind in ["topic", "subscription"] {
+            for (name, config) in file[format!("{kind}s")].as_object().expect("a map") {
+                resources.insert(format!("{kind}/{name}"), config.clone());
+            }
+        }
+        resources
     }
 
     pub(crate) fn is_fifo(&self, queue: &str) -> bool {

@@ -1,6 +1,8 @@
 //! The ways in which a broker goes from the old file to the new one, under traffic.
 
 pub(crate) mod plants;
+mod redo;
+mod review;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,17 +11,16 @@ use fastrand::Rng;
 use millrace_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
-use crate::checks::{Allowed, Evidence};
+use crate::checks::{Allowed, Evidence, Side};
 use crate::generator::Pair;
 use crate::operator::Operator;
-use crate::oracle::{await_cursors, observe};
+use crate::oracle::{Observed, await_cursors, observe};
 use crate::routing::{BYSTANDER, EDITED, ENTRY, SLOW};
 use crate::traffic::{PATIENCE, Promise, SAMPLES, Traffic};
 
 pub(crate) type Scenario = fn(&mut Run<'_>);
 
-/// Seeds take these in turn. `steps`, `switch`, `refused file` and those that kill during an apply
-/// use no command but a plain `apply`, so they also run against releases without changes.
+/// Seeds take these in turn.
 pub(crate) const SCENARIOS: [(&str, Scenario); 12] = [
     ("canary, promote", |run| run.promoted_canary()),
     ("canary, rollback", |run| run.rolled_back(Trial::Canary)),
@@ -36,6 +37,9 @@ pub(crate) const SCENARIOS: [(&str, Scenario); 12] = [
 ];
 
 const SHARE_PERCENT: u8 = 50;
+
+/// A generated change may fail on many events, or take all of them from a queue.
+const ACCEPT: &str = "--accept guard_exceeded --accept outage";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Trial {
@@ -67,6 +71,11 @@ pub(crate) struct Run<'a> {
     edited_from: Option<usize>,
     /// How long the first apply took. It scales the moments of kills to this machine.
     apply_time: Duration,
+    /// The side in force after the change, if there was one.
+    finished_on: Option<Side>,
+    planted_redo_flags: &'static str,
+    /// The plan of the new file, as JSON.
+    pub(crate) plan: Value,
     pub(crate) operator: Operator,
     /// The optional steps that took place.
     pub(crate) covered: Vec<&'static str>,
@@ -84,6 +93,9 @@ impl<'a> Run<'a> {
             is_lagging: false,
             edited_from: None,
             apply_time: Duration::ZERO,
+            finished_on: None,
+            planted_redo_flags: "",
+            plan: Value::Null,
             covered: Vec::new(),
         }
     }
@@ -97,10 +109,16 @@ impl<'a> Run<'a> {
         self.operator.transcript.clear();
 
         self.publish(Promise::Old);
+        self.review();
         scenario(self);
     }
 
-    pub(crate) fn evidence<'b>(&'b self, allowed: &'b Allowed) -> Evidence<'b> {
+    pub(crate) fn observe(&self) -> Observed {
+        let Pair { old, new, .. } = self.pair;
+        observe(&self.client, &[old, new], &self.traffic.events)
+    }
+
+    pub(crate) fn evidence<'b>(&'b self, allowed: &'b Allowed, observed: Observed) -> Evidence<'b> {
         let Pair { old, new, .. } = self.pair;
         let given_up = old
             .subscriptions
@@ -114,7 +132,7 @@ impl<'a> Run<'a> {
             new,
             allowed,
             events: &self.traffic.events,
-            observed: observe(&self.client, &[old, new], &self.traffic.events),
+            observed,
             given_up,
             edited_from: self.edited_from,
         }
@@ -165,7 +183,7 @@ impl Run<'_> {
 
     fn steps(&mut self) {
         let guard = json!({"seconds": 1, "min_events": 1, "failures_percent": 100});
-        self.write_new(json!({"steps": [30, 100], "guard": guard}));
+        self.write_new(json!({"steps": [30, 100], "guard": guard, "accept": ["outage"]}));
         self.finish_on_new(Promise::Either);
     }
 
@@ -188,7 +206,7 @@ impl Run<'_> {
 
         self.write_old();
         let now = if self.random.bool() { " --now" } else { "" };
-        let flags = format!("--wait 120 --accept guard_exceeded{now}");
+        let flags = format!("--wait 120 {ACCEPT}{now}");
         self.traffic
             .during(Promise::Either, || self.operator.apply(&flags))
             .exits(0);
@@ -199,7 +217,7 @@ impl Run<'_> {
         self.write_new(json!("switch"));
         let delay = self.moment_in_apply();
         self.traffic
-            .during(Promise::Either, || self.operator.kill_apply_after(delay));
+            .during(Promise::Either, || self.operator.kill_after("apply", delay));
 
         self.publish(Promise::Either);
         self.finish_on_new(Promise::Either);
@@ -303,7 +321,7 @@ impl Run<'_> {
     /// Applies the new file as far as it gets without a promotion by hand or the end of a lag.
     fn start_change(&mut self, flag: &str, promise: Promise) {
         let seconds = if self.is_lagging { 1 } else { 120 };
-        let flags = format!("--wait {seconds} --accept guard_exceeded {flag}");
+        let flags = format!("--wait {seconds} {ACCEPT} {flag}");
         let applied = self
             .traffic
             .during(promise, || self.operator.apply(flags.trim_end()));
@@ -403,6 +421,7 @@ impl Run<'_> {
             );
         }
         await_cursors(&self.client, new);
+        self.finished_on = Some(Side::New);
     }
 
     fn finish_on_old(&mut self) {
@@ -412,6 +431,7 @@ impl Run<'_> {
         self.end_lag();
         self.await_change("the change to close", |change| change["open"] == false);
         await_cursors(&self.client, &self.pair.old);
+        self.finished_on = Some(Side::Old);
     }
 
     fn assert_old_side_in_force(&self) {
@@ -454,7 +474,8 @@ impl Run<'_> {
         if has_cursor && !self.pair.changes_only_a_cursor() && self.random.u8(..3) > 0 {
             self.operator
                 .note("the cursors' queue is limited to one message");
-            self.limit_slow_queue(Some(1));
+            self.limit_queue(SLOW, Some(1));
+            self.is_lagging = true;
             self.publish(Promise::Old);
         }
     }
@@ -474,16 +495,16 @@ impl Run<'_> {
         }
 
         self.operator.note("the queue's limit is lifted");
-        self.limit_slow_queue(None);
+        self.limit_queue(SLOW, None);
+        self.is_lagging = false;
     }
 
-    fn limit_slow_queue(&mut self, max_entries: Option<u32>) {
+    fn limit_queue(&self, queue: &str, max_entries: Option<usize>) {
         let old = &self.pair.old;
-        let mut config = old.queue(SLOW);
+        let mut config = old.queue(queue);
         config["max_entries"] = json!(max_entries);
         self.client
-            .update(&format!("/v1/queues/{}", old.scoped(SLOW)), &config);
-        self.is_lagging = max_entries.is_some();
+            .update(&format!("/v1/queues/{}", old.scoped(queue)), &config);
     }
 
     fn maybe_edit_by_hand(&mut self) {

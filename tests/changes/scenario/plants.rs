@@ -3,12 +3,17 @@
 use serde_json::json;
 
 use super::{Run, Scenario, Trial};
+use crate::routing::{BYSTANDER, EDITED, ENTRY};
 use crate::traffic::Promise;
 
-pub(crate) const PLANTS: [(&str, Scenario); 3] = [
+pub(crate) const PLANTS: [(&str, Scenario); 5] = [
     ("invariant 1", |run| run.two_writes()),
     ("invariant 3", |run| run.canary_without_fallback()),
     ("invariant 6", |run| run.deletion_in_a_trial()),
+    ("invariant 7: a queue", |run| run.plan_of_another_file()),
+    ("invariant 8: events stay wrong", |run| {
+        run.redo_without_effect()
+    }),
 ];
 
 impl Run<'_> {
@@ -34,6 +39,19 @@ impl Run<'_> {
         for _ in 0..3 {
             self.publish(Promise::Canary);
         }
+    }
+
+    fn plan_of_another_file(&mut self) {
+        let new = &self.pair.new;
+        let mut file = new.file();
+        file["subscriptions"][format!("{}/{BYSTANDER}", new.scoped(ENTRY))] = new.bystander(EDITED);
+        self.make_plan(&file);
+    }
+
+    /// The redo reports its corrections, but makes none.
+    fn redo_without_effect(&mut self) {
+        self.switch();
+        self.planted_redo_flags = " --dry-run";
     }
 
     fn deletion_in_a_trial(&mut self) {
