@@ -81,7 +81,7 @@ test('every view shows a failing endpoint and a blocked subscription', async () 
     await go(hash)
     await page.getByRole('heading', { name: hash || 'Overview' }).waitFor()
     await link(/^hook.*Push is failing/).waitFor()
-    await link(/late Blocked/).waitFor()
+    await link(hash ? /late v1 Blocked/ : /late Blocked/).waitFor()
   }
   for (const [hash, problem] of [
     ['queues', 'Push is failing'],

@@ -16,10 +16,11 @@ const DONE = '--- done'
 
 /** For each picture: its page, its height, and a text that shows that the page is complete. */
 const VIEWS = {
-  topology: ['topology', 480, 'books-failed'],
+  topology: ['topology', 530, 'books-failed'],
   'dead-letters': ['queues/books-failed', 860, 'the carrier is down'],
   versions: ['topics/books/by-size', 1240, 'rolled back'],
-  change: ['topics/orders/by-size/change', 860, 'Run again'],
+  change: ['topics/orders/by-size/change', 1080, 'Run again'],
+  rollout: ['changes', 920, 'Both routings ran'],
 }
 
 const rule = (limit) => `to(if .total > ${limit} then "large" else "small" end)`
@@ -80,6 +81,16 @@ async function changeOrders() {
   }))
   await ask('POST', '/v1/topics/orders/messages?split=true', orders, { 'ce-type': 'order.placed' })
   await take('change', (page) => page.getByLabel('jq expression').fill(rule(100)))
+
+  plugin.config.expression = rule(100)
+  const config = { plugin, to: { destinations } }
+  const { number } = await ask('POST', '/v1/changes', {
+    members: [{ topic: 'orders', subscription: 'by-size', config }],
+    rollout: { steps: [10, 50, 100], guard: { seconds: 60 }, fallback: true },
+    reason: 'Large orders start at 100',
+  })
+  await ask('POST', '/v1/topics/orders/messages?split=true', orders, { 'ce-type': 'order.placed' })
+  await take('rollout', (page) => page.getByRole('link', { name: `Change ${number}` }).click())
 }
 
 await followTutorial()

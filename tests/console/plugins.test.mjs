@@ -85,9 +85,10 @@ test('a first pipeline is previewed, deployed as a canary, promoted and rolled b
   assert.equal(await page.locator('main .results b').count(), 0)
   await page.getByText('Other rollouts').click()
   await page.getByLabel('Canary at 10 %').check()
-  await page.getByLabel(/would no longer be delivered anywhere/).check()
+  await shows('Lost events: queue slim would lose 1 event')
   await button('Start canary').click()
   await button('Promote').click()
+  await button('Promote', page.getByRole('dialog')).click()
   await shows('Version 2 handles all events since')
   const { plugins } = await ask('GET', SUBSCRIPTION)
   assert.deepEqual(
@@ -127,5 +128,20 @@ test('an admission plugin is tried as a shadow, widened and stopped', async () =
   await button('Stop', page.getByRole('dialog')).click()
   await shows('Version 2 was rolled back')
   assert.equal(await share(), undefined)
+  await tab.assertClean()
+})
+
+test('without a verdict during an upgrade, the user chooses the rollout', async () => {
+  await page.route('**/dry-run', (route) =>
+    route.request().postDataJSON().review
+      ? route.fulfill({ status: 409, json: { code: 'upgrade_first', detail: '' } })
+      : route.continue(),
+  )
+  await go('topics/orders/slim/change?version=2')
+  await shows('The impact is not checked')
+  assert.ok(await button('Start rollout').isDisabled())
+  await page.getByLabel('Canary at 10 %').check()
+  await button('Start canary').click()
+  await shows('It handles 10 % of the events')
   await tab.assertClean()
 })

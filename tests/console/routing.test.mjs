@@ -1,12 +1,10 @@
 // Changes of routing under traffic, beside a project file. The tests build on each other.
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readFileSync } from 'node:fs'
 import { after, afterEach, before, test } from 'node:test'
-import { promisify } from 'node:util'
 
 import { ask, close, open, server } from './browser.mjs'
+import { runProject } from './project.mjs'
 
 const operator = readFileSync(process.env.MILLRACE_OPERATOR_TOKENS, 'utf8').trim()
 const api = (method, path, body, headers) =>
@@ -23,18 +21,10 @@ subscriptions:
     destinations: {large: orders-large, small: orders-small}
 `
 
-const folder = mkdtempSync(`${tmpdir()}/routing-`)
 let tab, page, traffic
 let published = 0
 
-/** Runs `millrace` on a project file, and returns its JSON output. */
-async function project(text, ...words) {
-  writeFileSync(`${folder}/millrace.yaml`, text)
-  const env = { ...process.env, MILLRACE_TOKEN: operator }
-  const options = { cwd: folder, env }
-  const run = promisify(execFile)(process.env.MILLRACE_BIN, [...words, '--output', 'json'], options)
-  return JSON.parse((await run).stdout)
-}
+const project = (text, ...words) => runProject(text, words, { token: operator })
 
 /** Publishes orders whose totals are 40, 250 and 2,000 in turn. */
 function publish(count, more = {}, attributes = {}) {
@@ -75,15 +65,33 @@ async function signIn(token) {
   await page.getByRole('button', { name: 'Sign out' }).waitFor()
 }
 
-/** Clicks the primary action, and returns the options of the deployment that it requests. */
+/** Clicks the primary action, and returns the options of the change that it requests. */
 async function startRollout() {
-  const sent = page.waitForRequest((it) => it.method() === 'POST' && /deployments$/.test(it.url()))
+  const sent = page.waitForRequest(
+    (request) => request.method() === 'POST' && request.url().endsWith('/changes'),
+  )
   await button('Start rollout').click()
-  const { steps, guard, fallback, mode } = (await sent).postDataJSON()
-  return JSON.parse(JSON.stringify({ steps, guard, fallback, mode }))
+  return (await sent).postDataJSON().rollout
 }
 
-const plannedRollout = async (text) => (await project(text, 'plan')).changes[0].rollout.options
+/** Types an expression, and returns the verdict, which must equal that of `millrace plan`. */
+async function editAndPlan(jq, exitCode = 0) {
+  const reviewed = page.waitForResponse((response) => {
+    const body = response.request().postData()
+    return response.ok() && !!body?.includes('"review"') && body.includes(JSON.stringify(jq))
+  })
+  await expression().fill(jq)
+  const { verdict } = await (await reviewed).json()
+
+  const text = file(0).replace(rule(0), jq)
+  const { verdicts } = await runProject(text, ['plan'], { token: operator, exitCode })
+  // A plan names the members, and leaves out their reports, the paths and the reason's code.
+  delete verdict.members
+  delete verdict.rollout.reason
+  delete verdict.impact.paths
+  assert.deepEqual(verdicts, [{ ...verdict, resources: ['subscription/orders/by-size'] }])
+  return verdict
+}
 
 before(async () => {
   await project(file(1000), 'apply')
@@ -95,10 +103,7 @@ afterEach(async () => {
   await traffic?.()
   await tab.assertClean()
 })
-after(async () => {
-  rmSync(folder, { recursive: true })
-  await close()
-})
+after(close)
 
 test('the page shows the routing and its project, without loading the editor', async () => {
   const loaded = []
@@ -127,16 +132,16 @@ test('the fix of the README: edit, backtest, rollout, promotion and redo', async
   // A worker has processed 30 small orders, of which 15 were misrouted.
   const { messages } = await api('POST', 'queues/orders-small/receive', { max: 30 })
   await api('POST', 'queues/orders-small/ack', { receipts: messages.map((one) => one.receipt) })
-  const planned = await plannedRollout(file(100))
+  const planned = (await editAndPlan(rule(100))).rollout.options
+  await page.getByRole('row', { name: 'orders-large 100 200 +100 0 0' }).waitFor()
   traffic = keepPublishing()
-  await expression().fill(rule(100))
   await region('Recent events')
     .getByRole('button', { name: /orders-small.*orders-large/ })
     .first()
     .waitFor()
   await page.getByRole('button', { name: /move from orders-small to orders-large/ }).click()
   await shows('Event 2, accepted', region(/^Examples/))
-  await shows('A canary gets 10 %, 50 % and then all events')
+  await shows('A canary gets 10 %, 50 %, 100 % of the events')
   await tab.assertAccessible()
   await tab.assertFits(390)
   await tab.assertFits(1280)
@@ -151,11 +156,15 @@ test('the fix of the README: edit, backtest, rollout, promotion and redo', async
   await button('Widen to 50 %').click()
   await shows(/Next: it is widened to 100 %/, rollout)
   await button('Promote').click()
+  await button('Promote', dialog()).click()
   await shows('Version 2 handles all events since')
   await shows('ann', version(2))
   await shows('<i>Large</i> starts at 100', version(2))
 
   await button('Redo earlier events').click()
+  await shows('Left wrong where a message no longer waits: 15', dialog())
+  await button('Cancel', dialog()).click()
+  await button('Redo events').click()
   await shows('15 events with a wrong message were already processed', dialog())
   await tab.assertAccessible()
   await button('Redo', dialog()).click()
@@ -184,8 +193,9 @@ test('the change is drift until its lines are in the project file', async () => 
 
 test('a version that fails its backtest does not start, unless it is switched at once', async () => {
   await go('topics/orders/by-size/change')
-  await expression().fill(`if .total == 40 then error("small") else ${rule(100)} end`)
-  await shows(/events would fail, and the limit is 1 %/)
+  await editAndPlan(`if .total == 40 then error("small") else ${rule(100)} end`, 3)
+  await shows(/events would fail, and the guard allows 1 %/)
+  await shows('Failing at orders/by-size', region('Backtest'))
   assert.ok(await button('Start rollout').isDisabled())
   await page.getByRole('button', { name: /fail with jq_error/ }).click()
   await shows(/jq_error.*small/, region(/^Examples/))
@@ -199,12 +209,18 @@ test('a version that fails its backtest does not start, unless it is switched at
 test('a filter that would lose events needs consent', async () => {
   await page.getByLabel('Match on').selectOption('attributes')
   await page.getByLabel('Filter policy').fill('{"type": ["odrer"]}')
+  const start = button('Start rollout').or(button('Switch at once'))
+  for (const queue of ['orders-large', 'orders-small']) {
+    await shows('no longer delivered', region('Backtest'))
+    assert.ok(await start.isDisabled())
+    await page.getByLabel(`Outage: queue ${queue} would lose all`).check()
+  }
+  await start.click({ trial: true })
+
+  // The consent was for that filter only.
+  await page.getByLabel('Filter policy').fill('{"type": ["ordre"]}')
   await shows('no longer delivered', region('Backtest'))
-  const consent = page.getByLabel(/would no longer be delivered anywhere/)
-  await consent.waitFor()
-  assert.ok(await button('Start rollout').or(button('Switch at once')).isDisabled())
-  await consent.check()
-  await button('Start rollout').or(button('Switch at once')).click({ trial: true })
+  assert.ok(await start.isDisabled())
   await button('Discard changes').click()
 })
 
@@ -248,9 +264,8 @@ test('a version that someone else deploys meanwhile is not replaced unseen', asy
 
 test('with few partition keys, the rollout is still that of apply', async () => {
   await publish(201, {}, { partitionkey: 'one' })
-  const planned = await plannedRollout(file(8))
-  await expression().fill(rule(8))
-  await shows('A canary could miss all 1 partition key')
+  const planned = (await editAndPlan(rule(8))).rollout.options
+  await shows('A canary could miss all partition keys')
   assert.deepEqual(await startRollout(), planned)
   await shows('It handles all events')
 })
@@ -263,6 +278,7 @@ test('a user without the right sees why each action is unavailable', async () =>
   for (const name of ['Stop', 'Promote', 'Settings', 'Roll back to this']) {
     assert.ok(await button(name).first().isDisabled(), name)
   }
+  await shows(/Unknown events that need `topic:peek`.*: [1-9]/, region('Impact by queue'))
   await go('topics/orders/by-size/change')
   await shows(/You cannot change this:.*subscription:put/, region(/^Rollout$/))
   await shows(/topic:peek/, region('Recent events'))

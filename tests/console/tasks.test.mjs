@@ -261,6 +261,7 @@ test('a plugin is uploaded, compared, deployed to some events, then to all, and 
   await page.getByLabel('Canary at 10 %').check()
   await button('Start canary').click()
   await button('Promote').click()
+  await dialog().getByRole('button', { name: 'Promote' }).click()
   await shows('Version 2 handles all events since')
   const deployed = await ask('GET', '/v1/topics/orders/subscriptions/route')
   assert.equal(deployed.plugin.version, '1.1.0')
@@ -441,6 +442,8 @@ const PAGES = [
   'queues/orders-eu',
   'queues/orders-eu?tab=ways',
   'queues/orders-eu?tab=settings',
+  'changes',
+  'changes/1',
   'links',
   'schedules',
   'alarms',

@@ -82,8 +82,7 @@ function newerIn(value, path = '') {
 }
 
 const isUpdate = (request) =>
-  request.method() === 'PUT' ||
-  (request.method() === 'POST' && request.url().endsWith('/deployments'))
+  request.method() === 'PUT' || (request.method() === 'POST' && request.url().endsWith('/changes'))
 
 async function actAsNewerBroker(route) {
   const request = route.request()
@@ -184,24 +183,24 @@ test('subscriptions, with their filters, stages and destinations', async () => {
   }
 })
 
-test('a deployment of a filter', async () => {
+test('a change of a filter', async () => {
   const resource = 'topics/orders/subscriptions/one'
-  const { plugin, filter, to } = withNewer(await api('GET', resource))
+  const stored = withNewer(await api('GET', resource))
   await go('topics/orders/one/change')
   await field('Filter policy').fill('{"type": ["paid"]}')
-  const sent = await update(() => click('Start rollout'))
-  assert.deepEqual(newerIn(sent), newerIn({ plugin, filter, to }))
+  const sent = await update(() => click('Switch at once'))
+  assert.deepEqual(newerIn(sent.members[0].config), newerIn(stored))
   const expected = { match: { type: ['paid'] }, scope: 'attributes' }
   assert.deepEqual((await api('GET', resource)).filter, expected)
 })
 
-test('a deployment', async () => {
+test('a change of a pipeline', async () => {
   const resource = 'topics/orders/subscriptions/two'
-  const { plugins, to } = withNewer(await api('GET', resource))
+  const stored = withNewer(await api('GET', resource))
   await go('topics/orders/two/change')
   await field('jq expression').fill('{a: 1}')
-  const sent = await update(() => click('Start rollout'))
-  assert.deepEqual(newerIn(sent), newerIn({ plugins, to }))
+  const sent = await update(() => click('Switch at once'))
+  assert.deepEqual(newerIn(sent.members[0].config), newerIn(stored))
 })
 
 test('links', async () => {

@@ -62,7 +62,10 @@ export function noteQueues(items: Queue[]) {
   note(values, now)
 }
 
-export async function topics(signal?: AbortSignal, ranking?: Ranking): Promise<Found<Topic>> {
+export async function topics(
+  signal?: AbortSignal,
+  ranking?: Ranking | { dormant: boolean },
+): Promise<Found<Topic>> {
   const query = { usage: true, limit: SHOWN_MAX, ...(ranking as object) }
   const { items, next } = await call('get', '/v1/topics', { query, signal })
   noteTopics(items)
@@ -74,8 +77,11 @@ export function noteTopics(items: Topic[]) {
   note(counted.map((topic) => [`topic:${topic.name} published`, topic.counters!.published]))
 }
 
-export async function subscriptions(signal?: AbortSignal): Promise<Found<Subscription>> {
-  const query = { usage: true, limit: SHOWN_MAX }
+export async function subscriptions(
+  signal?: AbortSignal,
+  dormant?: boolean,
+): Promise<Found<Subscription>> {
+  const query = { usage: true, limit: SHOWN_MAX, dormant }
   const { items, next } = await call('get', '/v1/subscriptions', { query, signal })
   return { items, isCut: next !== undefined }
 }

@@ -36,9 +36,9 @@ export async function checkedQueues(signal: AbortSignal, ranking?: Ranking): Pro
   return found
 }
 
-/** Lists all subscriptions, with their obstacles. */
+/** Lists all subscriptions, dormant ones included, with their obstacles. */
 export async function checkedSubscriptions(signal: AbortSignal): Promise<Found<Checked>> {
-  const found = await subscriptions(signal)
+  const found = await subscriptions(signal, true)
   return { ...found, items: await withObstacles(found.items, signal) }
 }
 

@@ -39,6 +39,10 @@ export function draftOf(stage: Stage): Draft {
   return { version, text, stored: stage }
 }
 
+/** What stages do: the expression of `jq`, and the name of any other plugin. */
+export const rule = (all: Stage[]) =>
+  all.map((stage) => (isJq(label([stage])) ? draftOf(stage).text : label([stage]))).join(' | ')
+
 /** The stage for a request. The configuration is sent as typed, so that large numbers stay exact. */
 export function stageOf(draft: Draft) {
   const [name = '', version = ''] = draft.version.split('@')

@@ -6,7 +6,27 @@ import type { Problem } from './api/client'
 /** How long the input must stay the same, and how often a job is polled, in milliseconds. */
 const [QUIET, POLL] = [600, 400]
 
+/** In milliseconds. It outlasts the longest comparison. */
+const BUSY_WAIT_MAX = 60_000
+
 const sleep = (time: number) => new Promise((resolve) => setTimeout(resolve, time))
+
+/** Waits before a request is repeated. */
+export const rest = () => sleep(POLL)
+
+/** Repeats a request while the broker is busy with other comparisons, for a limited time. */
+export async function whenFree<T>(request: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  const deadline = Date.now() + BUSY_WAIT_MAX
+  for (;;) {
+    try {
+      return await request()
+    } catch (problem) {
+      if ((problem as Problem).status !== 429 || Date.now() > deadline) throw problem
+    }
+    await rest()
+    signal.throwIfAborted()
+  }
+}
 
 /** Passes its results to `show`. Once `signal` is aborted, it must cancel what it has started. */
 type Work<T> = (show: (value: T) => void, signal: AbortSignal) => Promise<void>

@@ -43,6 +43,8 @@ const ADDED = [
   'has_policy',
   'webhook_secrets',
   'project',
+  'change',
+  'dormant',
 ]
 
 /** The configuration in a response. It keeps `null`, which can differ from the default. */

@@ -1,58 +1,140 @@
 <script lang="ts">
-  // The page for a change of a subscription's routing, or of a topic's admission.
-  import { untrack } from 'svelte'
-
-  import { call } from '../api/client'
+  // One change: its running step, its impact, its difference, and the actions on it.
+  import { call, type Schemas } from '../api/client'
+  import Viewer from '../editor/Viewer.svelte'
+  import { language, time } from '../language.svelte'
   import { live, ONCE } from '../live.svelte'
-  import { ofAdmission, ofSubscription, routes, type Target } from '../pipeline'
-  import { router } from '../route.svelte'
+  import { link } from '../route.svelte'
+  import { changesText } from '../text/changes'
   import { routingText } from '../text/routing'
+  import Facts from '../ui/Facts.svelte'
   import State from '../ui/State.svelte'
   import Title from '../ui/Title.svelte'
-  import { isAdmission, pageOf, running, type Routing } from './routing/version'
-  import Workbench from './routing/Workbench.svelte'
+  import { describeRules } from './change/changes'
+  import Comparison from './change/Comparison.svelte'
+  import End from './change/End.svelte'
+  import Redo from './change/Redo.svelte'
+  import Status from './change/Status.svelte'
+  import Guard from './routing/Guard.svelte'
+  import Steps from './routing/Steps.svelte'
 
-  let { name: topic, more: name }: { name: string; more: string } = $props()
+  let { name }: { name: string; more: string } = $props()
 
-  const text = $derived(routingText().change)
-  const { version, plugin } = untrack(() => Object.fromEntries(router.now.query))
+  /** How many differences are shown at first, and added by each click. */
+  const MEMBERS = 10
 
-  async function load(signal: AbortSignal): Promise<Target> {
-    const path = { topic, subscription: name }
-    if (isAdmission(name))
-      return ofAdmission(await call('get', '/v1/topics/{topic}', { path, signal }))
-    const route = '/v1/topics/{topic}/subscriptions/{subscription}'
-    return ofSubscription({ ...(await call('get', route, { path, signal })), topic })
-  }
+  const text = $derived(changesText())
+  const path = $derived({ change: Number(name) })
+  const shown = live((signal) => call('get', '/v1/changes/{change}', { path, signal }))
+  const rules = live(
+    (signal) => call('get', '/v1/changes/{change}', { path, query: { rules: true }, signal }),
+    ONCE,
+  )
+  let memberCount = $state(MEMBERS)
+  let dialog = $state<'promote' | 'rollback' | 'redo'>()
+  const onclose = () => (dialog = undefined)
 
-  /** The version that the form starts with, if the address names one. */
-  async function loadStart(signal: AbortSignal): Promise<Routing | null> {
-    if (!version && !plugin) return null
-    const target = await load(signal)
-    const [current, { base, path }] = [running(target), routes(target)]
-    if (version) {
-      const { items } = await call('get', `${base}/versions`, { path, signal })
-      const { filter, plugins, to } = items.find((one) => String(one.number) === version) ?? current
-      return { filter, plugins, to, unmatched: current.unmatched }
-    }
-    const [name, number = ''] = plugin!.split('@')
-    const plugins = current.plugins.map((one) =>
-      one.name === name ? { ...one, version: number } : one,
-    )
-    return { ...current, plugins }
-  }
-
-  const shown = live(load)
-  const start = live(loadStart, ONCE)
+  const written = ({ at, by, reason }: Schemas['ChangeTransition']) =>
+    [time(at), by, reason].filter(Boolean).join(' · ')
 </script>
 
 <State of={shown} height={500}>
-  {#snippet children(target)}
-    <Title section="topics" parent={topic} name={text.title(target.subscription?.name)}>
-      <a class="button" href={pageOf(target)}>{text.back}</a>
+  {#snippet children(change)}
+    {@const isRunning = change.state === 'running'}
+    <Title section="changes" name={language.text.overview.change.title(change.number)}>
+      {#snippet tags()}<Status {change} />{/snippet}
+      {#if change.state !== 'rolled_back'}
+        <button
+          class="button danger"
+          disabled={shown.isStale}
+          onclick={() => (dialog = 'rollback')}
+        >
+          {text.rollback.submit}
+        </button>
+      {/if}
+      <button
+        class="button"
+        disabled={shown.isStale}
+        onclick={() => (dialog = isRunning ? 'promote' : 'redo')}
+      >
+        {isRunning ? text.promote.submit : routingText().redo.open}
+      </button>
     </Title>
-    <State of={start} height={440}>
-      {#snippet children(routing)}<Workbench {target} start={routing ?? undefined} />{/snippet}
-    </State>
+
+    <div class="stack">
+      <Facts
+        facts={[
+          [text.project, change.project],
+          [text.opened, written(change.opened)],
+          [text.ended, change.ended && written(change.ended)],
+          [text.waitsFor, change.waits_for?.join(', ')],
+        ]}
+      />
+      {#if isRunning}
+        {@const { start, trial } = routingText()}
+        <section class="panel running" aria-labelledby="rollout">
+          <div>
+            <h2 id="rollout">{start.title}</h2>
+            <p class="small muted">
+              {trial.share(change.share_percent)}
+              {#if change.fallback}{trial.fallback}{/if}
+            </p>
+          </div>
+          <Steps share={change.share_percent} steps={change.steps ?? []} />
+          <Guard trial={change} />
+        </section>
+      {/if}
+      <Comparison number={change.number} />
+      <section class="panel" aria-labelledby="difference">
+        <h2 id="difference">{text.difference}</h2>
+        <State of={rules}>
+          {#snippet children({ members })}
+            <div class="stack">
+              {#each members.slice(0, memberCount) as member (member.name)}
+                <div>
+                  <h3>
+                    <a class="link" href={link(['topics', ...member.name.split('/')])}>
+                      {member.name}
+                    </a>
+                  </h3>
+                  <Viewer
+                    original={describeRules(member.old ?? member.new)}
+                    text={describeRules(member.new ?? member.old)}
+                    label={text.effects[member.effect] ?? member.effect}
+                  />
+                </div>
+              {/each}
+              {#if members.length > memberCount}
+                <button class="link small" onclick={() => (memberCount += MEMBERS)}>
+                  {language.text.overview.more(members.length - memberCount)}
+                </button>
+              {/if}
+            </div>
+          {/snippet}
+        </State>
+      </section>
+    </div>
+
+    {#if dialog === 'redo'}<Redo {change} {onclose} />
+    {:else if dialog}<End {change} action={dialog} {onclose} />{/if}
   {/snippet}
 </State>
+
+<style>
+  .stack,
+  section {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 16px;
+    overflow-wrap: anywhere;
+  }
+
+  section {
+    gap: 12px;
+    padding: 14px 18px 16px;
+  }
+
+  .running {
+    border-color: var(--accent);
+  }
+</style>

@@ -15,6 +15,7 @@
   import State from '../ui/State.svelte'
   import Welcome from '../ui/Welcome.svelte'
   import Attention from './overview/Attention.svelte'
+  import Changes from './overview/Changes.svelte'
   import Leading from './overview/Leading.svelte'
   import Nodes from './overview/Nodes.svelte'
 
@@ -101,6 +102,7 @@
 
   <div class="columns">
     <div class="stack">
+      <Changes />
       <Attention {diagnosed} {isDown} node={cluster.data?.node} />
       <History
         title={scope ? `${text.flow} · ${scope}` : text.flow}

@@ -78,7 +78,9 @@
       {#snippet tags()}
         {#if (queue.kind ?? 'standard') !== 'standard'}<span class="tag">{queue.kind}</span>{/if}
         {#if sources.length}<span class="tag">{text.isLetters}</span>{/if}
-        {#if queue.push}<span class="tag">push</span>{/if}
+        {#if queue.push}<span class="tag">push</span><code class="muted url">
+            {queue.push.url}
+          </code>{/if}
         {#if isPaused(queue)}<span class="tag warn">{text.paused}</span>{/if}
       {/snippet}
       <button class="button" disabled={shown.isStale} onclick={() => toggle(queue)}>
@@ -178,6 +180,10 @@
 </State>
 
 <style>
+  .url {
+    overflow-wrap: anywhere;
+  }
+
   .refusal {
     margin-bottom: 12px;
   }

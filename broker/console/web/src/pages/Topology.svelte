@@ -9,10 +9,16 @@
   import { checkedQueues, checkedSubscriptions } from '../health'
   import { language } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
-  import { router } from '../route.svelte'
+  import { link, router } from '../route.svelte'
+  import { changesText } from '../text/changes'
   import Example from '../ui/Example.svelte'
+  import Refusal from '../ui/Refusal.svelte'
   import State from '../ui/State.svelte'
+  import Unknowns from '../ui/Unknowns.svelte'
   import Welcome from '../ui/Welcome.svelte'
+  import { impactOf } from './change/changes'
+  import { listChanges } from './change/list'
+  import Status from './change/Status.svelte'
   import { isAt, listLinks, localEnd, type Link } from './link/links'
   import { PARTS_MAX, type Things } from './topology/graph'
   import Picture from './topology/Picture.svelte'
@@ -25,7 +31,20 @@
   const focus = $derived(router.now.query.get('topic') ?? '')
   const isList = $derived(isNarrow.current || router.now.query.get('as') === 'list')
 
-  const feeds = live(checkedSubscriptions, SELDOM)
+  const changes = live(listChanges, SELDOM)
+  const asked = $derived(Number(router.now.query.get('change')))
+  const offered = $derived(
+    changes.data?.filter(({ open, number }) => open || number === asked) ?? [],
+  )
+  const marked = $derived(offered.find(({ number }) => number === asked) ?? offered[0])
+  const impact = impactOf(() => marked?.number)
+
+  /** What is not in force appears only with the change that adds or removes it. */
+  const isDrawn = ({ dormant, change }: Topic | Subscription) =>
+    !dormant || (!!marked && change?.number === marked.number)
+
+  const allFeeds = live(checkedSubscriptions, SELDOM)
+  const feeds = $derived(allFeeds.data?.items.filter(isDrawn) ?? [])
   // A request of its own, so that the topology does not require `link:list`.
   const links = live(async (signal) => {
     const { items } = await listLinks(signal)
@@ -41,17 +60,21 @@
     return names
   }, SELDOM)
   const shown = live(async (signal) => {
-    const [allTopics, allQueues] = await Promise.all([topics(signal), checkedQueues(signal)])
-    const wanted = chosen(allTopics.items)
+    const [allTopics, allQueues] = await Promise.all([
+      topics(signal, { dormant: true }),
+      checkedQueues(signal),
+    ])
+    const drawn = allTopics.items.filter(isDrawn)
+    const wanted = chosen(drawn)
     // The figures do not wait for the samples.
     void look(wanted, signal)
-    void measure(wanted, feeds.data?.items ?? [], signal)
-    return { topics: allTopics.items, queues: allQueues.items }
+    void measure(wanted, feeds, signal)
+    return { topics: drawn, queues: allQueues.items }
   })
 
   /** The topics of the picture: one with all that its events can reach, or as many as fit. */
   function chosen(all: Topic[]): Topic[] {
-    const own = (name: string) => feeds.data?.items.filter((one) => one.topic === name) ?? []
+    const own = (name: string) => feeds.filter((one) => one.topic === name)
     if (focus) {
       const reached = new Set([focus])
       for (const name of reached) {
@@ -79,13 +102,14 @@
   function things(found: NonNullable<typeof shown.data>): Things {
     const wanted = chosen(found.topics)
     const names = new Set(wanted.map((topic) => topic.name))
-    const own = feeds.data?.items.filter((one) => names.has(one.topic!)) ?? []
+    const own = feeds.filter((one) => names.has(one.topic!))
     return {
       topics: wanted,
       subscriptions: own,
       queues: found.queues,
       links: linksOf(names, own),
       schedules: clocks.data ?? new Map(),
+      impact: impact.value,
     }
   }
 </script>
@@ -108,6 +132,17 @@
             <option value="">{text.allTopics}</option>
             {#each found.topics as topic (topic.name)}<option>{topic.name}</option>{/each}
           </select>
+          {#if offered.length > 1}
+            <select
+              aria-label={changesText().change}
+              value={marked?.number}
+              onchange={(event) => router.set({ change: event.currentTarget.value })}
+            >
+              {#each offered as { number } (number)}<option value={number}>
+                  {language.text.overview.change.title(number)}
+                </option>{/each}
+            </select>
+          {/if}
           {#if !isNarrow.current}
             <button class="button" onclick={() => router.set({ as: isList ? '' : 'list' })}>
               {isList ? text.asPicture : text.asList}
@@ -117,6 +152,24 @@
       </div>
       {#if !focus && wanted.topics.length < found.topics.length}
         <p class="small muted note">{text.cut(wanted.topics.length, found.topics.length)}</p>
+      {/if}
+      {#if marked}
+        {@const words = changesText()}
+        <div class="panel marked">
+          <div class="row wrap">
+            <a class="link" href={link(['changes', String(marked.number)])}>
+              {language.text.overview.change.title(marked.number)}
+            </a>
+            <Status change={marked} />
+            <span class="small muted">
+              {#if impact.value?.events}{words.topology.about(impact.value.events)}
+              {:else if impact.value}{words.impact.none}
+              {:else if !impact.problem}{words.impact.comparing}{/if}
+            </span>
+          </div>
+          {#if impact.problem}<Refusal problem={impact.problem} />{/if}
+          <Unknowns unknown={impact.value?.unknown} />
+        </div>
       {/if}
       {#if isList}
         <Tree things={wanted} sources={letterSources(found.queues)} />
@@ -135,6 +188,13 @@
   select {
     width: auto;
     max-width: 220px;
+  }
+
+  .marked {
+    display: grid;
+    gap: 8px;
+    margin-bottom: 16px;
+    padding: 10px 16px;
   }
 
   .note {

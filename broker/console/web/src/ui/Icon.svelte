@@ -1,6 +1,7 @@
 <script lang="ts" module>
   const paths = {
     overview: 'M1.5 8.5h3L7 3.5l3 9 2-4h2.5',
+    changes: 'M3 2h10v12H3zM6 6.3h4M8 4.3v4M6 11.2h4',
     topology: 'M2 8h3M11 3.5h3M11 12.5h3M5 8c3.5 0 2.5-4.5 6-4.5M5 8c3.5 0 2.5 4.5 6 4.5',
     topics:
       'M8 7.2v.01M5.3 4.9a4 4 0 0 0 0 5.2M10.7 4.9a4 4 0 0 1 0 5.2M3.2 2.9a7 7 0 0 0 0 9.2M12.8 2.9a7 7 0 0 1 0 9.2',

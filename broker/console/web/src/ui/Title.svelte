@@ -7,7 +7,7 @@
   import { link } from '../route.svelte'
 
   interface Props {
-    section: 'topics' | 'queues' | 'links' | 'plugins' | 'access'
+    section: 'topics' | 'queues' | 'changes' | 'links' | 'plugins' | 'access'
     name: string
     /** The resource of the section that contains this one. */
     parent?: string

@@ -4,13 +4,17 @@
   import { language, whole } from '../language.svelte'
   import { live, ONCE } from '../live.svelte'
   import { link } from '../route.svelte'
+  import { changesText } from '../text/changes'
   import { incidents } from '../text/incidents'
   import { routingText } from '../text/routing'
   import { traitsOf } from '../traits'
   import Icon, { type IconName } from './Icon.svelte'
+  import Unknowns from './Unknowns.svelte'
 
-  let { decisions }: { decisions: Schemas['DecisionView'][] } = $props()
+  let { event }: { event: Pick<Schemas['EventView'], 'subscriptions' | 'change' | 'unknown'> } =
+    $props()
 
+  const decisions = $derived(event.subscriptions ?? [])
   const text = $derived(language.text.verdicts)
   const followed = $derived(incidents().followed)
   /** What the broker says of a filter that did not match, in the words of the page. */
@@ -120,6 +124,15 @@
     </li>
   {/each}
 </ul>
+<Unknowns unknown={event.unknown} />
+{#if event.change}
+  {@const { number, side, redone } = event.change}
+  <p class="small">
+    <a href={link(['changes', String(number)])}>
+      {changesText().routedBy(number, side === 'new', redone)}
+    </a>
+  </p>
+{/if}
 
 <style>
   li {

@@ -4,6 +4,7 @@
   import { findingTrouble } from '../../findings'
   import { language } from '../../language.svelte'
   import type { Live } from '../../live.svelte'
+  import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import { called, href } from '../alarm/words'
@@ -23,6 +24,12 @@
   const text = $derived(language.text.overview)
   let isWhole = $state(false)
 
+  function pageOf({ kind, name, code, evidence }: Schemas['ResourceFinding']) {
+    if (code === 'deliveries_stopped') return link(['changes', evidence.cause!])
+    if (code === 'change_open' || code === 'change_rolled_back') return link(['changes'])
+    return href({ metric: kind, object: name })
+  }
+
   function item(one: Schemas['ResourceFinding']) {
     const { kind, name, code, severity, evidence } = one
     const isTitled = ['node', 'group'].includes(kind) && code !== 'alarm_fires'
@@ -31,7 +38,7 @@
     return {
       key: `${kind} ${name} ${code} ${code === 'alarm_fires' ? evidence.names : ''}`,
       subject: isTitled ? '' : called(kind, name).replace('/', ' / '),
-      href: href({ metric: kind, object: name }),
+      href: pageOf(one),
       severity,
       ...words,
     }

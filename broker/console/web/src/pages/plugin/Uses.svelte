@@ -1,7 +1,7 @@
 <script lang="ts">
   // The subscriptions and admissions that run a plugin, each with the way to another version.
   import { language } from '../../language.svelte'
-  import { label, stages, type Target } from '../../pipeline'
+  import { label, rule, stages, type Target } from '../../pipeline'
   import { changeOf, pageOf } from '../routing/version'
 
   /** `plugin` is the version that the page shows, as `NAME@VERSION`. */
@@ -17,10 +17,12 @@
       <div>
         <a class="link" href={pageOf(target)}>{target.title}</a>
         <p class="small muted">
+          {#if rule(target.stages) !== label(target.stages)}<code>{rule(target.stages)}</code> ·{/if}
           {label(target.stages) || text.noPlugin}
           {#if canary}
             <span class="tag warn">
-              {canary.share_percent} % {label(stages(canary)) || text.noPlugin}
+              {language.text.overview.change.running(canary.share_percent)}
+              {label(stages(canary))}
             </span>
           {/if}
         </p>

@@ -3,10 +3,11 @@
   import { destinations, type Queue, type Found, type Subscription } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, SELDOM, type Live } from '../../live.svelte'
-  import { inForce, label, toInForce } from '../../pipeline'
+  import { inForce, rule, toInForce } from '../../pipeline'
   import { link } from '../../route.svelte'
   import State from '../../ui/State.svelte'
   import { isAt, listLinks } from '../link/links'
+  import VersionTag from '../routing/VersionTag.svelte'
 
   interface Props {
     queue: Queue
@@ -40,7 +41,11 @@
               <a class="link" href={link(['topics', one.topic!, one.name])}>
                 {one.topic} / {one.name}
               </a>
-              {#each inForce(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
+              <span class="row">
+                <code class="cut muted" title={rule(inForce(one))}>
+                  {rule(inForce(one))}
+                </code><VersionTag subscription={one} />
+              </span>
             </li>
           {/each}
           {#each links as one (one.name)}

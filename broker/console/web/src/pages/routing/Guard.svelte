@@ -1,25 +1,27 @@
 <script lang="ts">
-  // The figures of a running deployment against the limits of its guard, and what happens next.
+  // The figures of a running trial against the limits of its guard, and what happens next.
   import type { Schemas } from '../../api/client'
   import { duration, exact, percent, whole } from '../../language.svelte'
   import { attention } from '../../live.svelte'
   import { routingText } from '../../text/routing'
 
   interface Props {
-    deployment: Schemas['Deployment']
-    hasTimers: boolean
+    trial: Schemas['Deployment'] | Schemas['RoutingChange']
+    /** When the step began, if that is known. */
+    since?: string
+    hasTimers?: boolean
   }
 
-  let { deployment, hasTimers }: Props = $props()
+  let { trial, since, hasTimers = false }: Props = $props()
 
   const text = $derived(routingText().guard)
-  const guard = $derived({ failures_percent: 1, min_events: 20, ...deployment.guard })
-  const { score, steps = [], share_percent: share } = $derived(deployment)
+  const guard = $derived({ failures_percent: 1, min_events: 20, ...trial.guard })
+  const { score, steps = [], share_percent: share } = $derived(trial)
   const events = $derived(score?.events ?? 0)
-  const failed = $derived(deployment.newly_failed ?? 0)
+  const failed = $derived(trial.newly_failed ?? 0)
   /** Events on which both versions fail prove nothing. */
   const proven = $derived(events - Math.max(0, (score?.failed.to ?? 0) - failed))
-  const age = $derived(Math.max(0, attention.now - Date.parse(deployment.at)) / 1_000)
+  const age = $derived(since ? Math.max(0, attention.now - Date.parse(since)) / 1_000 : 0)
   const fuel = $derived(score?.fuel_p99.from ? score.fuel_p99.to / score.fuel_p99.from : undefined)
 
   const part = (count: number) => `${whole(count)} · ${percent(events ? count / events : 0)}`
@@ -52,7 +54,7 @@
         value: whole(proven),
         limit: text.atLeast(whole(guard.min_events)),
       },
-      {
+      !!since && {
         name: text.time,
         value: duration(age),
         limit: guard.seconds ? text.atLeast(duration(guard.seconds)) : text.noLimit,
@@ -65,7 +67,7 @@
     const step = steps.find((one) => one > share)
     const [seconds, lacking] = [Math.ceil(guard.seconds - age), guard.min_events - proven]
     const conditions = [
-      seconds > 0 && text.inTime(duration(seconds)),
+      seconds > 0 && (since ? text.inTime : text.afterStep)(duration(seconds)),
       lacking > 0 && text.afterEvents(lacking),
       hasTimers && text.afterTimer,
     ].filter((condition) => condition !== false)

@@ -9,27 +9,33 @@
 <script lang="ts">
   // The report of a backtest: moves, edits by path and failures. Each group opens its examples.
   import type { Schemas } from '../../api/client'
-  import { percent, whole } from '../../language.svelte'
+  import { whole } from '../../language.svelte'
   import { routingText } from '../../text/routing'
-  import { undelivered } from './review'
+  import Unknowns from '../../ui/Unknowns.svelte'
+  import { isSame } from './draft.svelte'
 
   interface Props {
     report: Schemas['BacktestReport']
+    /** The gaps that the page already shows. */
+    stated: Schemas['Unknowns']
     isAdmission: boolean
     chosen?: Group
     onchoose: (group: Group) => void
   }
 
-  let { report, isAdmission, chosen, onchoose }: Props = $props()
+  let { report, stated, isAdmission, chosen, onchoose }: Props = $props()
 
   const ROWS = 8
 
   const text = $derived(routingText().backtest)
   const { rerouted, edited, newly_failing: failing, newly_passing: passing } = $derived(report)
+  const undelivered = $derived(
+    rerouted.routes.reduce((sum, { to, count }) => sum + (to.length === 0 ? count : 0), 0),
+  )
   const parts = $derived(
     [
-      { name: text.undelivered, count: undelivered(report), tone: 'bad' },
-      { name: text.moved, count: rerouted.count - undelivered(report), tone: 'warn' },
+      { name: text.undelivered, count: undelivered, tone: 'bad' },
+      { name: text.moved, count: rerouted.count - undelivered, tone: 'warn' },
       { name: text.edited, count: edited.count, tone: 'accent' },
       { name: isAdmission ? text.refused : text.failing, count: failing.count, tone: 'bad' },
       { name: text.passing, count: passing.count, tone: 'good' },
@@ -46,7 +52,6 @@
     ...(edited.paths ?? []).map((one) => ({ ...one, tone: 'accent', title: text.edits(one) })),
     ...passing.reasons.map((one) => ({ ...one, tone: 'good', title: text.passes(one.code) })),
   ])
-  const fuel = $derived(report.fuel.from ? report.fuel.to / report.fuel.from : undefined)
   let isWhole = $state(false)
 </script>
 
@@ -58,7 +63,6 @@
     <li class="row"><i class="dot {tone}"></i><b class="number">{whole(count)}</b> {name}</li>
   {/each}
   {#if report.filtered}<li class="muted">{text.filtered(whole(report.filtered))}</li>{/if}
-  {#if fuel}<li class="muted">{text.fuel(percent(fuel))}</li>{/if}
 </ul>
 
 {#if groups.length > 0}
@@ -91,6 +95,7 @@
 {#if groups.some((one) => one.timers?.length)}<p class="small muted">{text.windows}</p>{/if}
 {#if report.state}<p class="small muted">{text.emptyState}</p>{/if}
 {#if isAdmission}<p class="small muted">{text.admittedOnly}</p>{/if}
+<Unknowns unknown={report.unknown?.filter((gap) => !stated.some((other) => isSame(gap, other)))} />
 
 <style>
   .bar {

@@ -2,14 +2,18 @@
   // What a subscription and an admission have in common: a rollout, the routing and its versions.
   import { untrack, type Snippet } from 'svelte'
 
+  import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import type { Target } from '../../pipeline'
   import type { Right } from '../../rights.svelte'
+  import { link } from '../../route.svelte'
   import { routingText } from '../../text/routing'
   import type { Traits } from '../../traits'
   import Denial from '../../ui/Denial.svelte'
   import State from '../../ui/State.svelte'
-  import { historyOf, numberOf } from './history'
+  import Comparison from '../change/Comparison.svelte'
+  import ChangeRedo from '../change/Redo.svelte'
+  import { historyOf, numberOf, type History } from './history'
   import Outcome from './Outcome.svelte'
   import Redo, { type Span } from './Redo.svelte'
   import Routing from './Routing.svelte'
@@ -43,7 +47,15 @@
   const isSwitched = $derived(target.canary?.share_percent === 100)
   const number = $derived(numberOf(history.data, isSwitched ? 'on_trial' : 'in_force'))
   const canRedo = $derived(!!target.subscription && !target.canary && traits?.isStateful === false)
+  const change = $derived(history.data?.change ?? target.resource.change)
   let redone = $state.raw<Span>()
+  let redoneChange = $state.raw<History['change']>()
+
+  /** Only the redo of a whole change covers filters, and events that moved between its members. */
+  function redoEarlier(span: Span) {
+    redoneChange = history.data?.change
+    if (!redoneChange) redone = span
+  }
 </script>
 
 <div class="stack">
@@ -51,13 +63,17 @@
   {#if target.canary}
     <Trial {target} history={history.data} {traits} isLocked={isStale || !!right.denial} />
   {:else if history.data}
-    <Outcome history={history.data} onredo={canRedo ? (span) => (redone = span) : undefined} />
+    <Outcome history={history.data} onredo={canRedo ? redoEarlier : undefined} />
   {/if}
+  {#if change?.state === 'running'}<Comparison number={change.number} />{/if}
   <section class="panel" aria-labelledby="routing">
     <div class="row spread wrap">
       <div class="row">
         <h2 id="routing">{text.routing}</h2>
         {#if number}<span class="tag">{text.version(number)}</span>{/if}
+        {#if change}<a class="small link" href={link(['changes', String(change.number)])}>
+            {language.text.overview.change.title(change.number)}
+          </a>{/if}
       </div>
       {#if canRedo}
         <button class="button small" onclick={() => (redone = {})}>{text.redo.open}</button>
@@ -78,6 +94,10 @@
   </section>
 </div>
 
+{#if redoneChange}<ChangeRedo
+    change={redoneChange}
+    onclose={() => (redoneChange = undefined)}
+  />{/if}
 {#if redone}<Redo
     {target}
     history={history.data}

@@ -1,210 +1,208 @@
 <script lang="ts">
-  // Chooses the rollout of a reviewed change, and starts it.
-  import { call, stringify, type Schemas } from '../../api/client'
+  // Shows the broker's verdict on an edit, takes the user's wishes, and starts the rollout.
+  import { untrack } from 'svelte'
+
+  import { stringify, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import { routes, type Target } from '../../pipeline'
+  import { language } from '../../language.svelte'
+  import type { Target } from '../../pipeline'
   import type { Right } from '../../rights.svelte'
   import { routingText } from '../../text/routing'
   import { told } from '../../told.svelte'
   import Denial from '../../ui/Denial.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
-  import { COMPILING } from '../plugin/catalog'
-  import Consent from '../plugin/Consent.svelte'
-  import { requestOf } from './draft.svelte'
-  import {
-    exceeded,
-    needsFormat5,
-    optionsOf,
-    recommend,
-    reportOf,
-    STEPS,
-    undelivered,
-    type Review,
-  } from './review'
-  import { established, fieldsOf, type Routing } from './version'
+  import { changesUnmatched, deploy, overwrite, rolloutOf, start, type Review } from './review'
+  import type { Routing } from './version'
+  import { isTrial, MODES, type Wish } from './wish.svelte'
+
+  type Remark = Schemas['Remark']
 
   interface Props {
     target: Target
     /** The new version, if the form is complete and changes something. */
     routing?: Routing
+    wish: Wish
+    /** That of exactly this version and wish. */
     review?: Review
-    isReviewed: boolean
     /** Why nothing can start, apart from what this component finds. */
     obstacle?: string
     right: Right
     onstarted: () => void
   }
 
-  let { target, routing, review, isReviewed, obstacle, right, onstarted }: Props = $props()
-
-  const MODES = ['recommended', 'canary', 'shadow', 'switch'] as const
+  let { target, routing, wish, review, obstacle, right, onstarted }: Props = $props()
 
   const all = $derived(routingText())
   const text = $derived(all.start)
   const deed = new Deed()
-  let wanted = $state<(typeof MODES)[number]>('recommended')
-  let oldState = $state<Schemas['OldState']>('keep')
-  let failures = $state<number | null>(null)
-  let drift = $state<number | null>(null)
   let reason = $state('')
-  let accepted = $state<string[]>([])
+  let isResetIntended = $state(false)
 
   // The review is gone while the next one runs, but the controls that depend on it must stay.
   let isStateful = $state(false)
-  $effect(() => {
-    if (review) isStateful = review.impact.stateful
-  })
+  let isManual = $state(false)
+  let objections = $state.raw<Remark[]>([])
 
-  const added = $derived(review?.impact.added_permissions ?? [])
-  const stateOption = $derived(isStateful ? oldState : 'keep')
-  /** A version cannot take the unmatched events for a share of them. */
-  const isCoupled = $derived(!!routing && !routing.unmatched !== !target.subscription?.unmatched)
-  const isTooNew = $derived(!!routing && !!review?.isLimited && needsFormat5(target, routing))
-  const forced = $derived.by(() => {
-    if (isCoupled || isTooNew) return isCoupled ? 'unmatched' : 'format'
-    return stateOption === 'keep' ? undefined : 'state'
-  })
-  const mode = $derived(forced && wanted !== 'switch' ? 'recommended' : wanted)
-  const limits = $derived({
-    failures_percent: failures ?? undefined,
-    drift_percent: drift ?? undefined,
-  })
-  const strategy = $derived.by(() => {
-    const paused = target.subscription?.paused ? 'paused' : undefined
-    return review && isReviewed ? recommend(review, forced ?? paused) : undefined
-  })
-  const over = $derived.by(() => {
-    const report = reportOf(review)
-    return report && exceeded(report, limits)
-  })
-  const isHeld = $derived(!!over && (mode === 'recommended' || mode === 'canary'))
-  const isSwitch = $derived(
-    mode === 'recommended' ? strategy?.kind === 'switch' : mode === 'switch',
-  )
-  /** What no guard notices and no rollback undoes. Each needs a tick. */
-  const losses = $derived.by(() => {
-    const report = reportOf(review)
-    const count = report && mode !== 'shadow' ? undelivered(report) : 0
-    return {
-      undelivered: count > 0 && text.undelivered(count),
-      reset: stateOption === 'reset' && text.reset,
-    }
-  })
+  const keyOf = (remark: Remark) => remark.accept.join(' ')
+  const isAccepted = (remark: Remark) => remark.accept.every((word) => wish.accept.includes(word))
+
+  function adopt(latest: Review) {
+    isStateful = latest.isStateful
+    isManual = !latest.verdict
+    if (!isStateful) wish.oldState = 'keep'
+
+    objections = [...objections.filter(isAccepted), ...latest.objections].sort((one, other) =>
+      keyOf(one).localeCompare(keyOf(other)),
+    )
+  }
+
+  function tick(objection: Remark, isTicked: boolean) {
+    const others = wish.accept.filter((word) => !objection.accept.includes(word))
+    wish.accept = isTicked ? [...others, ...objection.accept] : others
+  }
+
+  // Consent is given to one version.
   const draft = $derived(stringify(routing))
-  let intended = $state<Record<string, boolean>>({})
   $effect(() => {
     void draft
-    intended = {}
+    wish.accept = []
+    objections = []
+    isResetIntended = false
+  })
+  $effect(() => {
+    if (review) untrack(() => adopt(review))
+  })
+
+  const keepsState = $derived(wish.oldState === 'keep')
+  const chosen = $derived(review?.verdict && rolloutOf(review.verdict))
+  const options = $derived(
+    isManual && wish.mode !== 'recommended' ? wish.options : (chosen?.options ?? undefined),
+  )
+  const isSwitch = $derived(options ? !isTrial(options) : wish.mode === 'switch')
+  const isOverwrite = $derived(isManual && isSwitch && keepsState)
+  const warnings = $derived(review?.verdict?.warnings.filter(({ accept }) => !accept.length) ?? [])
+
+  const blocker = $derived.by(() => {
+    if (obstacle || !routing) return obstacle
+    if (isManual && !options) return text.manual
+    const isDeployment = isManual ? !isOverwrite : !keepsState
+    return isDeployment && changesUnmatched(target, routing) ? text.unmatched : undefined
   })
   const isReady = $derived(
     !!routing &&
-      !obstacle &&
+      !blocker &&
       !right.denial &&
-      !isHeld &&
-      (mode === 'switch' || !!strategy) &&
-      Object.entries(losses).every(([name, loss]) => !loss || intended[name]) &&
-      added.every((one) => accepted.includes(one)),
+      review?.objections.length === 0 &&
+      (wish.oldState !== 'reset' || isResetIntended),
   )
 
-  function options(): object {
-    if (mode === 'recommended' && strategy!.kind !== 'manual')
-      return optionsOf(strategy!, limits, isStateful)
-    if (mode === 'switch') return {}
-    if (mode === 'shadow') return { mode, guard: limits }
-    const fallback = isStateful || review?.isLimited ? undefined : true
-    return { mode: 'canary', share_percent: STEPS[0], guard: limits, fallback }
-  }
+  async function begin() {
+    const switched = wish.oldState === 'migrate' ? text.migrating : text.switched
+    const message = isSwitch ? switched : text.started
 
-  async function start() {
-    const { base, path } = routes(target)
-    const isTrial = !isSwitch
-    if (isCoupled || isTooNew) {
-      const [before, body] = [target.resource, fieldsOf(target, routing!)]
-      await call('put', base, { path, before, body, patience: COMPILING })
-    } else {
-      const version = requestOf(routing!, [established(target)])
-      const terms = { reason: reason || undefined, accept: added, state: stateOption }
-      const body = { ...version, ...options(), ...terms }
-      const headers = { 'if-match': `"${target.version}"` }
-      await call('post', `${base}/deployments`, { path, body, headers, patience: COMPILING })
-    }
-    told.say(isTrial ? text.started : stateOption === 'migrate' ? text.migrating : text.switched)
+    if (review!.verdict) await start(target, routing!, review!.verdict, reason || undefined)
+    else if (isOverwrite) await overwrite(target, routing!)
+    else await deploy(target, routing!, wish.options, reason || undefined)
+
+    told.say(message)
     onstarted()
   }
 
   function submit(event: SubmitEvent) {
     event.preventDefault()
-    if (isReady) void deed.run(start)
+    if (isReady) void deed.run(begin)
   }
 </script>
 
 <form onsubmit={submit}>
   <div role="status">
-    {#if obstacle}<p class="muted">{obstacle}</p>
-    {:else if mode === 'recommended'}
-      {#if strategy}<p>{text.strategy(strategy, failures ?? 1)}</p>
-        {#if target.resource.project}<p class="small muted">{text.notProject}</p>{/if}
-      {:else}<p class="muted">{text.waiting}</p>{/if}
-    {:else}<p class:warn={mode === 'switch'}>{text.about[mode]}</p>{/if}
-    {#if over && !obstacle}
-      <p class="bad">{text.exceeded(over)} {isHeld ? text.held : ''}</p>
+    {#if blocker}<p class="muted">{blocker}</p>
+    {:else if !options || !review}<p class="muted">{text.waiting}</p>
+    {:else}
+      {#if wish.mode === 'switch'}<p class="warn">{text.forced}</p>
+      {:else}
+        <p>
+          {chosen && text.reasons[chosen.reason]}
+          {isSwitch ? text.atOnce : text.trial(options)}
+          {#if options.fallback && !isStateful}{all.trial.fallback}{/if}
+        </p>
+      {/if}
+      {#if target.resource.project}<p class="small muted">{text.notProject}</p>{/if}
+      {#each warnings as { code, detail }, at (at)}
+        <p class="warn">{text.remark(text.codes[code] ?? code, detail)}</p>
+      {/each}
     {/if}
   </div>
+  {#if objections.length > 0 && !blocker}
+    <div class="objections" role="group" aria-labelledby="objections">
+      <p id="objections" class="small">{text.objections}</p>
+      {#each objections as objection, at (at)}
+        {@const { code, detail, accept } = objection}
+        <label class="row bad">
+          <input
+            type="checkbox"
+            checked={isAccepted(objection)}
+            onchange={(event) => tick(objection, event.currentTarget.checked)}
+          />
+          {code === 'consent_needed'
+            ? `${language.text.plugins.consent} ${accept.join(', ')}`
+            : text.remark(text.codes[code] ?? code, detail)}
+        </label>
+      {/each}
+    </div>
+  {/if}
   {#if isStateful}
-    <Field label={text.oldState} help={text.oldStates[oldState][1]}>
-      <select bind:value={oldState}>
+    <Field label={text.oldState} help={text.oldStates[wish.oldState][1]}>
+      <select bind:value={wish.oldState}>
         {#each Object.entries(text.oldStates) as [value, [name]] (value)}
           <option {value}>{name}</option>
         {/each}
       </select>
     </Field>
   {/if}
-  {#each Object.entries(losses) as [name, loss] (name)}
-    {#if loss && !obstacle}
-      <label class="row bad"><input type="checkbox" bind:checked={intended[name]} />{loss}</label>
-    {/if}
-  {/each}
-  <Consent {added} bind:accepted />
-  <details>
+  {#if wish.oldState === 'reset' && !blocker}
+    <label class="row bad">
+      <input type="checkbox" bind:checked={isResetIntended} />{text.reset}
+    </label>
+  {/if}
+  <details {@attach (details) => void (details.open ||= isManual)}>
     <summary class="small">{text.options}</summary>
     <fieldset>
       <legend class="hidden">{text.title}</legend>
-      {#each MODES as one (one)}
+      {#each MODES as mode (mode)}
         <label class="row">
           <input
             type="radio"
-            value={one}
-            checked={mode === one}
-            disabled={!!forced && (one === 'canary' || one === 'shadow')}
             name="mode"
-            onchange={() => (wanted = one)}
-          />{text.modes[one]}
+            value={mode}
+            disabled={mode === 'recommended' ? isManual : mode !== 'switch' && !keepsState}
+            bind:group={wish.mode}
+          />{text.modes[mode]}
         </label>
       {/each}
     </fieldset>
-    {#if mode !== 'switch'}
+    {#if wish.mode !== 'switch' && keepsState}
       <div class="limits">
-        <Field label={text.failures}>
-          <input type="number" min="0" max="100" step="any" placeholder="1" bind:value={failures} />
-        </Field>
-        <Field label={text.drift}>
-          <input
-            type="number"
-            min="0"
-            max="100"
-            step="any"
-            placeholder={all.guard.noLimit}
-            bind:value={drift}
-          />
-        </Field>
+        {#each ['failures', 'drift'] as const as limit (limit)}
+          <Field label={text[limit]}>
+            <input
+              type="number"
+              min="0"
+              max="100"
+              step="any"
+              placeholder={limit === 'drift' ? all.guard.noLimit : '1'}
+              bind:value={wish[limit]}
+            />
+          </Field>
+        {/each}
       </div>
     {/if}
   </details>
   <Denial {right} />
   {#if deed.problem}<Refusal problem={deed.problem} />{/if}
   <div class="row wrap go">
-    {#if !isCoupled && !isTooNew}
+    {#if !isOverwrite}
       <input
         bind:value={reason}
         aria-label={all.reason}
@@ -213,13 +211,25 @@
         autocomplete="off"
       />
     {/if}
-    <button class="button main" class:danger={mode === 'switch'} disabled={!isReady || deed.isBusy}>
-      {text.submit[isSwitch ? 'switch' : mode]}
+    <button
+      class="button main"
+      class:danger={wish.mode === 'switch'}
+      disabled={!isReady || deed.isBusy}
+    >
+      {text.submit[isSwitch ? 'switch' : wish.mode]}
     </button>
   </div>
 </form>
 
 <style>
+  .objections {
+    display: grid;
+    gap: 6px;
+    padding: 10px 12px;
+    background: var(--bad-tint);
+    border-radius: 8px;
+  }
+
   form,
   [role='status'],
   fieldset {

@@ -7,6 +7,7 @@
   import Viewer from '../../editor/Viewer.svelte'
   import { live } from '../../live.svelte'
   import { routes, type Target } from '../../pipeline'
+  import { changesText } from '../../text/changes'
   import { routingText } from '../../text/routing'
   import { told } from '../../told.svelte'
   import type { Traits } from '../../traits'
@@ -16,7 +17,7 @@
   import { COMPILING, permissions } from '../plugin/catalog'
   import Guard from './Guard.svelte'
   import { numberOf, type History } from './history'
-  import { STEPS } from './review'
+  import Steps from './Steps.svelte'
   import { describe, established, onTrial } from './version'
 
   interface Props {
@@ -28,28 +29,40 @@
 
   let { target, history, traits, isLocked }: Props = $props()
 
+  /** The shares to which a trial without steps can be widened. */
+  const SHARES = [10, 50, 100]
+
   const all = $derived(routingText())
   const text = $derived(all.trial)
   const canary = $derived(target.canary!)
   const share = $derived(canary.share_percent)
   const [old, tried] = $derived([numberOf(history, 'in_force'), numberOf(history, 'on_trial')])
   const origin = $derived(history?.versions.find((one) => one.number === tried)?.origin)
-  const planned = $derived(canary.steps?.length ? canary.steps : STEPS)
-  const shares = $derived([...new Set([share, ...planned])].sort((one, other) => one - other))
-  const wider = $derived(shares.find((one) => one > share))
+  const steps = $derived(
+    canary.steps?.length ? canary.steps : SHARES.filter((step) => step > share),
+  )
+  const wider = $derived(steps.find((step) => step > share))
+  const change = $derived(
+    target.resource.change?.state === 'running' ? target.resource.change.number : undefined,
+  )
 
   const revision = $derived(target.version)
-  const latest = live((signal) => {
+  const latest = live(async (signal) => {
     void revision
     const { base, path } = untrack(() => routes(target))
     const options = { path: { ...path, deployment: 'latest' }, signal }
-    return call('get', `${base}/deployments/{deployment}`, options)
+    const deployment = await call('get', `${base}/deployments/{deployment}`, options)
+    if (!change) return { trial: deployment, since: deployment.at }
+
+    // A change has one guard for all members, but only those who may read all of them see it.
+    const whole = call('get', '/v1/changes/{change}', { path: { change }, signal })
+    return { trial: await whole.catch(() => deployment), since: deployment.at }
   })
 
   const deed = new Deed()
-  const stopping = new Deed()
+  const ending = new Deed()
   const isDisabled = $derived(isLocked || deed.isBusy)
-  let isStopping = $state(false)
+  let asked = $state<'promote' | 'rollback'>()
 
   const request = (body: object) => ({
     headers: { 'if-match': `"${target.version}"` },
@@ -85,11 +98,12 @@
       <p class="small muted">
         {canary.migrates ? text.migrates : text.share(share)}
         {#if canary.fallback}{text.fallback}{/if}
+        {#if change}{changesText().whole(change)}{/if}
       </p>
       <p class="small">{[origin?.by, origin?.reason].filter(Boolean).join(': ')}</p>
     </div>
     <div class="row wrap">
-      <button class="button danger" disabled={isDisabled} onclick={() => (isStopping = true)}>
+      <button class="button danger" disabled={isDisabled} onclick={() => (asked = 'rollback')}>
         {text.stop}
       </button>
       {#if !canary.migrates}
@@ -98,7 +112,7 @@
             {text.widen(wider)}
           </button>
         {/if}
-        <button class="button" disabled={isDisabled} onclick={() => deed.run(() => end('promote'))}>
+        <button class="button" disabled={isDisabled} onclick={() => (asked = 'promote')}>
           {text.promote}
         </button>
       {/if}
@@ -106,19 +120,12 @@
   </div>
   {#if deed.problem}<Refusal problem={deed.problem} />{/if}
   {#if !canary.migrates}
-    <ol class="small" aria-label={text.steps}>
-      {#each shares.filter((one) => one >= share || canary.steps?.length) as one (one)}
-        <li class:reached={one <= share} aria-current={one === share ? 'step' : undefined}>
-          {one === 0 ? text.shadow : `${one} %`}
-        </li>
-      {/each}
-      <li>{text.done}</li>
-    </ol>
+    <Steps {share} {steps} />
     <State of={latest} height={90}>
-      {#snippet children(deployment)}
+      {#snippet children({ trial, since })}
         <div class="guard">
-          {#if deployment.state === 'running'}
-            <Guard {deployment} hasTimers={!!traits?.hasTimers} />
+          {#if trial.state === 'running'}
+            <Guard {trial} {since} hasTimers={!!traits?.hasTimers} />
           {/if}
         </div>
       {/snippet}
@@ -131,16 +138,20 @@
   />
 </section>
 
-{#if isStopping}
+{#if asked}
+  {@const isStop = asked === 'rollback'}
   <Dialog
-    title={text.stopTitle}
-    submit={text.stop}
-    deed={stopping}
-    isDanger
-    onclose={() => (isStopping = false)}
-    onsubmit={() => stopping.run(() => end('rollback'))}
+    title={isStop ? text.stopTitle : text.promoteTitle}
+    submit={isStop ? text.stop : text.promote}
+    deed={ending}
+    isDanger={isStop}
+    onclose={() => (asked = undefined)}
+    onsubmit={() => ending.run(() => end(asked!))}
   >
-    <p>{text.stopWhy(old, tried)}</p>
+    <p>
+      {isStop ? text.stopWhy(old, tried) : text.promoteWhy(tried)}
+      {#if change}{changesText().whole(change)}{/if}
+    </p>
   </Dialog>
 {/if}
 
@@ -156,26 +167,5 @@
     padding: 14px 18px 18px;
     border-color: var(--accent);
     overflow-wrap: anywhere;
-  }
-
-  ol {
-    display: flex;
-    gap: 4px;
-  }
-
-  li {
-    flex: 1;
-    padding-top: 4px;
-    color: var(--muted);
-    border-top: 6px solid var(--line);
-  }
-
-  .reached {
-    border-color: var(--accent);
-  }
-
-  [aria-current] {
-    color: var(--text);
-    font-weight: 600;
   }
 </style>

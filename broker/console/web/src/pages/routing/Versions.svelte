@@ -2,7 +2,7 @@
   // The kept versions, the difference between any two, and the way back to one.
   import Viewer from '../../editor/Viewer.svelte'
   import { time } from '../../language.svelte'
-  import { draftOf, isJq, label, type Target } from '../../pipeline'
+  import { rule, type Target } from '../../pipeline'
   import { routingText } from '../../text/routing'
   import type { Entry, History } from './history'
   import Rollback from './Rollback.svelte'
@@ -24,9 +24,6 @@
   const [from, to] = $derived(
     (pair ?? []).map((number) => versions.find((one) => one.number === number)),
   )
-
-  const summary = ({ plugins }: Entry) =>
-    plugins.map((one) => (isJq(label([one])) ? draftOf(one).text : label([one]))).join(' | ')
 
   /** Compares a version with the one that it replaced. */
   function compare(entry: Entry, at: number) {
@@ -68,7 +65,7 @@
       </div>
       {#if origin?.reason}<p class="small">{origin.reason}</p>{/if}
       {#if rollback}<p class="small bad">{text.rolledBack(rollback.by, rollback.reason)}</p>{/if}
-      <code class="cut muted">{summary(entry) || all.noStages}</code>
+      <code class="cut muted">{rule(entry.plugins) || all.noStages}</code>
     </li>
   {/each}
 </ul>

@@ -11,15 +11,17 @@
 
   import { call, stringify, type Problem } from '../../api/client'
   import { merge } from '../../api/merge'
-  import { language, time, whole } from '../../language.svelte'
+  import { language, whole } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { routes, type Target } from '../../pipeline'
   import Project from '../../project/Project.svelte'
   import { Rehearsal } from '../../rehearsal.svelte'
   import { rightTo } from '../../rights.svelte'
   import { session } from '../../session.svelte'
+  import { changesText } from '../../text/changes'
   import { routingText } from '../../text/routing'
   import Refusal from '../../ui/Refusal.svelte'
+  import Impact from '../change/Impact.svelte'
   import { COMPILING, pause } from '../plugin/catalog'
   import { faultsOf, isSameRouting, requestOf } from './draft.svelte'
   import Examples from './Examples.svelte'
@@ -38,6 +40,7 @@
     running,
     type Routing,
   } from './version'
+  import { Wish } from './wish.svelte'
   import Viewer from '../../editor/Viewer.svelte'
 
   let { target, start }: { target: Target; start?: Routing } = $props()
@@ -60,9 +63,11 @@
   /** What the results depend on. Unlike `target`, it does not change with each poll. */
   const input = $derived(routing && stringify([routing, current]))
 
+  const wish = new Wish()
+  const isOnTrial = $derived(!!target.canary || target.resource.change?.state === 'running')
   const reviewed = new Rehearsal<Review>(
-    () => changed && input,
-    (show, signal) => review(target, changed!, show, signal),
+    () => changed && input + stringify(wish.request),
+    async (show, signal) => show(await review(target, changed!, wish, signal)),
   )
 
   let group = $state.raw<Group>()
@@ -112,11 +117,10 @@
   const isDeployed = $derived(!!routing && !changed)
   const isOvertaken = $derived(!target.canary && !isSameRouting(current, seen) && !isDeployed)
   const obstacle = $derived.by(() => {
-    if (target.canary) return text.trialOpen
+    if (isOnTrial) return text.trialOpen
     if (isOvertaken) return text.overtaken
     if (!routing || faults.isPlaced) return text.incomplete
     if (!changed) return text.unchanged
-    // Without a review, as during an upgrade, only a switch remains.
     return reviewed.problem?.status === 422 ? text.incomplete : undefined
   })
 
@@ -143,7 +147,7 @@
     {...projectKey(target)}
     resource={merge(target.resource, fieldsOf(target, routing ?? current)) as Target['resource']}
   />
-  {#if target.canary}
+  {#if isOnTrial}
     <p class="notice">{text.trialOpen} <a href={pageOf(target)}>{text.showTrial}</a></p>
   {:else if isOvertaken}
     <div class="notice" role="alert">
@@ -186,7 +190,7 @@
         <div class="results" class:outdated={!isCurrent || previewProblem} aria-busy={!isCurrent}>
           <Examples {items} isAdmission={!target.subscription} />
         </div>
-        {#if reviewed.value?.impact.stateful}<p class="small muted">{text.alone}</p>{/if}
+        {#if reviewed.value?.isStateful}<p class="small muted">{text.alone}</p>{/if}
       {:else if items}
         <p class="muted">{text.noMatch(whole(preview.data?.examined ?? 0))}</p>
       {:else}
@@ -195,39 +199,27 @@
     </section>
 
     <section class="panel" aria-labelledby="backtest">
-      <div class="row spread wrap">
-        <h2 id="backtest">{all.backtest.title}</h2>
-        <span class="small muted" role="status">
-          {#if reviewed.value?.backtest}
-            {@const { state, processed, total } = reviewed.value.backtest}
-            {@const since = reviewed.value.impact.since}
-            {state === 'running'
-              ? all.backtest.progress(whole(processed), whole(total))
-              : all.backtest.range(processed, since ? time(since) : '')}
-          {/if}
-        </span>
-      </div>
+      <h2 id="backtest">{all.backtest.title}</h2>
       {#if !changed || faults.isPlaced}
         <p class="muted small">{all.backtest.what}</p>
       {:else if reviewed.problem}
         <Refusal problem={reviewed.problem} />
       {:else if !reviewed.value}
-        <p class="muted small">{all.backtest.starting}</p>
+        <p class="muted small" role="status">{changesText().impact.comparing}</p>
+      {:else if !reviewed.value.verdict}
+        <p class="warn small">{all.backtest.notChecked}</p>
       {:else}
-        {@const { impact, backtest } = reviewed.value}
-        {#if backtest}
+        {@const { impact, members } = reviewed.value.verdict}
+        {@const report = members[0]?.report}
+        <Impact {impact} />
+        {#if report}
           <Report
-            report={backtest.report}
+            {report}
+            stated={impact.unknown}
             isAdmission={!target.subscription}
             chosen={group}
             onchoose={showExamples}
           />
-        {/if}
-        {#if !backtest || backtest.state === 'failed' || backtest.state === 'cancelled'}
-          {@const why = (impact.problem ?? backtest?.obstacle)?.detail}
-          <p class="warn small">
-            {all.backtest.notChecked(why ?? all.backtest[backtest ? 'cancelled' : 'impossible'])}
-          </p>
         {/if}
       {/if}
       {#if changed && !faults.isPlaced && (reviewed.problem || reviewed.isDone)}
@@ -244,7 +236,7 @@
       {target}
       routing={changed}
       review={reviewed.value}
-      isReviewed={reviewed.isDone}
+      {wish}
       {obstacle}
       {right}
       onstarted={leave}

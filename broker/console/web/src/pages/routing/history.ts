@@ -1,7 +1,9 @@
 // The kept versions of a subscription or admission, joined with the deployments that explain them.
 import { call, type Schemas } from '../../api/client'
 import { routes, type Target } from '../../pipeline'
+import { listChanges } from '../change/list'
 
+type Change = Schemas['RoutingChange']
 type Deployment = Schemas['Deployment']
 
 export interface Entry extends Omit<Schemas['Version'], 'timers'> {
@@ -15,6 +17,8 @@ export interface History {
   /** Newest first, as are the deployments. */
   versions: Entry[]
   deployments: Deployment[]
+  /** The change that made the latest deployment, if one did. */
+  change?: Change
 }
 
 /** The first deployment of the newest rollout of a version. Each step of a canary is one. */
@@ -30,19 +34,41 @@ function originOf(number: number, deployments: Deployment[]): Deployment | undef
 const given = <T extends { reason?: string }>(entry: T): T =>
   entry.reason === 'rollback' ? { ...entry, reason: undefined } : entry
 
+/** Takes the reason from the change that ended with an entry: only that has the guard's reason. */
+function explained<T extends { at: string; reason?: string }>(entry: T, changes: Change[]): T {
+  const end = changes.find(({ ended }) => ended?.at === entry.at)?.ended
+  return given({ ...entry, reason: end?.reason ?? entry.reason })
+}
+
 export async function historyOf(target: Target, signal: AbortSignal): Promise<History> {
   const { base, path } = routes(target)
-  const [{ items }, { items: all }] = await Promise.all([
+  const [{ items }, { items: all }, listed] = await Promise.all([
     call('get', `${base}/versions`, { path, signal }),
     call('get', `${base}/deployments`, { path, signal }),
+    listChanges(signal).catch(() => []),
   ])
-  const deployments = all.map((one) => ({ ...given(one), ended: one.ended && given(one.ended) }))
+
+  const name = [target.topic, target.subscription?.name].filter(Boolean).join('/')
+  const names = (change: Change) => change.members.some((member) => member.name === name)
+  // A list has only the first members of a change.
+  const changes = listed.filter(
+    (change) => names(change) || change.member_count > change.members.length,
+  )
+
+  const deployments = all.map((one) => ({
+    ...explained(one, changes),
+    ended: one.ended && explained(one.ended, changes),
+  }))
   const versions = items.map((version) => {
     const last = deployments.find((one) => one.version === version.number)
     const rollback = version.state === 'rolled_back' ? last?.ended : undefined
     return { ...version, origin: originOf(version.number, deployments), rollback }
   })
-  return { versions, deployments }
+
+  const change = changes.find((change) =>
+    change.state === 'running' ? names(change) : (change.ended ?? change.opened).at === all[0]?.at,
+  )
+  return { versions, deployments, change }
 }
 
 export const numberOf = (history: History | undefined, state: Schemas['VersionState']) =>

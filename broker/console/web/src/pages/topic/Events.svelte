@@ -225,7 +225,7 @@
           {#snippet children(event)}
             {#if event}
               <div class="detail">
-                <Verdicts decisions={event.subscriptions ?? []} />
+                <Verdicts {event} />
                 <EventView event={event.event} />
                 <div>
                   <button class="button small" onclick={() => (again = event.event)}>

@@ -57,7 +57,7 @@
     {#if told}
       <section aria-live="polite">
         <h3>{text.became(told.sequence)}</h3>
-        <Verdicts decisions={told.subscriptions ?? []} />
+        <Verdicts event={told} />
       </section>
     {/if}
   </div>

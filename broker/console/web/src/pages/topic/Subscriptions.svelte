@@ -4,11 +4,12 @@
   import { subscriptionTrouble } from '../../health'
   import { language, short } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
-  import { inForce, label, stages, toInForce } from '../../pipeline'
+  import { inForce, rule, toInForce } from '../../pipeline'
   import { link, router } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { isAt, isOutbound, listLinks } from '../link/links'
   import LinkSection from '../link/Section.svelte'
+  import VersionTag from '../routing/VersionTag.svelte'
   import EditSubscription from './EditSubscription.svelte'
   import Parked from './Parked.svelte'
   import Progress from './Progress.svelte'
@@ -66,17 +67,9 @@
           <span class="muted">{text.ways[taken.way]}</span>
           {#if taken.value}<code>{brief(taken)}</code>{/if}
         </span>
-        <span class="row wrap plugin">
-          {#each inForce(one) as stage, at (at)}<a
-              class="tag accent"
-              href={link(['plugins', stage.name])}
-            >
-              {label([stage])}
-            </a>{/each}
-          {#if one.canary && one.canary.share_percent < 100}<span class="tag">
-              {one.canary.share_percent} % {label(stages(one.canary)) ||
-                language.text.plugins.noPlugin}
-            </span>{/if}
+        <span class="row rule">
+          <VersionTag subscription={{ ...one, topic }} />
+          <code class="cut" title={rule(inForce(one))}>{rule(inForce(one))}</code>
         </span>
         <span class="row wrap to">
           {#each destinations(toInForce(one)) as place, at (at)}
@@ -127,7 +120,7 @@
   li {
     display: grid;
     grid-template-columns:
-      minmax(120px, 1.2fr) minmax(0, 2.4fr) minmax(0, 1.4fr) minmax(0, 1.6fr)
+      minmax(120px, 1.2fr) minmax(0, 1.8fr) minmax(0, 2.6fr) minmax(0, 1.6fr)
       96px;
     gap: 4px 18px;
     align-items: center;
@@ -172,16 +165,13 @@
     }
 
     .filter,
+    .rule,
     .to {
       grid-column: 1;
     }
 
     .parked {
       grid-area: 1 / 2;
-    }
-
-    .plugin:empty {
-      display: none;
     }
   }
 </style>

@@ -4,15 +4,17 @@
   import { queueTrouble, subscriptionTrouble, topicTrouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { minuteRate } from '../../past.svelte'
-  import { inForce, label } from '../../pipeline'
+  import { inForce, rule } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
   import { linkTrouble } from '../link/links'
+  import VersionTag from '../routing/VersionTag.svelte'
   import { draw, type Part, type Things, type Way } from './graph'
   import Marks from './Marks.svelte'
   import { linkRate, rateOf, type Rate } from './rates'
   import { share } from './sample.svelte'
+  import Shift from './Shift.svelte'
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
 
@@ -26,6 +28,7 @@
       things.subscriptions.map((one) => [one.topic, one.name, one.version]),
       things.links.map((one) => [one.name, one.version]),
       things.queues.map((one) => [one.name, one.dead_letter?.queue]),
+      things.impact?.paths,
     ]),
   )
   let picture = $state.raw(
@@ -79,6 +82,11 @@
   /** Whether a way belongs to the part under the pointer. */
   const isNear = (way: Way) => near === '' || way.from === near || way.to === near
 
+  function toneOf({ shift }: Way) {
+    if (shift?.gained) return shift.lost ? 'warn' : 'good'
+    return shift && 'bad'
+  }
+
   const width = (rate: number | undefined) =>
     rate ? Math.min(5, 1.5 + Math.log10(1 + rate)) : 1.25
   /** Seconds for one step of the dashes: busy ways run faster. */
@@ -104,7 +112,7 @@
       <svg width={picture.width} height={picture.height} aria-hidden="true">
         {#each picture.ways as way, at (at)}
           {@const rate = way.link ? linkRate(way.link) : way.of && rateOf(way.of)?.perSecond}
-          <g class:far={!isNear(way)}>
+          <g class={toneOf(way)} class:shifted={way.shift} class:far={!isNear(way)}>
             <path
               class="way"
               class:letters={way.kind === 'letters'}
@@ -151,6 +159,7 @@
               >
                 {short(queue.counters.ready)}
               </span>{/if}
+            {#if one}<span class="count"><VersionTag subscription={one} /></span>{/if}
             {#if part.kind === 'topic' && clocks}
               <span class="sign clock" title={text.schedules(clocks.join(', '))}>
                 <Icon name="schedules" size={12} />
@@ -183,8 +192,11 @@
             {@const taken = wayOf(one)}
             <span class="row small muted">
               {#if inForce(one).length > 0}
-                <span class="sign"><Icon name="plugins" size={12} /></span><span class="cut">
-                  {label(inForce(one))}
+                <span class="sign"><Icon name="plugins" size={12} /></span><span
+                  class="cut"
+                  title={rule(inForce(one))}
+                >
+                  {rule(inForce(one))}
                 </span>
               {:else}
                 <span class="cut" title={taken.value}>
@@ -197,14 +209,14 @@
       {/each}
       {#each picture.ways as way, at (at)}
         {@const rate = way.of && rateOf(way.of)}
-        {#if way.of?.place && rate?.perSecond}
+        {#if way.shift || (way.of?.place && rate?.perSecond)}
           <span
             class="rate number"
             class:far={!isNear(way)}
             style:left="{way.label.x}px"
             style:top="{way.label.y}px"
           >
-            {written(rate)}
+            {#if way.shift}<Shift shift={way.shift} />{:else if rate}{written(rate)}{/if}
           </span>
         {/if}
       {/each}
@@ -257,6 +269,10 @@
     stroke-dasharray: 1 13;
     opacity: 0.85;
     animation: flow 2s linear infinite;
+  }
+
+  .shifted path {
+    stroke: currentColor;
   }
 
   @keyframes flow {

@@ -1,17 +1,18 @@
 <script lang="ts">
   // The same as the picture, as lists in lists: for narrow pages, and for whoever reads better so.
-  import { destinations } from '../../figures'
   import { brief, wayOf } from '../../filter'
   import { type Trouble } from '../../findings'
   import { queueTrouble, subscriptionTrouble, topicTrouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
-  import { inForce, label, toInForce } from '../../pipeline'
+  import { inForce, rule } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import LinkSection from '../link/Section.svelte'
-  import type { Things } from './graph'
+  import VersionTag from '../routing/VersionTag.svelte'
+  import { exits, type Things } from './graph'
   import Marks from './Marks.svelte'
+  import Shift from './Shift.svelte'
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
 
@@ -43,15 +44,19 @@
         {#each own(topic.name) as one (one.name)}
           {@const taken = wayOf(one)}
           <li>
-            <a class="cut" href={link(['topics', topic.name, one.name])}>{one.name}</a>
+            <span class="row spread">
+              <a class="cut" href={link(['topics', topic.name, one.name])}>{one.name}</a><VersionTag
+                subscription={one}
+              />
+            </span>
             {@render problem(subscriptionTrouble(one))}
             <span class="small muted cut">
               {brief(taken) || language.text.topics.ways[taken.way]}{inForce(one).length > 0
-                ? ` · ${label(inForce(one))}`
+                ? ` · ${rule(inForce(one))}`
                 : ''}
             </span>
             <ul>
-              {#each destinations(toInForce(one)) as place, at (at)}
+              {#each exits(one, things.impact) as place, at (at)}
                 {@const queue = place.queue ? queues.get(place.queue) : undefined}
                 <li class="row spread">
                   <a
@@ -60,6 +65,7 @@
                   >
                     {place.queue ?? place.topic}
                   </a>
+                  {#if place.shift}<Shift shift={place.shift} />{/if}
                   {@render problem(queue && queueTrouble(queue, sources.get(queue.name)))}
                   {#if queue?.counters}
                     <span class="small number muted">

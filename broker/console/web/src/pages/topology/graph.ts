@@ -1,4 +1,5 @@
 // The parts of the picture, and the lines between them.
+import type { Schemas } from '../../api/client'
 import { destinations, type Queue, type Subscription, type Topic } from '../../figures'
 import { toInForce } from '../../pipeline'
 import { isOutbound, localEnd, remoteEnd, type Link } from '../link/links'
@@ -31,6 +32,8 @@ export interface Way {
   of?: Passage
   /** The name of the link whose events pass. */
   link?: string
+  /** What the marked change does here. */
+  shift?: Schemas['PathImpact']
   path: string
   label: Point
 }
@@ -49,6 +52,8 @@ export interface Things {
   links: Link[]
   /** By the name of a topic, the schedules that publish to it. */
   schedules: Map<string, string[]>
+  /** That of the marked change. */
+  impact?: Schemas['ChangeImpact']
 }
 
 /** More parts are no picture, but a net: then one topic is shown at a time. */
@@ -63,13 +68,13 @@ const LETTER = 7.5
 /** Parts of one kind are as wide as the longest name needs, within these. */
 const WIDTHS: Record<Kind, [number, number]> = {
   topic: [150, 250],
-  subscription: [190, 250],
+  subscription: [230, 270],
   queue: [200, 260],
   link: [190, 250],
   remote: [200, 260],
 }
 
-type Edge = Pick<Way, 'from' | 'to' | 'kind' | 'of' | 'link'>
+type Edge = Pick<Way, 'from' | 'to' | 'kind' | 'of' | 'link' | 'shift'>
 
 export function draw(things: Things, room: number): Picture {
   const { parts, edges } = collect(things)
@@ -85,7 +90,23 @@ export function draw(things: Things, room: number): Picture {
   return { parts: [...parts.values()], ways, width, height }
 }
 
-function collect({ topics, subscriptions, queues, links }: Things) {
+type Exit = { queue?: string; topic?: string } & Pick<Way, 'shift'>
+
+/** The destinations of a subscription, with those that it has only on the other side of a change. */
+export function exits(subscription: Subscription, impact: Things['impact']): Exit[] {
+  const name = `${subscription.topic}/${subscription.name}`
+  const found: Exit[] = destinations(toInForce(subscription)).map((to) => ({ ...to }))
+
+  for (const shift of impact?.paths.filter((path) => path.subscription === name) ?? []) {
+    const inForce = found.find((to) => (to.queue ?? to.topic) === shift.to && !to.shift)
+    const isQueue = impact!.queues.some(({ queue }) => queue === shift.to)
+    if (inForce) inForce.shift = shift
+    else found.push({ [isQueue ? 'queue' : 'topic']: shift.to, shift })
+  }
+  return found
+}
+
+function collect({ topics, subscriptions, queues, links, impact }: Things) {
   const parts = new Map<string, Part>()
   const edges: Edge[] = []
   const add = (kind: Kind, name: string, more: Partial<Part> = {}) => {
@@ -108,12 +129,13 @@ function collect({ topics, subscriptions, queues, links }: Things) {
     })
     const of = { topic, subscription: subscription.name }
     edges.push({ from: `topic ${topic}`, to: id, kind: 'flow', of })
-    for (const to of destinations(toInForce(subscription))) {
+    for (const to of exits(subscription, impact)) {
       edges.push({
         from: id,
         to: target(to),
         kind: 'flow',
         of: { ...of, place: to.queue ?? to.topic },
+        shift: to.shift,
       })
     }
   }

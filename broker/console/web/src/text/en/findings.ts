@@ -91,11 +91,11 @@ export const findings: Record<Cause, Words> = {
   }),
   change_rolled_back: () => ({
     title: 'A change was rolled back',
-    why: 'Run millrace changes to see why.',
+    why: 'The Changes page says why.',
   }),
   change_open: () => ({
     title: 'A change is open',
-    why: 'It is on trial, or waits for a backlog. Run millrace changes to see its progress.',
+    why: 'It is on trial, or waits for a backlog. The Changes page shows its progress.',
   }),
   link_fails: (it) => ({ title: 'The link is failing', why: it.cause ?? '' }),
   link_paused: () => ({ title: 'Paused', why: 'Events stay at the source of the link.' }),
@@ -150,9 +150,13 @@ export const findings: Record<Cause, Words> = {
     title: 'Push is paused',
     why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint.`,
   }),
+  deliveries_stopped: (it) => ({
+    title: `Deliveries stopped at change ${it.cause}`,
+    why: `It got none of the last ${some(it.messages ?? 0, 'event')} of topic ${names(it)}.`,
+  }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
-    why: `From ${names(it) || 'a link, or a queue that you cannot see'}. Find out why they failed, then redrive them.`,
+    why: `From ${it.names?.[1] ? 'one or more of ' : ''}${names(it) || 'a link, or a queue that you cannot see'}. Find out why they failed, then redrive them.`,
   }),
   leases_end_too_soon: (it) => ({
     title: 'Consumers nack messages, or leases expire',

@@ -33,6 +33,13 @@ export const overview = {
   unexamined: (count: number) => `Other resources that may need attention: ${whole(count)}`,
   alarm: (name: string) => `Alarm ${name}`,
   parkedEvents: (count: number) => `${whole(count)}${count >= 1_000 ? ' or more' : ''} parked`,
+  change: {
+    title: (number: number) => `Change ${number}`,
+    running: (percent: number) => (percent ? `on trial at ${percent} %` : 'shadow'),
+    promoted: 'promoted',
+    rolled_back: 'rolled back',
+    backlog: ', with a backlog',
+  },
   blocked: 'Blocked',
   slowed: 'Slowed',
   allAccounts: 'all accounts',

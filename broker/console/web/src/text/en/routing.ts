@@ -1,6 +1,6 @@
 import type { Schemas } from '../../api/client'
-import { whole } from '../../numbers.svelte'
-import type { Strategy } from '../../pages/routing/review'
+import { duration, whole } from '../../numbers.svelte'
+import type { Options } from '../../pages/routing/wish.svelte'
 import { some } from './some'
 
 type Maybe = number | undefined
@@ -57,14 +57,9 @@ const OPERATIONS: Record<string, string> = { add: 'gain', remove: 'lose' }
 
 const backtest = {
   title: 'Backtest',
-  what: 'After each change, both versions run on the latest 10,000 events. Nothing is delivered.',
-  starting: 'Starting…',
-  progress: (done: string, total: string) => `${done} of ${total} events…`,
-  range: (count: number, since: string) => `${events(count)}${since && ` since ${since}`}`,
-  notChecked: (why: string) => `The impact is not checked: ${why}`,
-  cancelled: 'the backtest was cancelled',
+  what: 'After each change, the old and the new routing run on retained events. Nothing is delivered.',
+  notChecked: 'The impact is not checked before the cluster’s upgrade ends.',
   again: 'Run again',
-  impossible: 'no backtest is possible',
   undelivered: 'no longer delivered',
   moved: 'moved',
   edited: 'edited',
@@ -73,7 +68,6 @@ const backtest = {
   passing: 'no longer failing',
   same: 'unchanged',
   filtered: (count: string) => `${count} filtered out`,
-  fuel: (share: string) => `CPU cost: ${share} of the old version’s`,
   moves({ from, to }: Schemas['Reroute']): string {
     if (from.length === 0) return `now go to ${to.join(', ')}`
     if (to.length === 0) return `no longer go to ${from.join(', ')}`
@@ -92,28 +86,49 @@ const backtest = {
     'Retained events have passed the old admission, so this cannot show a field that is no longer removed, or an event that is no longer refused. A shadow can.',
 }
 
-function strategy(it: Strategy, failures: number): string {
-  const guard = `It is rolled back if over ${failures} % fail.`
-  if (it.kind === 'canary') {
-    return `A canary gets 10 %, 50 % and then all events, each for at least a minute. The old version handles events on which it fails. ${guard}`
+function describeTrial({ mode, steps, share_percent, guard }: Options): string {
+  const time = duration(guard?.seconds ?? 0)
+  const drift = guard?.drift_percent == null ? '' : ` or over ${guard.drift_percent} % change`
+  const limits = `It is rolled back if over ${guard?.failures_percent ?? 1} % fail${drift}.`
+
+  if (steps) {
+    return `A canary gets ${steps.join(' %, ')} % of the events, each share for at least ${time}. ${limits}`
   }
-  if (it.kind === 'manual') {
-    return `A canary gets 10 % of the events, until you widen or promote it. ${guard}`
+  if (mode === 'canary') {
+    return `A canary gets ${share_percent ?? 10} % of the events, until you widen or promote it. ${limits}`
   }
-  if (it.kind === 'guarded') {
-    const why = it.keys
-      ? `A canary could miss all ${some(it.keys, 'partition key')}`
-      : 'The plugin has state'
-    return `${why}, so the version gets all events, under a guard for at least a minute. ${guard}`
-  }
-  const reasons = {
-    unmatched: 'the unmatched events cannot be shared between two versions',
-    state: 'two versions cannot share a state that is reset or migrated',
-    format: 'the cluster cannot try this kind of change before its upgrade ends',
-    paused: 'a guard gets no events during the pause',
-    quiet: `a guard needs 200 matching events an hour, and the last had ${it.events}`,
-  }
-  return `The version gets all events at once, because ${reasons[it.why]}.`
+  return mode === 'shadow'
+    ? 'The version runs on all events in the background. Its results are not delivered.'
+    : `The version gets all events, under a guard for at least ${time}. ${limits}`
+}
+
+const reasons: Record<Schemas['RolloutReason'], string> = {
+  default: '',
+  requested: '',
+  simple: 'Only settings change.',
+  run: 'The subscription changes when it runs.',
+  state: 'Two versions cannot share a state that is reset or migrated.',
+  revert: 'This restores the previous routing.',
+  paused: 'A guard gets no events during the pause.',
+  quiet: 'There are too few events for a guard.',
+  stateful: 'The plugin has state.',
+  unchecked: 'There are few events, and they could not be compared.',
+  few_keys: 'A canary could miss all partition keys.',
+  fifo: 'A canary would split events between FIFO queues.',
+}
+
+const codes: Record<Schemas['RemarkCode'], string> = {
+  guard_exceeded: 'Over the limit',
+  outage: 'Outage',
+  mixed: 'Mixed routing',
+  stranded: 'Stranded timers',
+  consent_needed: 'New permissions',
+  failing: 'Failures',
+  refused: 'Refusals',
+  lost: 'Lost events',
+  replay: 'Replay',
+  slow_trial: 'Slow trial',
+  exposed: 'Exposed fields',
 }
 
 const oldStates: Record<Schemas['OldState'], Pair> = {
@@ -125,7 +140,14 @@ const oldStates: Record<Schemas['OldState'], Pair> = {
 const start = {
   title: 'Rollout',
   waiting: 'The rollout is chosen after the backtest.',
-  strategy,
+  trial: describeTrial,
+  atOnce: 'The version gets all events at once.',
+  reasons,
+  codes,
+  remark: (kind: string, detail: string) => `${kind}: ${detail}.`,
+  objections: 'The broker objects. Fix the version, or tick what is intended.',
+  manual: 'The broker gives no verdict before the cluster’s upgrade ends. Choose a rollout.',
+  unmatched: 'This rollout cannot change who takes the unmatched events. Switch that separately.',
   options: 'Other rollouts and limits',
   modes: {
     recommended: 'Recommended: the default of millrace apply',
@@ -133,12 +155,8 @@ const start = {
     shadow: 'Shadow: compare only',
     switch: 'Switch at once',
   },
-  about: {
-    canary: 'The version gets 10 % of the events, under a guard, until you widen or promote it.',
-    shadow: 'The version runs on all events in the background. Its results are not delivered.',
-    switch:
-      'The version gets all events at once. This skips the backtest’s limits, the canary and the guard: nothing rolls it back if it fails.',
-  },
+  forced:
+    'The version gets all events at once. This skips the backtest’s limits, the canary and the guard: nothing rolls it back if it fails.',
   submit: {
     recommended: 'Start rollout',
     canary: 'Start canary',
@@ -147,13 +165,8 @@ const start = {
   },
   failures: 'Most new failures, in %',
   drift: 'Most changed results, in %',
-  exceeded: (it: { kind: string; count: number; events: number; limit: number }) =>
-    `${whole(it.count)} of ${events(it.events)} would ${it.kind === 'drift' ? 'change' : 'fail'}, and the limit is ${it.limit} %.`,
-  undelivered: (count: number) =>
-    `${events(count)} of the backtest would no longer be delivered anywhere. No guard notices that. This is intended.`,
   reset: 'The state and all pending timers are deleted. This is intended.',
   notProject: 'A rollout setting in millrace.yaml does not apply here.',
-  held: 'Fix the version, or raise the limit.',
   oldState: 'Plugin state',
   oldStates,
   started: 'The rollout has started',
@@ -176,6 +189,9 @@ const trial = {
   widened: (percent: number) => `The new version handles ${percent} % of the events`,
   promote: 'Promote',
   promoted: 'The new version handles all events',
+  promoteTitle: 'Promote the version?',
+  promoteWhy: (tried: Maybe) =>
+    `${capital(named(tried, 'the new version'))} will handle all events, without a guard.`,
   stop: 'Stop',
   stopTitle: 'Stop the rollout',
   stopWhy: (old: Maybe, tried: Maybe) =>
@@ -194,6 +210,7 @@ const guard = {
   atLeast: (limit: string) => `needs ${limit}`,
   waits: 'Next: it waits for you. It is rolled back if you do not promote it within a week.',
   inTime: (time: string) => `in ${time}`,
+  afterStep: (time: string) => `once this step has lasted ${time}`,
   afterEvents: (count: number) => `after ${some(count, 'more event')}`,
   afterTimer: 'after one of its timers has fired',
   next: (step: Maybe, conditions: string[]) =>
@@ -246,7 +263,7 @@ const redo = {
   title: (name: string) => `Redo events of ${name}`,
   what: 'Runs the version in force on retained events. Wrong messages that still wait are retracted, and missing ones are sent.',
   otherFilter: (number: number) =>
-    `Version ${number} had another filter, and a redo does not filter again. What that filter left out is not sent, and what it let pass can be. To get missed events, add a temporary subscription with a filter for them, which runs in the background from that time.`,
+    `Version ${number} had another filter, and a redo does not filter again. What that filter left out is not sent, and what it let pass can be. To get missed events, redo the change on the Changes page.`,
   nothing: 'The topic has no retained events in this range.',
   from: 'Accepted from',
   to: 'Accepted until',
@@ -323,6 +340,7 @@ const project = {
 export const routing = {
   routing: 'Routing',
   version: (number: number) => `Version ${number}`,
+  dormant: 'dormant',
   filter: 'Filter',
   stages: 'Stages',
   stage: (number: number) => `Stage ${number}`,

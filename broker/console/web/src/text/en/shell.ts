@@ -12,6 +12,7 @@ export const nav = {
   topology: 'Topology',
   topics: 'Topics',
   queues: 'Queues',
+  changes: 'Changes',
   links: 'Links',
   schedules: 'Schedules',
   alarms: 'Alarms',

@@ -79,10 +79,10 @@ export const findings: Record<Cause, Words> = {
     title: '插件正在失败',
     why: `最近的事件中有 ${percent(it.ratio ?? 0)} 处理失败。${names(it) && `丢弃或拒绝了事件的订阅：${names(it)}。`}`,
   }),
-  change_rolled_back: () => ({ title: '变更已回滚', why: '运行 millrace changes 查看原因。' }),
+  change_rolled_back: () => ({ title: '变更已回滚', why: '原因见“变更”页面。' }),
   change_open: () => ({
     title: '变更尚未结束',
-    why: '它正在试运行，或在等待积压的事件。运行 millrace changes 查看进度。',
+    why: '它正在试运行，或在等待积压的事件。进度见“变更”页面。',
   }),
   link_fails: (it) => ({ title: '链接正在失败', why: it.cause ?? '' }),
   link_paused: () => ({ title: '已暂停', why: '事件留在链接的源端。' }),
@@ -131,9 +131,13 @@ export const findings: Record<Cause, Words> = {
     title: '推送已暂停',
     why: `${count(it)} 条消息在等待推送。`,
   }),
+  deliveries_stopped: (it) => ({
+    title: `自变更 ${it.cause} 起不再有投递`,
+    why: `主题 ${names(it)} 最近的 ${count(it)} 个事件都没有进入此队列。`,
+  }),
   dead_letters: (it) => ({
     title: `${count(it)} 条死信`,
-    why: `来自 ${names(it) || '链接或你无权查看的队列'}。查明失败原因，然后送回原队列。`,
+    why: `来自 ${names(it) || '链接或你无权查看的队列'}${it.names?.[1] ? ' 中的一个或多个' : ''}。查明失败原因，然后送回原队列。`,
   }),
   leases_end_too_soon: (it) => ({
     title: '消息被退回，或租约太短',

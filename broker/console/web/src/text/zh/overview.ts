@@ -28,6 +28,13 @@ export const overview = {
   unexamined: (count: number) => `另有 ${whole(count)} 个资源可能需要关注`,
   alarm: (name: string) => `告警 ${name}`,
   parkedEvents: (count: number) => `搁置了 ${whole(count)} 个${count >= 1_000 ? '以上' : ''}事件`,
+  change: {
+    title: (number: number) => `变更 ${number}`,
+    running: (percent: number) => (percent ? `试用中 ${percent}%` : '影子'),
+    promoted: '已推广',
+    rolled_back: '已回滚',
+    backlog: '，仍有积压',
+  },
   blocked: '受阻',
   slowed: '变慢',
   allAccounts: '所有账户',

@@ -1,4 +1,4 @@
-import { whole } from '../../numbers.svelte'
+import { duration, whole } from '../../numbers.svelte'
 import type { routing as en } from '../en/routing'
 
 type Text = typeof en
@@ -47,14 +47,9 @@ const OPERATIONS: Record<string, string> = { add: '增加', remove: '失去' }
 
 const backtest: Text['backtest'] = {
   title: '回测',
-  what: '每次更改后，两个版本都会处理最近 10,000 个事件。不会投递任何事件。',
-  starting: '正在启动…',
-  progress: (done, total) => `${done} / ${total} 个事件…`,
-  range: (count, since) => `${since && `自 ${since} 起的 `}${whole(count)} 个事件`,
-  notChecked: (why) => `未检查影响：${why}`,
-  cancelled: '回测已取消',
+  what: '每次更改后，新旧路由都会处理保留的事件。不会投递任何事件。',
+  notChecked: '集群升级完成前不会检查影响。',
   again: '再次运行',
-  impossible: '无法回测',
   undelivered: '个不再投递',
   moved: '个去向改变',
   edited: '个内容改变',
@@ -63,7 +58,6 @@ const backtest: Text['backtest'] = {
   passing: '个不再失败',
   same: '个不变',
   filtered: (count) => `${count} 个被过滤`,
-  fuel: (share) => `CPU 开销为旧版本的 ${share}`,
   moves({ from, to }) {
     if (from.length === 0) return `现在发往 ${to.join('、')}`
     if (to.length === 0) return `不再发往 ${from.join('、')}`
@@ -85,25 +79,51 @@ const backtest: Text['backtest'] = {
 const start: Text['start'] = {
   title: '发布',
   waiting: '回测结束后选择发布方式。',
-  strategy(it, failures) {
-    const guard = `失败超过 ${failures}% 时自动回滚。`
-    if (it.kind === 'canary') {
-      return `金丝雀依次处理 10%、50% 和全部事件，每步至少一分钟。它处理失败的事件由旧版本处理。${guard}`
+  trial({ mode, steps, share_percent, guard }) {
+    const time = duration(guard?.seconds ?? 0)
+    const drift = guard?.drift_percent == null ? '' : `或结果改变超过 ${guard.drift_percent}% `
+    const limits = `失败超过 ${guard?.failures_percent ?? 1}% ${drift}时自动回滚。`
+
+    if (steps) return `金丝雀依次处理 ${steps.join('%、')}% 的事件，每步至少 ${time}。${limits}`
+    if (mode === 'canary') {
+      return `金丝雀处理 ${share_percent ?? 10}% 的事件，直到你扩大或推广它。${limits}`
     }
-    if (it.kind === 'manual') return `金丝雀处理 10% 的事件，直到你扩大或推广它。${guard}`
-    if (it.kind === 'guarded') {
-      const why = it.keys ? `金丝雀可能错过全部 ${it.keys} 个分区键` : '插件有状态'
-      return `${why}，因此新版本处理全部事件，并受守护至少一分钟。${guard}`
-    }
-    const reasons = {
-      unmatched: '未匹配的事件不能由两个版本分担',
-      state: '两个版本不能共用被清空或迁移的状态',
-      format: '集群升级完成前无法试用此类更改',
-      paused: '暂停期间守护规则收不到事件',
-      quiet: `守护规则每小时需要 200 个匹配的事件，而最近一小时只有 ${it.events} 个`,
-    }
-    return `新版本立即处理全部事件，因为${reasons[it.why]}。`
+    return mode === 'shadow'
+      ? '新版本在后台处理全部事件，其结果不会投递。'
+      : `新版本处理全部事件，并受守护至少 ${time}。${limits}`
   },
+  atOnce: '新版本立即处理全部事件。',
+  reasons: {
+    default: '',
+    requested: '',
+    simple: '只有设置改变。',
+    run: '订阅的运行方式改变。',
+    state: '两个版本不能共用被清空或迁移的状态。',
+    revert: '这会恢复之前的路由。',
+    paused: '暂停期间守护规则收不到事件。',
+    quiet: '事件太少，守护规则无法判断。',
+    stateful: '插件有状态。',
+    unchecked: '事件很少，且无法比较。',
+    few_keys: '金丝雀可能错过全部分区键。',
+    fifo: '金丝雀会把事件分到不同的 FIFO 队列。',
+  },
+  codes: {
+    guard_exceeded: '超过上限',
+    outage: '投递中断',
+    mixed: '新旧路由混用',
+    stranded: '定时器无法触发',
+    consent_needed: '新增权限',
+    failing: '事件失败',
+    refused: '事件被拒绝',
+    lost: '事件减少',
+    replay: '重放',
+    slow_trial: '试用缓慢',
+    exposed: '字段仍会暴露',
+  },
+  remark: (kind, detail) => `${kind}：${detail}`,
+  objections: '服务器有异议。请修正版本，或勾选有意为之的项。',
+  manual: '集群升级完成前，服务器不作评审。请选择发布方式。',
+  unmatched: '这种发布不能更改由谁接收未匹配的事件。请单独切换。',
   options: '其他发布方式和上限',
   modes: {
     recommended: '推荐：millrace apply 的默认方式',
@@ -111,21 +131,12 @@ const start: Text['start'] = {
     shadow: '影子：只作比较',
     switch: '立即切换',
   },
-  about: {
-    canary: '新版本在守护下处理 10% 的事件，直到你扩大或推广它。',
-    shadow: '新版本在后台处理全部事件，其结果不会投递。',
-    switch: '新版本立即处理全部事件。这会跳过回测上限、金丝雀和守护规则：失败时不会自动回滚。',
-  },
+  forced: '新版本立即处理全部事件。这会跳过回测上限、金丝雀和守护规则：失败时不会自动回滚。',
   submit: { recommended: '开始发布', canary: '启动金丝雀', shadow: '启动影子', switch: '立即切换' },
   failures: '新增失败上限（%）',
   drift: '结果改变上限（%）',
-  exceeded: (it) =>
-    `${whole(it.events)} 个事件中有 ${whole(it.count)} 个会${it.kind === 'drift' ? '改变' : '失败'}，上限为 ${it.limit}%。`,
-  undelivered: (count) =>
-    `回测中有 ${whole(count)} 个事件将不再投递到任何地方，守护规则不会发现这一点。这是有意的。`,
   reset: '状态和全部待触发的定时器都会被删除。这是有意的。',
   notProject: 'millrace.yaml 中的 rollout 设置在这里不生效。',
-  held: '请修正版本，或提高上限。',
   oldState: '插件状态',
   oldStates: {
     keep: ['保留', '新版本继续使用原有状态。'],
@@ -152,6 +163,8 @@ const trial: Text['trial'] = {
   widened: (percent) => `新版本现在处理 ${percent}% 的事件`,
   promote: '推广',
   promoted: '新版本现在处理全部事件',
+  promoteTitle: '推广此版本？',
+  promoteWhy: (tried) => `${named(tried, '新版本')}将处理全部事件，不再受守护。`,
   stop: '停止',
   stopTitle: '停止发布',
   stopWhy: (old, tried) =>
@@ -170,6 +183,7 @@ const guard: Text['guard'] = {
   atLeast: (limit) => `需要 ${limit}`,
   waits: '下一步：等待你的操作。一周内未推广则自动回滚。',
   inTime: (time) => `再过 ${time}`,
+  afterStep: (time) => `本步骤满 ${time}`,
   afterEvents: (count) => `再比较 ${whole(count)} 个事件`,
   afterTimer: '它的一个定时器触发',
   next: (step, conditions) =>
@@ -215,7 +229,7 @@ const redo: Text['redo'] = {
   title: (name) => `纠正 ${name} 的事件`,
   what: '用生效中的版本重新处理保留的事件。仍在等待的错误消息会被收回，缺少的消息会被发送。',
   otherFilter: (number) =>
-    `版本 ${number} 的过滤器不同，而纠正不会重新过滤：被它滤掉的事件不会发送，被它放行的事件可能发送。要取回漏掉的事件，请添加一个只匹配它们的临时订阅，并让它从那个时间起在后台运行。`,
+    `版本 ${number} 的过滤器不同，而纠正不会重新过滤：被它滤掉的事件不会发送，被它放行的事件可能发送。要取回漏掉的事件，请在“变更”页面纠正该变更。`,
   nothing: '主题在此范围内没有保留的事件。',
   from: '接收时间从',
   to: '接收时间到',
@@ -288,6 +302,7 @@ const project: Text['project'] = {
 export const routing: Text = {
   routing: '路由',
   version: (number) => `版本 ${number}`,
+  dormant: '休眠',
   filter: '过滤器',
   stages: '阶段',
   stage: (number) => `第 ${number} 阶段`,

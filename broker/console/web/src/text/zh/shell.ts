@@ -12,6 +12,7 @@ export const nav = {
   topology: '拓扑',
   topics: '主题',
   queues: '队列',
+  changes: '变更',
   links: '链路',
   schedules: '定时',
   alarms: '告警',
